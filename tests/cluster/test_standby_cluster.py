@@ -1,5 +1,6 @@
 """A second site follows the first one, changes its leader, and takes over."""
 
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -133,6 +134,61 @@ def test_a_site_that_went_on_alone_gives_way(sites: tuple[Site, Site]) -> None:
     for name in ("a1", "a2"):
         first.wait_sql(name, "SELECT i FROM rows ORDER BY i", [(1,), (2,)])
     assert list(first.base.glob("*/data.lost-*")) or list(first.base.glob("*/data.aside-*"))
+
+
+def test_a_member_without_the_wal_that_it_needs_to_open_is_cloned(bin_dir: Path) -> None:
+    """Its leader has removed that WAL, so its server would wait for ever."""
+    small = {"postgresql": {"parameters": {"wal_keep_size": 0, "min_wal_size": "32MB"}}}
+    with Site(bin_dir, ("a1",), small) as first, Site(bin_dir, ("b1", "b2"), small) as second:
+        first.start().wait_for("/primary")
+        second.dcs = {**small, "standby_cluster": {"host": HOST, "port": first.ports["a1"]}}
+        second.start("b1").wait_for("/standby-leader", "b1")
+        second.start("b2").wait_for("/replica", "b2")
+        first.sql("a1", "CHECKPOINT")
+        _replay_all(first, second, "b1", "b2")
+        second.sql("b2", "CHECKPOINT")
+        # To replay a DROP flushes WAL: until the server has that much again, it lets nobody in.
+        _write_segments(first)
+        _replay_all(first, second, "b1", "b2")
+        second.kill("b2")
+        lost = _remove_newest_wal(bin_dir, second.base / "b2" / "data")
+        for _ in range(2):
+            _write_segments(first)
+            first.sql("a1", "CHECKPOINT")
+            _replay_all(first, second, "b1")
+            drop = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"
+            second.sql("b1", drop)
+            second.sql("b1", "CHECKPOINT")
+        assert not lost & _segments(second.base / "b1" / "data")
+
+        second.start("b2").wait_for("/replica", "b2")
+        _replay_all(first, second, "b2")
+        assert "its data directory has to be cloned" in (second.base / "b2/agent.log").read_text()
+
+
+def _write_segments(site: Site) -> None:
+    site.sql("a1", "CREATE TABLE large AS SELECT repeat('x', 1000) FROM generate_series(1, 40000)")
+    site.sql("a1", "DROP TABLE large")
+
+
+def _replay_all(first: Site, second: Site, *names: str) -> None:
+    ((end,),) = first.sql("a1", "SELECT pg_current_wal_lsn()")
+    for name in names:
+        second.wait_sql(name, f"SELECT pg_last_wal_replay_lsn() >= '{end}'", [(True,)])
+
+
+def _segments(data_dir: Path) -> set[str]:
+    return {path.name for path in (data_dir / "pg_wal").glob("0" * 7 + "*") if path.is_file()}
+
+
+def _remove_newest_wal(bin_dir: Path, data_dir: Path) -> set[str]:
+    """Remove the segments after the one with which recovery begins."""
+    shown = subprocess.check_output([bin_dir / "pg_controldata", data_dir], text=True)
+    (first,) = re.findall(r"REDO WAL file: +(\w+)", shown)
+    newer = {name for name in _segments(data_dir) if name > first}
+    for name in newer:
+        (data_dir / "pg_wal" / name).unlink()
+    return newer
 
 
 def test_a_site_that_only_has_the_archive(bin_dir: Path) -> None:
