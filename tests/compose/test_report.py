@@ -94,6 +94,8 @@ def _can_write() -> bool:
         query(ENTRY_PORT, "INSERT INTO users (email) VALUES ('entry@gmail.com')")
     except psycopg.OperationalError:
         return False
+    except psycopg.errors.ReadOnlySqlTransaction:
+        return False  # The report's HAProxy leaves a former primary only after three checks.
     return True
 
 
