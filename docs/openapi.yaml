@@ -519,7 +519,7 @@ paths:
               type: object
               properties:
                 force: {type: boolean, description: accepted without effect}
-                from_leader: {type: boolean, description: "accepted without effect: a standby tagged clonefrom is copied, or else the primary"}
+                from_leader: {type: boolean, description: "copy the primary with pg_basebackup, whatever clonefrom and create_replica_methods say"}
       responses:
         "200": {$ref: "#/components/responses/Text"}
         "400": {$ref: "#/components/responses/Error"}

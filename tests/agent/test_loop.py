@@ -77,6 +77,9 @@ class NoServer:
 
         return fails
 
+    def name_slots(self, plain: bool) -> None:
+        pass
+
     async def open(self, on_exit: Any) -> None:
         pass
 

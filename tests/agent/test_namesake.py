@@ -1,11 +1,12 @@
 """An agent refuses a name that is in use, and a scope that another cluster has."""
 
 from collections.abc import AsyncIterator
+from dataclasses import replace
 
 import pytest
 from aiohttp import web
 
-from pgregent.agent.namesake import refuse_namesake, refuse_other_cluster
+from pgregent.agent.namesake import refuse_namesake, refuse_other_cluster, refuse_shared_slot
 from pgregent.core.codec import Keys, encode
 from pgregent.core.errors import Refused
 from pgregent.core.types import Incarnation, PgState, Record, Register
@@ -54,6 +55,16 @@ async def test_a_member_whose_old_agent_is_dead_starts(unused_tcp_port: int) -> 
     await refuse_namesake("n2", "demo", PLACE, {}, None)
     corrupt = {PLACE.member("n2"): Versioned(b"nonsense", 1)}
     await refuse_namesake("n2", "demo", PLACE, corrupt, None)
+
+
+def test_two_members_do_not_share_a_slot() -> None:
+    older = Register(7, 3, 1, ME, (), False, "4242", ())
+    newer, there = replace(older, plain_slots=True), entries("pg-1", "")
+    with pytest.raises(Refused, match="slot pg_1 with the member 'pg-1'"):
+        refuse_shared_slot("PG.1", PLACE, there, newer)
+    refuse_shared_slot("PG.1", PLACE, there, older)
+    refuse_shared_slot("pg-1", PLACE, there, newer)
+    refuse_shared_slot("pg-2", PLACE, there, newer)
 
 
 def test_a_scope_that_another_cluster_has_is_refused_with_both_identifiers() -> None:

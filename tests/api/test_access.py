@@ -67,6 +67,28 @@ async def test_user_and_password(headers: Mapping[str, str], expected: tuple[int
         assert (told.get("WWW-Authenticate") == 'Basic realm="Patroni"') == (status == 401)
 
 
+@pytest.mark.parametrize("verb", ["GET", "POST"])
+@pytest.mark.parametrize(
+    ("members", "allowlist", "expected"),
+    [([], [], 403), (["192.0.2.1"], [], 403), ([LOOPBACK], [], 200), ([], [LOOPBACK], 200)],
+)
+async def test_without_a_key_only_known_hosts_give_orders(
+    monkeypatch: pytest.MonkeyPatch,
+    verb: str,
+    members: list[str],
+    allowlist: list[str],
+    expected: int,
+) -> None:
+    """The channel between agents begins with a GET."""
+    monkeypatch.setattr(access, "_LOOPBACK", ())
+    signed = frozenset({SIGNED})
+    security = RestSecurity.model_validate({"allowlist": allowlist})
+    checks = Access(security, lambda: members, signed, lambda: signed)
+    async with served(node(primary()), [web.route(verb, SIGNED, change)], checks) as at:
+        assert (await asked(at, SIGNED, verb))[0] == expected
+        assert (await asked(at, "/primary", "GET"))[0] == 200
+
+
 async def test_reading_needs_nothing() -> None:
     async with port(authentication=AUTHENTICATION, allowlist=["192.0.2.1"]) as at:
         for path in ("/primary", "/patroni", "/metrics", "/cluster"):

@@ -230,7 +230,7 @@ async def test_a_new_copy_has_begun_when_it_is_said() -> None:
     async with agent(spared(), later(waits, copies)) as asked:
         body = {"force": True, "from_leader": True}
         assert await asked.ask("/reinitialize", body) == (200, "reinitialize started")
-        assert asked.events == [Reinitialize()]
+        assert asked.events == [Reinitialize(from_leader=True)]
         assert asked.state.pg == Clone(N1, 3)
 
 

@@ -46,7 +46,7 @@ class Site:
         """The section of the DCS in these files; a file is the DCS if there is none."""
         ports = free_ports(2 * len(names))
         self.ports = dict(zip(names, ports[::2], strict=True))
-        self._rest = dict(zip(names, ports[1::2], strict=True))
+        self.rest = dict(zip(names, ports[1::2], strict=True))
         self._agents: dict[str, subprocess.Popen[bytes]] = {}
 
     def __enter__(self) -> "Site":
@@ -58,14 +58,16 @@ class Site:
             agent.wait(10)
         shutil.rmtree(self.base)
 
-    def start(self, *names: str) -> "Site":
-        """Start the agents of these members, or of all."""
+    def start(self, *names: str, release: Path | None = None) -> "Site":
+        """Start the agents of these members, or of all. `release` is the source of an earlier
+        release."""
+        source = {"PYTHONPATH": str(release)} if release is not None else {}
         for name in names or self.names:
             place = self._write(name)
             with (place / "agent.log").open("ab") as log:
                 self._agents[name] = subprocess.Popen(
                     [*COMMAND, "agent", str(self.file(name))],
-                    env=clean_environment(),
+                    env=clean_environment(**source),
                     stdin=subprocess.DEVNULL,
                     stdout=log,
                     stderr=log,
@@ -102,9 +104,10 @@ class Site:
             "scope": "site",
             "name": name,
             **(self.store or {"local": {"path": str(self.base / "dcs.sqlite")}}),
-            "restapi": {"listen": f"{HOST}:{self._rest[name]}"},
+            "restapi": {"listen": f"{HOST}:{self.rest[name]}"},
             "postgresql": {
                 "listen": f"{HOST}:{self.ports[name]}",
+                "connect_address": f"{HOST}:{self.ports[name]}",
                 "data_dir": str(place / "data"),
                 "bin_dir": str(self._bin_dir),
                 "authentication": {
@@ -136,13 +139,13 @@ class Site:
         file = self.file(self.names[0])
         return run_cli(command, "-c", str(file), *arguments, timeout=timeout)
 
-    def on_host(self, name: str, command: str) -> Finished:
+    def on_host(self, name: str, *command: str) -> Finished:
         """Run a command of the product that takes a member's file."""
-        return run_cli(command, str(self.file(name)), timeout=60)
+        return run_cli(*command, str(self.file(name)), timeout=60)
 
     def get(self, name: str, path: str) -> tuple[int, Any]:
         """The status code and the document of a GET request to a member's agent."""
-        url = f"http://{HOST}:{self._rest[name]}{path}"
+        url = f"http://{HOST}:{self.rest[name]}{path}"
         try:
             with urllib.request.urlopen(url, timeout=5) as answer:
                 return int(answer.status), json.loads(answer.read())
@@ -161,14 +164,14 @@ class Site:
 
     def patch(self, name: str, path: str, changes: Mapping[str, Any]) -> int:
         """The status code of a PATCH request to a member's agent."""
-        url, body = f"http://{HOST}:{self._rest[name]}{path}", json.dumps(changes).encode()
+        url, body = f"http://{HOST}:{self.rest[name]}{path}", json.dumps(changes).encode()
         asked = urllib.request.Request(url, body, method="PATCH")
         with urllib.request.urlopen(asked, timeout=30) as answer:
             return int(answer.status)
 
     def post(self, name: str, path: str, asked: Mapping[str, Any]) -> tuple[int, str]:
         """The status code and the text of a POST request to a member's agent."""
-        url, body = f"http://{HOST}:{self._rest[name]}{path}", json.dumps(asked).encode()
+        url, body = f"http://{HOST}:{self.rest[name]}{path}", json.dumps(asked).encode()
         try:
             with urllib.request.urlopen(url, body, timeout=30) as answer:
                 return int(answer.status), answer.read().decode()
@@ -223,7 +226,7 @@ class Site:
 
     def tail(self) -> str:
         """The last lines of all logs."""
-        logs = sorted(self.base.glob("*/agent.log")) + sorted(self.base.glob("*/log/*.log"))
+        logs = sorted(self.base.glob("*/*.log")) + sorted(self.base.glob("*/log/*.log"))
         return "\n".join(
             f"--- {log.relative_to(self.base)}\n" + "\n".join(log.read_text().splitlines()[-25:])
             for log in logs

@@ -29,7 +29,7 @@ from tests.places import make_directory
 from tests.ports import free_ports
 
 FILES = Path(__file__).parents[1] / "config" / "patroni"
-NAMES = ("003", "006", "015", "036", "045", "063", "072", "075", "093", "105")
+NAMES = ("003", "006", "009", "015", "036", "045", "063", "072", "075", "093", "105")
 HOST = "127.0.0.1"
 MEMBERS = ("n1", "n2")
 WITHIN_S = 60.0
@@ -134,7 +134,7 @@ class Described:
         return psycopg.connect(
             host=",".join([HOST] * len(MEMBERS)),
             port=",".join(map(str, self._ports.values())),
-            user=environment.get("PATRONI_SUPERUSER_USERNAME", role.get("username")),
+            user=environment.get("PATRONI_SUPERUSER_USERNAME", role.get("username", "postgres")),
             password=environment.get("PATRONI_SUPERUSER_PASSWORD", role.get("password")),
             dbname="postgres",
             target_session_attrs="read-write",

@@ -21,7 +21,12 @@ def site(bin_dir: Path) -> Iterator[Site]:
         own(archive)
         archiving = {"archive_mode": "on", "archive_command": f"cp %p {archive}/%f"}
         recovery = {"restore_command": f"cp {archive}/%f %p"}
-        found.postgresql = {"parameters": archiving, "recovery_conf": recovery}
+        found.postgresql = {
+            "parameters": archiving,
+            "recovery_conf": recovery,
+            "create_replica_methods": ["failing", "basebackup"],
+            "failing": {"command": f"sh -c 'echo >>{archive}/asked; false'", "no_params": True},
+        }
         found.start("n1").wait_for("/primary")
         found.start("n2").wait_for("/replica", "n2")
         found.start("n3", "n4").wait_for("/health", *found.names)
@@ -40,6 +45,12 @@ def test_standbys_get_their_wal_where_their_tags_say(site: Site) -> None:
     assert "| n1 " in tree and "| + n2 " in tree and "|   + n3 " in tree
     label = (site.base / "n3/data/backup_label.old").read_text()
     assert "BACKUP FROM: standby" in label
+    asked = (site.base / "archive/asked").read_text()
+    rebuilt = site.cli("reinit", "n3", "--from-leader", "--wait", "--force")
+    assert rebuilt.code == 0, rebuilt.message
+    assert "BACKUP FROM: primary" in (site.base / "n3/data/backup_label.old").read_text()
+    assert (site.base / "archive/asked").read_text() == asked, "only pg_basebackup is to run"
+    site.wait_sql("n3", UPSTREAM, [(site.ports["n2"],)])
 
     site.kill("n2")  # The one that streamed from it turns to the primary.
     site.wait_sql("n3", UPSTREAM, [(site.ports["n1"],)])

@@ -9,6 +9,7 @@ import pytest
 from tests.cluster.faults import HeldSession, kill_node
 from tests.cluster.mixed import Mixed
 from tests.cluster.processes import command_line, wait_for
+from tests.cluster.site import Site
 from tests.cluster.trial import Keeper, Trial, Trials
 from tests.releases import FIRST, source_of
 
@@ -70,6 +71,20 @@ def test_an_upgrade_and_the_way_back_are_not_noticed(trials: Trials[Mixed], old:
             assert session.intact()
         assert cluster.primary() == trial.primary
         assert not trial.not_acknowledged()
+
+
+def test_an_upgraded_cluster_keeps_the_names_of_its_slots(bin_dir: Path, old: Path) -> None:
+    slots = "SELECT slot_name::text, active FROM pg_replication_slots"
+    with Site(bin_dir, ("pg-1", "n-2"), {"synchronous_mode": True}) as site:
+        site.start("pg-1", release=old).wait_for("/primary")
+        site.start("n-2").wait_for("/sync", "n-2")
+        site.wait_sql("pg-1", slots, [("n_2_cf7e2b71", True)])
+        site.stop("pg-1")
+        site.wait_for("/primary", "n-2")
+        for release in (old, None):
+            site.start("pg-1", release=release).wait_for("/sync", "pg-1")
+            site.wait_sql("n-2", slots, [("pg_1_885d3f5f", True)])
+            site.stop("pg-1")
 
 
 def test_failovers_on_the_way_there_and_back(trials: Trials[Mixed], old: Path) -> None:

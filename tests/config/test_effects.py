@@ -185,7 +185,8 @@ EFFECTS = {
     "tags.nosync": "stories/test_settings.py::test_member_tagged_nosync_never_enters_the_rule",
     "tags.nostream": RELAYS,
     "tags.failover_priority": "stories/test_settings.py::test_the_highest_priority_wins_a_tie",
-    "tags.sync_priority": "stories/test_settings.py::test_a_priority_of_0_is_the_flag",
+    "tags.sync_priority": "cluster/test_sync_priority.py::"
+    "test_commits_wait_for_the_preferred_standby",
     "tags.replicatefrom": RELAYS,
     "tags.(any other)": "api/test_health.py::test_what_a_check_may_ask_for",
     "watchdog.mode": "conformance/test_watchdog.py::"

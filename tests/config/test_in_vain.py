@@ -55,7 +55,7 @@ def test_an_unknown_key_gets_one_remark(key: str, hint: str) -> None:
     [
         ("pgregent.leese", "lease"),
         ("bootstrap.dcs.synchronus_mode", "synchronous_mode"),
-        ("bootstrap.synchronous_mode", "bootstrap.dcs.synchronous_mode"),
+        ("bootstrap.synchronous_mode_strict", "bootstrap.dcs.synchronous_mode_strict"),
         ("bootstrap.dcs.standby_clustr", "standby_cluster"),
         ("restapi.password", "restapi.authentication.password"),
         ("restapi.alowlist", "allowlist"),
@@ -66,6 +66,12 @@ def test_a_key_whose_loss_would_be_dangerous_is_refused(key: str, meant: str) ->
     accepted, mistake = found(key)
     assert not accepted
     assert (mistake.key, mistake.text) == (key, f'unknown key; did you mean "{meant}"?')
+
+
+def test_a_misplaced_synchronous_mode_says_what_it_costs() -> None:
+    accepted, remark = found("postgresql.synchronous_mode", "on")
+    assert accepted
+    assert 'can lose commits; move this key to "bootstrap.dcs.synchronous_mode"' in remark.text
 
 
 def test_nothing_is_lost_if_the_right_key_is_given_too() -> None:

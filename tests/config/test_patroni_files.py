@@ -21,6 +21,7 @@ from pgregent.agent.settings import dcs_of_new_cluster, server_of
 from pgregent.config.document import Finding
 from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
+from pgregent.core.errors import Refused
 
 FILES = Path(__file__).parent / "patroni"
 NAMES = sorted(file.stem for file in FILES.glob("*.yml"))
@@ -28,7 +29,13 @@ NAMES = sorted(file.stem for file in FILES.glob("*.yml"))
 TABLE = """
 003 accepted: etcd shared.parameters.wal_keep_segments bootstrap.pg_hba bootstrap.users
 006 accepted: bootstrap.pg_hba watchdog.safety_margin
-009 refused: postgresql.authentication.replication.password
+009 accepted: etcd bootstrap.dcs.check_timeline shared.logging_collector shared.log_destination
+    shared.parameters.log_directory bootstrap.pg_hba bootstrap.method bootstrap.pgbackrest
+    postgresql.use_pg_rewind postgresql.remove_data_directory_on_diverged_timelines
+    postgresql.logging_collector postgresql.log_destination
+    postgresql.authentication.superuser.username postgresql.authentication.replication
+    postgresql.parameters.log_directory postgresql.parameters.synchronous_commit
+    postgresql.parameters.synchronous_standby_names
 012 refused: consul
 015 accepted: bootstrap.users bootstrap.admin postgresql.parameters.unix_socket_directories
 018 refused: consul
@@ -76,7 +83,10 @@ TABLE = """
     bootstrap.users postgresql.parameters.port postgresql.parameters.synchronous_commit
     watchdog.safety_margin
 096 accepted: shared.parameters.logging_collector bootstrap.pg_hba
-099 refused: postgresql.synchronous_mode
+099 accepted: shared.wal_level shared.hot_standby shared.max_wal_senders
+    shared.max_replication_slots shared.wal_log_hints shared.archive_mode shared.archive_timeout
+    shared.archive_command bootstrap.pg_hba postgresql.synchronous_mode
+    postgresql.logging_collector postgresql.log_directory postgresql.log_filename
 102 accepted: shared.parameters.unix_socket_directories bootstrap.pg_hba bootstrap.users
     postgresql.parameters.wal_level postgresql.parameters.max_connections
     postgresql.parameters.archive_mode postgresql.parameters.unix_socket_directories
@@ -148,6 +158,14 @@ def test_the_agent_connects_to_an_ipv6_address_in_a_list() -> None:
     assert config is not None
     server = server_of(config, config.bootstrap.dcs, Path("/"), None)
     assert (server.listen_host, server.local) == ("::1,10.20.0.11", Server("::1", 5432))
+
+
+def test_a_replication_password_that_pg_hba_asks_for_is_missed() -> None:
+    text = re.sub(r"(replicator \S+) trust", r"\1 md5", (FILES / "009.yml").read_text())
+    config, _ = check_config(text)
+    assert config is not None
+    with pytest.raises(Refused, match="pg_hba asks replicator for a password"):
+        check_own_login(server_of(config, dcs_of_new_cluster(config), Path("/"), None))
 
 
 def test_the_table_has_no_other_files() -> None:

@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 import yaml
 
+from pgregent.agent.settings import settings_of
 from pgregent.config.load import check_config, parse_dynamic
 from tests.config.test_load import MINIMAL
 
@@ -15,7 +16,6 @@ NO_EFFECT: list[tuple[str, Any, Any]] = [
     ("restapi.thread_pool_size", 5, "many"),
     ("postgresql.use_unix_socket_repl", True, "often"),
     ("watchdog.safety_margin", 5, -2),
-    ("tags.sync_priority", 10, "low"),
     ("log.deduplicate_heartbeat_logs", True, "often"),
     ("bootstrap.dcs.maximum_lag_on_syncnode", -1, -2),
     ("bootstrap.dcs.max_timelines_history", 0, "all"),
@@ -23,6 +23,15 @@ NO_EFFECT: list[tuple[str, Any, Any]] = [
     ("bootstrap.dcs.check_timeline", True, "maybe"),
     ("bootstrap.dcs.failsafe_mode", True, "maybe"),
 ]
+
+
+@pytest.mark.parametrize(("mode", "priority"), [("on", 10), ("quorum", 1)])
+def test_a_quorum_knows_no_priorities(mode: str, priority: int) -> None:
+    more = f"tags: {{sync_priority: 10}}\nbootstrap: {{dcs: {{synchronous_mode: {mode}}}}}\n"
+    config, said = check_config(MINIMAL + more)
+    assert config is not None
+    assert settings_of(config, config.bootstrap.dcs).sync_priority == priority
+    assert [remark.key for remark in said] == ["tags.sync_priority"] * (mode == "quorum")
 
 
 def with_key(key: str, value: Any) -> str:

@@ -82,7 +82,10 @@ def test_only_the_replication_password_is_needed() -> None:
     config, said = read(MINIMAL.replace(superuser, ""))
     assert config.postgresql.authentication.superuser.username == "postgres"
     assert said == ["postgresql.authentication.superuser.username: missing: taken as postgres"]
-    config, found = check_config(MINIMAL.replace(two, ""))
+    _, (remark,) = read(MINIMAL.replace(two, ""))
+    assert "the agents have no key" in remark
+    login = {"PATRONI_RESTAPI_USERNAME": "admin", "PATRONI_RESTAPI_PASSWORD": "s3cret"}
+    config, found = check_config(MINIMAL.replace(two, ""), login)
     assert config is None
     assert "derive the cluster's key from it" in found[0].text
 

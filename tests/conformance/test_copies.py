@@ -119,6 +119,9 @@ async def test_a_copy_that_was_cut_short_is_not_taken_for_a_complete_one(trio: R
     complete, earlier = record.read_bytes(), label_of(n2, fresh=True)
     await n2.copy(trio.upstream("n1"))
     assert label_of(n2, fresh=True) == earlier, "a complete one is not made again"
+    await n2.copy(trio.upstream("n1"), basebackup=True)
+    assert label_of(n2, fresh=True) != earlier, "unless the operator asks for the primary's"
+    complete, earlier = record.read_bytes(), label_of(n2, fresh=True)
     record.unlink()
     give(n2, {}, "--max-rate=1M")
     copying = asyncio.create_task(n2.copy(trio.upstream("n1")))

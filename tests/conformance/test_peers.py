@@ -502,8 +502,6 @@ def test_a_hello_is_bound_to_nonce_names_role_and_versions():
 def test_keys_differ_by_secret_scope_and_direction():
     assert auth.derive_key("s", "a") != auth.derive_key("s", "b")
     assert auth.derive_key("s", "a") != auth.derive_key("t", "a")
-    with pytest.raises(Refused, match="empty"):
-        auth.derive_key("", "a")
     challenge = auth.make_challenge()
     hello = auth.make_hello(KEY, auth.Hello("n1", "n2", auth.Role.PEER), challenge)
     dial_seal, dial_open = auth.dialer_session(KEY, challenge, hello)

@@ -55,7 +55,7 @@ async def test_it_does_not_wait_for_an_archive_command_that_hangs(trio: RealTrio
 
 async def test_a_former_primary_keeps_no_slots_that_nobody_uses(trio: RealTrio) -> None:
     n1, n2 = member(trio, "n1"), member(trio, "n2")
-    kept = {"permanent_slots": frozenset({"barman"}), "ignored_slots": frozenset({"n3"})}
+    kept = {"physical_slots": frozenset({"barman"}), "ignored_slots": frozenset({"n3"})}
     n1.config = replace(n1.config, **kept)  # pyright: ignore
     await trio.make_primary("n1")
     await n1.keep_slots(("n2", "n3", "n4"))

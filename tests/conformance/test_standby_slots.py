@@ -125,7 +125,7 @@ async def test_a_slot_that_is_new_takes_one_restart(trio: RealTrio) -> None:
 async def test_physical_slots_move_along(trio: RealTrio) -> None:
     n1, n2 = member(trio, "n1"), member(trio, "n2")
     for server in (n1, n2):
-        server.config = replace(server.config, permanent_slots=frozenset({"barman"}))
+        server.config = replace(server.config, physical_slots=frozenset({"barman"}))
     await trio.make_primary("n1")
     await n1.keep_slots(("n2",))
     await n2.clone(trio.upstream("n1"))
@@ -143,7 +143,7 @@ async def test_physical_slots_move_along(trio: RealTrio) -> None:
             return barman.name == "barman" and barman.restart_lsn == end
 
         await pg.eventually("n2's copy has moved", moved)
-        n2.config = replace(n2.config, permanent_slots=frozenset[str]())
+        n2.config = replace(n2.config, physical_slots=frozenset[str]())
         await n2.keep_slots(("n1",))
         assert await slot_queries.slots(here) == ()
     finally:

@@ -45,10 +45,21 @@ def test_what_is_missing_is_named(change: Change, why: str) -> None:
     assert bool(why) == bool(found)
 
 
-def test_a_standby_that_commits_never_wait_for_is_not_missed() -> None:
+@pytest.mark.parametrize(
+    ("n2", "n3", "whole"),
+    [
+        ({}, {"nosync": True}, True),
+        ({}, {"nostream": True}, True),
+        ({}, {"replicatefrom": "n2"}, True),
+        ({}, {"replicatefrom": "n1"}, False),
+        ({"sync_priority": 2}, {}, True),
+        ({}, {"sync_priority": 2}, False),
+    ],
+)
+def test_tags_may_keep_a_standby_out_of_the_rule(n2: object, n3: object, whole: bool) -> None:
     state = with_register(primary(), rules=(Rule(N1, 1, (N2,)),))
-    answers = {"n1": status(node(state), dict), "n2": {}, "n3": {"tags": {"nosync": True}}}
-    assert why_not_whole(Statuses(answers)) == ""
+    answers = {"n1": status(node(state), dict), "n2": {"tags": n2}, "n3": {"tags": n3}}
+    assert (why_not_whole(Statuses(answers)) == "") == whole
 
 
 def test_an_agent_that_does_not_answer() -> None:

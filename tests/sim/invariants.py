@@ -371,14 +371,21 @@ class Checker:
                 return f"{node.name} does not stream: {node.agent and node.agent.state.why}"
             if node.disk.end < primary.disk.end - 2000:
                 return f"{node.name} is behind"
-        waits = primary.settings.synchronous
         seen = {link.standby.node.name for link in server.senders}
-        may = sum(n.name in seen and not (n.settings.nosync and waits) for n in expected)
-        wanted = min(primary.settings.nodes_wanted_k, may) if waits else 0
-        named = may if wanted or not waits else 0
-        if register.rule.k != wanted or len(register.rule.members) != named:
+        wanted = self._settled_rule(primary, [n for n in expected if n.name in seen])
+        if (register.rule.k, {m.name for m in register.rule.members}) != wanted:
             return f"the rule is {register.rule}"
         return self._reasons(register, expected)
+
+    @staticmethod
+    def _settled_rule(primary: "Node", standbys: list["Node"]) -> tuple[int, set[str]]:
+        """The k and the members of the rule while these standbys stream from the primary."""
+        if not primary.settings.synchronous:
+            return 0, {n.name for n in standbys}
+        k, may = primary.settings.nodes_wanted_k, [n for n in standbys if not n.settings.nosync]
+        ranks = sorted(n.settings.sync_priority for n in may if not n.settings.nofailover)
+        least = ranks[-k] if len(ranks) >= k else 0
+        return min(k, len(may)), {n.name for n in may if n.settings.sync_priority >= least}
 
     @staticmethod
     def _reasons(register: Register, expected: list["Node"]) -> str:

@@ -172,8 +172,13 @@ class Schedule:
             others = [n for n in cluster.nodes if n != name]
             relay = tape.choose(f"relay of {name}", *[""] * 8, *others[:2])
             source = tape.choose(f"{name} is cloned from", *[False] * 5, True)
+            rank = tape.choose(f"sync_priority of {name}", *[1] * 10, 2, 3)
             node.settings = replace(
-                node.settings, priority=priority, relay=relay, clone_source=source
+                node.settings,
+                priority=priority,
+                relay=relay,
+                clone_source=source,
+                sync_priority=rank,
             )
         return cluster
 

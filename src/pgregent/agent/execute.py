@@ -159,8 +159,8 @@ class Executor:
                 return Created(await server.initdb())
             case Rewind(source, _, lost_from):
                 await server.rewind(self._upstream(source), lost_from)
-            case Clone(source):
-                await server.clone(self._upstream(source), self._original(effect))
+            case Clone(source, basebackup=basebackup):
+                await server.clone(self._upstream(source), self._original(effect), basebackup)
         return None
 
     async def _vote(self, effect: Seal | CatchUp | ReadLog | CompleteLog) -> Sealed:
@@ -214,7 +214,8 @@ class Executor:
     async def _run_copy(self, effect: Copy) -> None:
         asked_at = self._clock.now()
         try:
-            await self._server.copy(self._upstream(effect.source), self._original(effect))
+            source = self._upstream(effect.source)
+            await self._server.copy(source, self._original(effect), effect.basebackup)
         except Exception as error:
             if not isinstance(error, Refused | Unavailable):
                 log.exception("Copy failed")

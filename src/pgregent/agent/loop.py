@@ -177,6 +177,8 @@ class Agent:
             # The core's effects must not be carried out: the agent ends, and restarts from disk.
             raise Unavailable("disk", f"cannot save this member's state: {error}") from error
         self._saved = self.state.durable
+        if (register := self._saved.register) is not None:
+            self._server.name_slots(register.plain_slots)
 
     async def _perform(self, effect: Effect) -> None:
         executor = self._executor

@@ -5,11 +5,15 @@ from typing import Any, cast
 
 import aiohttp
 
+from pgregent.adapters.postgres.layout import plain_slot
+from pgregent.agent.connect import keys
 from pgregent.agent.patroni_word import Entries
+from pgregent.config.schema import AgentConfig
+from pgregent.core.adoption import PatronisWord, overtaken
 from pgregent.core.codec import Keys, decode
 from pgregent.core.errors import Refused
 from pgregent.core.seen import is_anothers
-from pgregent.core.types import Record, Register
+from pgregent.core.types import Durable, Record, Register
 
 ANSWERS_WITHIN_S = 2.0
 
@@ -48,6 +52,33 @@ async def _who_answers(url: str, tls: ssl.SSLContext | None) -> tuple[str, str] 
             return str(told["scope"]), str(told["name"])
     except (aiohttp.ClientError, OSError, ValueError, KeyError, TypeError):
         return None
+
+
+def refuse_shared_slot(name: str, place: Keys, entries: Entries, shown: Register | None) -> None:
+    """Raise Refused if a new member would stream through the slot of another member."""
+    if place.member(name) in entries or (shown is not None and not shown.plain_slots):
+        return
+    folder = place.member("")
+    for other in (key.removeprefix(folder) for key in entries if key.startswith(folder)):
+        if plain_slot(other) == plain_slot(name):
+            raise Refused(
+                f"name: found {name!r}, which would share the replication slot {plain_slot(name)} "
+                f"with the member {other!r}: choose another name, or `pgregent remove {other}`"
+            )
+
+
+def refuse_scope(
+    config: AgentConfig, durable: Durable, shown: Register | None, told: PatronisWord
+) -> None:
+    """Raise Refused if another cluster or Patroni has this member's scope. `shown` is the register
+    in the DCS."""
+    place, known = keys(config), shown or durable.register
+    if shown is not None:
+        refuse_other_cluster(config.name, place, durable.register, shown)
+    if shown is not None and shown.given_back:
+        raise Refused(f"the DCS key {place.register}: {shown.why}; `pgregent adopt` takes it over")
+    if known is not None and (why := overtaken(known, told, durable.promoted)):
+        raise Refused(f"the DCS keys under {config.namespace}/{config.scope}: {why}")
 
 
 def refuse_other_cluster(name: str, place: Keys, own: Register | None, shown: Register) -> None:

@@ -13,7 +13,7 @@ _SHARED = (
     *("state", "role", "tags", "pending_restart", "pending_restart_reason"),
     *("scheduled_restart", "timeline", "replication_state", "pause"),
 )
-_POSITIONS = ("xlog_location", "receive_lsn", "replay_lsn", "optime")
+_POSITIONS = ("xlog_location", "receive_lsn", "replay_lsn", "optime", "slots")
 
 Document = Mapping[str, Any]
 
@@ -55,8 +55,12 @@ def sync(node: Node) -> Document:
 
 
 def status(node: Node) -> Document:
-    """The value of `status`: the LSN at which the primary's WAL ends."""
-    return {"optime": node.primary_lsn or 0}
+    """The value of `status`: the LSN at which the primary's WAL ends, how far the readers of its
+    slots have come, and which slots are the members'."""
+    end, kept = node.primary_lsn or 0, node.slots()
+    own = {kept.own: end} if kept.own else {}
+    slots = {"slots": {**kept.positions, **own}, "retain_slots": sorted([*kept.of_members, *own])}
+    return {"optime": end, **{key: value for key, value in slots.items() if value}}
 
 
 def text(document: Any) -> str:

@@ -11,7 +11,6 @@ from pgregent.adapters.postgres.layout import (
     DecodingSlot,
     Followed,
     ServerConfig,
-    slot_name,
 )
 from pgregent.adapters.postgres.render import custom_conf
 from pgregent.adapters.postgres.sql import Credentials
@@ -76,8 +75,7 @@ def server_of(
         custom_conf=custom,
         # Without its slot, a standby that connects again counts twice until its old walsender ends.
         use_slots=dynamic.postgresql.use_slots or dynamic.synchronous_node_count > 1,
-        # Nobody would read from a member's own slot on that member.
-        permanent_slots=physical_slots(dynamic.slots) - {slot_name(config.name)},
+        physical_slots=physical_slots(dynamic.slots),
         decoding_slots={
             name: DecodingSlot(about["database"], about["plugin"])
             for name, about in dynamic.slots.items()
@@ -152,6 +150,7 @@ def settings_of(config: AgentConfig, dynamic: Dcs) -> Settings:
         nofailover=config.tags.never_primary or bool(lacks_watchdog(config)),
         priority=config.tags.failover_priority,
         nosync=config.tags.never_synchronous,
+        sync_priority=config.tags.sync_priority if dynamic.synchronous_mode == "on" else 1,
         noloadbalance=config.tags.noloadbalance,
         relay=config.tags.replicatefrom or "",
         clone_source=config.tags.clonefrom,

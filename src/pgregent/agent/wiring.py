@@ -17,6 +17,7 @@ import uvloop
 from aiohttp import web
 
 from pgregent.adapters.peers.auth import derive_key
+from pgregent.adapters.peers.channel import PATH as CHANNEL
 from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.adapters.postgres import installation, trial, volumes
 from pgregent.adapters.postgres.check import (
@@ -41,7 +42,7 @@ from pgregent.agent.events import EventLog
 from pgregent.agent.failover_key import FailoverKey
 from pgregent.agent.log import configure_log
 from pgregent.agent.loop import Agent
-from pgregent.agent.namesake import refuse_namesake, refuse_other_cluster
+from pgregent.agent.namesake import refuse_namesake, refuse_scope, refuse_shared_slot
 from pgregent.agent.outage import Outage
 from pgregent.agent.patroni_keys import patroni_keeper, refuse_beside_patroni
 from pgregent.agent.patroni_word import Entries, word
@@ -78,7 +79,7 @@ from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded
 from pgregent.config.lockfile import hold_lock
 from pgregent.config.schema import AgentConfig
-from pgregent.core.adoption import is_untouched, overtaken
+from pgregent.core.adoption import is_untouched
 from pgregent.core.codec import Keys, api_address, decode
 from pgregent.core.effects import Announce
 from pgregent.core.errors import Refused, Unavailable
@@ -180,17 +181,12 @@ async def _run(
         tls = client_context(config.restapi, config.ctl)
         await refuse_namesake(config.name, config.scope, keys(config), entries, tls)
         shown = _register(entries, keys(config), durable)
-        if shown is not None and not in_hand:
-            refuse_other_cluster(config.name, keys(config), durable.register, shown)
-        # If PostgreSQL still runs under its guard, only an agent that starts can stop it.
-        if shown is not None and shown.given_back and not in_hand:
-            raise Refused(
-                f"the DCS key {keys(config).register}: {shown.why}; `pgregent adopt` takes it over"
-            )
         known = shown or durable.register
         told = word(entries, f"{config.namespace}/{config.scope}", leader_counts=False)
-        if known is not None and not in_hand and (why := overtaken(known, told, durable.promoted)):
-            raise Refused(f"the DCS keys under {config.namespace}/{config.scope}: {why}")
+        # If PostgreSQL still runs under its guard, only an agent that starts can stop it.
+        if not in_hand:
+            refuse_scope(config, durable, shown, told)
+            refuse_shared_slot(config.name, keys(config), entries, known)
         changes = DynamicConfig(
             dcs,
             f"{config.namespace}/{config.scope}/config",
@@ -352,9 +348,8 @@ async def _serve(
         guard, postmaster = server.processes()
         return {"agent": os.getpid(), "guard": guard, "postmaster": postmaster}
 
-    node = Node(state, config.scope, clock.now, server.version)
-    hosts = [host for host, _ in known.values()]
-    access = Access(config.restapi, lambda: _member_hosts(agent, hosts), SIGNED)
+    node = Node(state, config.scope, clock.now, server.version, lambda: server.kept_slots)
+    access = _access(config, agent, key, [host for host, _ in known.values()])
     port_tls = server_context(config.restapi)
     taking = Taking(state, node, access, settings_of, port_tls, tls, partial(_renew, key))
     taking.take(config, changes.in_force)
@@ -429,15 +424,26 @@ def _key(config: AgentConfig) -> bytes:
     return derive_key(password, config.scope)
 
 
+def _access(config: AgentConfig, agent: Agent, key: Keyring, hosts: list[str]) -> Access:
+    without_password = derive_key("", config.scope)
+
+    def unproven() -> frozenset[str]:
+        return SIGNED | {CHANNEL} if without_password in key.accepted() else frozenset()
+
+    return Access(config.restapi, lambda: _member_hosts(agent, hosts), SIGNED, unproven)
+
+
 def _renew(key: Keyring, config: AgentConfig) -> None:
     key.renew(_key(config))
 
 
 def _key_of_file(again: Callable[[], Loaded]) -> bytes | None:
     try:
-        return _key(again().config)
+        config = again().config
     except Refused:
         return None  # The next reload reports what is wrong with the file.
+    # A request that has passed Access must not make this agent accept a key that everybody knows.
+    return _key(config) if config.postgresql.authentication.replication.secret else None
 
 
 def _register(entries: Entries, keys: Keys, durable: Durable) -> Register | None:

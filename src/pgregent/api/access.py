@@ -17,6 +17,10 @@ RESOLVE_S = 1.0
 """Seconds that the name service has to resolve a name in the allowlist."""
 _LOOPBACK = ("127.0.0.0/8", "::1")
 _REALM = {"WWW-Authenticate": 'Basic realm="Patroni"'}
+_STRANGER = (
+    "Access is denied: without a replication password, only the members' own hosts and those in "
+    "restapi.allowlist may give orders to an agent"
+)
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
@@ -24,14 +28,18 @@ Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 @dataclass(slots=True)
 class Access:
     """A reload replaces `rest`. `members` returns the hosts of all known members. Requests for the
-    paths in `signed` need no user and password: they are signed with the cluster's key."""
+    paths in `signed` need no user and password: they are signed with the cluster's key. `unproven`
+    returns the paths at which a signature proves nothing now, because the key is no secret."""
 
     rest: RestSecurity
     members: Callable[[], Iterable[str]]
     signed: frozenset[str] = frozenset()
+    unproven: Callable[[], frozenset[str]] = frozenset
 
     async def refusal(self, request: web.Request) -> web.Response | None:
         """The answer that refuses the request; None if the request may be carried out."""
+        if request.path in self.unproven() and not await self._is_known(request):
+            return web.Response(status=403, text=_STRANGER)
         if request.method in SAFE:
             return None
         rest = self.rest
@@ -54,6 +62,10 @@ class Access:
             text="Access is denied: only the members' own hosts may change something while neither "
             "restapi.authentication nor restapi.allowlist nor restapi.verify_client is given",
         )
+
+    async def _is_known(self, request: web.Request) -> bool:
+        hosts = [*_LOOPBACK, *self.members(), *self.rest.allowlist]
+        return await _is_among(request.remote, hosts)
 
     async def _listed(self, request: web.Request) -> bool:
         members = self.members() if self.rest.allowlist_include_members else ()

@@ -42,6 +42,11 @@ async def read_object(request: web.Request, *, optional: bool = False) -> dict[s
     return cast(dict[str, Any], found)
 
 
+def is_set(body: dict[str, Any], key: str) -> bool:
+    """Whether the body switches this option on, in one of the spellings that Patroni reads."""
+    return str(body.get(key)).lower() in ("true", "on", "yes", "1")
+
+
 async def read_signed(request: web.Request, key: Key, **expected: type) -> dict[str, Any]:
     """The `expected` keys, with values of these types, of the JSON object in a signed request.
     Raises HTTPUnauthorized (401) if the request is not signed with `key`, HTTPBadRequest (400) for

@@ -7,7 +7,7 @@ from typing import Any
 
 from aiohttp import web
 
-from pgregent.api.body import read_object
+from pgregent.api.body import is_set, read_object
 from pgregent.api.conditions import conditions
 from pgregent.api.node import Node
 from pgregent.api.schedule import ScheduledRestart, due_time
@@ -84,11 +84,11 @@ class Maintenance:
         return _answer(200, "restarted successfully")
 
     async def _reinitialize(self, request: web.Request) -> web.Response:
-        await read_object(request, optional=True)
+        asked = await read_object(request, optional=True)
         state = self.node.state
         if refusal := reinitialize_refusal(state):
             return _answer(503, refusal)
-        self.post(Reinitialize())
+        self.post(Reinitialize(is_set(asked, "from_leader")))
         await _until(lambda: not state.reinitializing or state.copy is not None, _BEGIN_S)
         if state.reinitializing or isinstance(state.pg, Clone):
             return _answer(200, "reinitialize started")

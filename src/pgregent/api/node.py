@@ -9,6 +9,7 @@ from pgregent.core.lease import authority_until
 from pgregent.core.publish import serving
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Record
+from pgregent.ports.postgres import KeptSlots
 
 LOOP_STALE_S = 3.0
 """Seconds without an event after which the agent's loop counts as dead; one comes every 50 ms."""
@@ -30,6 +31,7 @@ class Node:
     scope: str
     clock: Callable[[], float]
     server_version: Callable[[], int | None] = lambda: None
+    slots: Callable[[], KeptSlots] = KeptSlots
     synchronous_mode: str = "off"
     maximum_lag: int = 1048576
     ttl: float = 30.0

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from aiohttp import web
 
-from pgregent.api.body import read_signed
+from pgregent.api.body import is_set, read_object, read_signed
 from pgregent.api.signed import ACCEPT_LOSS, REINITIALIZE, REMOVE, RESTART, RESTORE_DCS, SWITCHOVER
 from pgregent.api.status import started_at
 from pgregent.core.accepted_loss import loss_refusal
@@ -71,9 +71,10 @@ class Operate:
 
     async def _reinitialize(self, request: web.Request) -> web.Response:
         asked = await read_signed(request, self._key, incarnation=str)
+        event = Reinitialize(is_set(await read_object(request), "from_leader"))
         if asked["incarnation"] != self._state.me.id:
-            return self._begin(Reinitialize(), "it was cloned again meanwhile")
-        return self._begin(Reinitialize(), reinitialize_refusal(self._state))
+            return self._begin(event, "it was cloned again meanwhile")
+        return self._begin(event, reinitialize_refusal(self._state))
 
     async def _restore(self, request: web.Request) -> web.Response:
         asked = await read_signed(request, self._key, seq=int)

@@ -60,8 +60,6 @@ def _running(node: Node) -> dict[str, Any]:
         found["server_version"] = version
     if postgres.state is PgState.PRIMARY:
         found["xlog"] = {"location": position.lsn if position else 0}
-        if postgres.walsenders:
-            found["replication"] = _replication(node)
     else:
         xlog: dict[str, Any] = {
             "received_location": position.lsn if position else 0,
@@ -73,6 +71,8 @@ def _running(node: Node) -> dict[str, Any]:
         found["xlog"] = xlog
         if node.replication_state is not None:
             found["replication_state"] = node.replication_state
+    if postgres.walsenders:
+        found["replication"] = _replication(node)
     if position is not None:
         found["timeline"] = position.timeline
     return found
@@ -91,7 +91,7 @@ def _replication(node: Node) -> list[dict[str, Any]]:
     names = {member.label.lower(): member.name for member in members}
     rows: list[dict[str, Any]] = []
     for walsender in node.state.postgres.walsenders:
-        waits = walsender.application_name.lower() in labels
+        waits = node.state.is_primary and walsender.application_name.lower() in labels
         own = walsender.application_name
         row: dict[str, Any] = {"application_name": names.get(own.lower(), own)}
         if walsender.user:
@@ -99,7 +99,7 @@ def _replication(node: Node) -> list[dict[str, Any]]:
             row |= {"usename": walsender.user, "client_addr": walsender.client_addr or None}
         if walsender.streaming:
             row["state"] = "streaming"
-        row |= {"sync_state": "quorum" if waits else "async", "sync_priority": int(waits)}
+        row |= {"sync_state": _kind(node) if waits else "async", "sync_priority": int(waits)}
         rows.append(row)
     return rows
 

@@ -19,8 +19,8 @@ _TIMEOUT_S = 86400.0
 @click.option(
     "--from-leader",
     is_flag=True,
-    help="Accepted for patronictl, without effect: a standby tagged `clonefrom` is copied, or else "
-    "the primary.",
+    help="Copy the primary with pg_basebackup, whatever `clonefrom` and `create_replica_methods` "
+    "say.",
 )
 @click.option(
     "--wait", is_flag=True, help="Wait until the copy is complete and the member streams."
@@ -41,17 +41,19 @@ def command(
     if not force and not click.confirm(f"{target.scope}: rebuild {', '.join(members)}?"):
         raise SystemExit(1)
     for name in members:
-        _reinitialize(target, name, statuses.by_node.get(name), wait)
+        _reinitialize(target, name, statuses.by_node.get(name), from_leader, wait)
 
 
-def _reinitialize(target: Target, name: str, before: Mapping[str, Any] | None, wait: bool) -> None:
+def _reinitialize(
+    target: Target, name: str, before: Mapping[str, Any] | None, from_leader: bool, wait: bool
+) -> None:
     from pgregent.api.signed import REINITIALIZE
     from pgregent.cli.operate import ask_agent
 
     if before is None:
         raise Unavailable(f"agent {name}", "it does not answer")
     old = incarnation(before)
-    ask_agent(target, name, REINITIALIZE, {"incarnation": old})
+    ask_agent(target, name, REINITIALIZE, {"incarnation": old, "from_leader": from_leader})
     click.echo(f"{name}: requested")
 
     def is_over(status: Mapping[str, Any]) -> bool:

@@ -14,6 +14,10 @@ from pgregent.config.section import NO_EFFECT, section_in, unknown_keys
 _CLONED = "such a member is cloned, and its old data directory set aside"
 _REWIND = "pg_rewind gets no options of yours"
 _OF_ALL = "what counts is bootstrap.dcs.postgresql.{}, for all members"
+_ASYNCHRONOUS = (
+    "as with Patroni, a new cluster replicates asynchronously, and a failover can lose commits; "
+    'move this key to "bootstrap.dcs.synchronous_mode"'
+)
 
 IN_VAIN: Mapping[str, str] = {
     "bootstrap.users": "no roles are created, as in Patroni since 4.0: create them with SQL, for "
@@ -51,7 +55,8 @@ _DANGEROUS = frozenset(
     for key in keys.split()
 )
 """Without these keys commits could be lost, strangers get in, or clients lose the primary. Who has
-misspelt one, or put it into a wrong section, has to know before the agent starts."""
+misspelt one, or put it into a wrong section, has to know before the agent starts. A misplaced
+`synchronous_mode` only gets a remark: clusters run with such files, asynchronously."""
 
 
 def take_out(document: Document, model: type[BaseModel] = AgentConfig, section: Keys = ()) -> None:
@@ -69,7 +74,9 @@ def take_out(document: Document, model: type[BaseModel] = AgentConfig, section: 
         if dotted(whole) in IN_VAIN:
             document.remark(keys, f"{NO_EFFECT}: {IN_VAIN[dotted(whole)]}")
         elif known is not None and _is_missed(document, known, section):
-            continue
+            if whole[-1] != "synchronous_mode":
+                continue
+            document.remark(keys, f"{NO_EFFECT}: {_ASYNCHRONOUS}")
         else:
             hint = _hint(whole, known, document.at(keys))
             document.remark(keys, f"{NO_EFFECT}: an unknown key, as for Patroni{hint}")

@@ -24,7 +24,7 @@ def worded(document: Document, error: Any, model: type[BaseModel], section: str)
     context: dict[str, Any] = error.get("ctx", {})
     match error["type"]:
         case "across_keys":
-            loc = (*loc, context["key"])
+            loc = (*loc, *context["keys"])
             found = document.at(loc)
             text = f"expected {context['expected']}"
             text = text if found is None else f"found {shown(loc, found)}, {text}"

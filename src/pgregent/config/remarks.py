@@ -30,6 +30,7 @@ def file_warnings(document: Document, config: AgentConfig) -> tuple[Finding, ...
         *_log(document),
         *_tags(document, config),
         *_drill(document, config),
+        *_without_key(document, config),
     ]
     return tuple(sorted(found, key=lambda w: (w.file, w.line)))
 
@@ -93,14 +94,23 @@ def _drill(document: Document, config: AgentConfig) -> Iterator[Finding]:
         yield document.finding(("pgregent", "drill"), text)
 
 
+def _without_key(document: Document, config: AgentConfig) -> Iterator[Finding]:
+    if config.postgresql.authentication.replication.password is None:
+        text = (
+            "no password, so the agents have no key: they trust everybody on the members' hosts "
+            "and in restapi.allowlist; give all members a password, even if pg_hba asks for none"
+        )
+        yield document.finding(("postgresql", "authentication", "replication"), text)
+
+
 def _tags(document: Document, config: AgentConfig) -> Iterator[Finding]:
     for flag, name in (("nofailover", "failover_priority"), ("nosync", "sync_priority")):
         key = ("tags", name)
         if str(document.at(key)) == "0" and document.at(("tags", flag)) in (False, "false"):
             yield document.finding(key, f"{NO_EFFECT}: `{flag}: false` wins over it")
     priority = ("tags", "sync_priority")
-    if document.at(priority) not in (None, 0, 1):
-        text = f"{NO_EFFECT}: only 0 has one, since any standby may confirm a commit"
+    if config.tags.sync_priority > 1 and config.bootstrap.dcs.synchronous_mode == "quorum":
+        text = f"{NO_EFFECT}: with `synchronous_mode: quorum`, any standby may confirm a commit"
         yield document.finding(priority, text)
     if config.tags.nostream and not config.restore_command(config.bootstrap.dcs):
         text = "without a `restore_command` in recovery_conf, this standby gets no WAL"

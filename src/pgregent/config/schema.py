@@ -90,7 +90,7 @@ class Credentials(Section):
     password: Annotated[Secret | None, RELOADED] = Field(
         default=None,
         description="the role's password; it may be missing where pg_hba lets the role in without "
-        "one, but not for `replication`, since the agents derive the cluster's key from it",
+        "one; that of `replication` is also [the agents' key](security.md#the-agents-key)",
     )
     sslmode: Annotated[str | None, choice(*SSL_MODES), RELOADED] = Field(
         default=None, description="whether to use TLS, and what to check, as in libpq"
@@ -132,22 +132,11 @@ class Credentials(Section):
         return {name: str(value) for name, value in given.items()}
 
 
-class Replication(Credentials):
-    """The role of standbys."""
-
-    @model_validator(mode="after")
-    def _has_a_password(self) -> Self:
-        if self.password is None:
-            why = "the agents derive the cluster's key from it, even if pg_hba asks for none"
-            raise mistake("password", f"a password: {why}")
-        return self
-
-
 class Authentication(Section):
     """The roles that the agent uses."""
 
     superuser: Credentials = Field(description="username and password")
-    replication: Replication = Field(description="username and password")
+    replication: Credentials = Field(description="username and password")
     rewind: Credentials | None = Field(
         default=None,
         description="username and password of pg_rewind's role; without it the superuser",
@@ -308,8 +297,8 @@ class Tags(Section):
     )
     sync_priority: Annotated[int, integer(0, 1000)] = Field(
         default=1,
-        description="0 means nosync; other values change nothing, since any standby may confirm a "
-        "commit",
+        description="0 means nosync; with `synchronous_mode: on`, commits wait for this standby "
+        "only while too few standbys with a higher priority stream",
     )
     replicatefrom: Text | None = Field(
         default=None,
@@ -458,6 +447,18 @@ class AgentConfig(Section):
     def _lease_outlasts_the_watchdog(self) -> Self:
         if self.watchdog.mode == "required" and self.pgregent.lease < _LEAST_LEASE:
             raise mistake("watchdog", f"pgregent.lease to be at least {_LEAST_LEASE} s with it")
+        return self
+
+    @model_validator(mode="after")
+    def _has_a_key_if_protected(self) -> Self:
+        rest = self.restapi
+        protected = rest.authentication is not None or rest.verify_client == "optional"
+        if protected and self.postgresql.authentication.replication.password is None:
+            raise mistake(
+                ("postgresql", "authentication", "replication", "password"),
+                "a password: the agents derive the cluster's key from it, and without a key "
+                "anybody on their hosts would get past the checks of `restapi`",
+            )
         return self
 
     @property

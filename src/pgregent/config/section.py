@@ -94,6 +94,7 @@ def unknown_keys(section: type[BaseModel], given: object) -> Iterator[Keys]:
             yield from ((name, *keys) for keys in unknown_keys(inner, value))
 
 
-def mistake(key: str, expected: str) -> PydanticCustomError:
+def mistake(key: str | tuple[str, ...], expected: str) -> PydanticCustomError:
     """A mistake that concerns several keys; reported at `key` of the section that raises it."""
-    return PydanticCustomError("across_keys", "{expected}", {"key": key, "expected": expected})
+    keys = (key,) if isinstance(key, str) else key
+    return PydanticCustomError("across_keys", "{expected}", {"keys": keys, "expected": expected})

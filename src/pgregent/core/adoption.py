@@ -318,6 +318,7 @@ def _take_over(
         system_id=data.system_id,
         terms=(*_past(data.lineage, word.history), last)[-MAX_TERMS:],
         why=why,
+        plain_slots=True,
     )
     durable = replace(own, promoted=data.timeline, promoting=0, stage=Stage.NONE)
     return TakeOver(durable, released.seq if released is not None else 0, register)

@@ -57,7 +57,7 @@ def _end(state: State, register: Register) -> None:
 
 def _claim(state: State, seq: int) -> Register:
     why = f"{state.me.name} creates the cluster"
-    return Register(seq + 1, 0, 0, state.me, (), False, "", (), why)
+    return Register(seq + 1, 0, 0, state.me, (), False, "", (), why, plain_slots=True)
 
 
 def _take_register(state: State) -> None:

@@ -13,7 +13,9 @@ COPY_RETRY = 5.0
 def copied(state: State, register: Register) -> bool:
     """Whether a complete copy that can follow the primary is there; begins one if not. The member
     keeps its own data, and goes on as before, until the copy is complete."""
-    wanted = Copy(register.primary, register.term, copy_source(state, register))
+    wanted = Copy(
+        register.primary, register.term, copy_source(state, register), state.copies_leader
+    )
     if state.copied == wanted:
         return True
     state.copied = None
@@ -26,7 +28,9 @@ def copied(state: State, register: Register) -> bool:
 def copy_source(state: State, register: Register) -> Incarnation:
     """The member whose data directory is copied: a standby that the operator has chosen for this,
     or else the primary."""
-    for name in sorted(state.peers) if not state.copies_primary else ():
+    if state.copies_primary or state.copies_leader:
+        return register.primary
+    for name in sorted(state.peers):
         record = state.told_lately(name)
         if record is not None and record.clone_source and relays(record, register):
             return record.incarnation

@@ -111,11 +111,15 @@ def streams_as(state: State, member: Incarnation) -> frozenset[str]:
     return frozenset(names if state.settings.synchronous else names | {member.name.lower()})
 
 
-def _stalled(state: State, member: Incarnation) -> bool:
+def _unconfirmed_for(state: State, member: Incarnation) -> float:
+    """Seconds for which the member has had WAL to confirm, and has confirmed none."""
     behind = (state.behind.get(name, (0, state.now)) for name in streams_as(state, member))
-    since = min(since for _, since in behind)
+    return state.now - min(since for _, since in behind)
+
+
+def _stalled(state: State, member: Incarnation) -> bool:
     silent = state.now - state.peer(member.name).heard_at
-    return state.now - since >= STALL_LIMIT and silent >= STALL_LIMIT
+    return _unconfirmed_for(state, member) >= STALL_LIMIT and silent >= STALL_LIMIT
 
 
 def streaming_members(state: State) -> frozenset[Incarnation]:
@@ -170,6 +174,11 @@ def desired_rule(state: State) -> tuple[Rule, str]:
     streaming = streaming_members(state)
     streaming -= _without_agent(state, streaming)
     members = set(rule.members) if rule.writer == state.me else set[Incarnation]()
+    spared = {m for m in members | streaming if is_outranked(state, m, streaming)}
+    if state.switchover is not None:
+        spared = {m for m in spared if m.name != state.switchover.candidate}
+    why = [f"{m.name} has a lower sync_priority" for m in sorted(members & spared)]
+    members, streaming = members - spared, streaming - spared
     for member in [m for m in state.missing_since if m in streaming or m not in members]:
         del state.missing_since[member]
     met = len(members & streaming) >= _wanted_k(state, len(members))
@@ -178,10 +187,50 @@ def desired_rule(state: State) -> tuple[Rule, str]:
     left = len(members) + len(new) - len(gone)
     if left < state.settings.minimum_k and (state.server.opened or not _surely_gone(state, gone)):
         gone = []
-    why = [f"{m.name} {'is gone' if _syncs(state, m) else 'is tagged nosync'}" for m in gone]
+    why += [f"{m.name} {'is gone' if _syncs(state, m) else 'is tagged nosync'}" for m in gone]
     why += [f"{m.name} streams" for m in new]
     wanted = make_rule(state, state.me, tuple((members - set(gone)) | streaming))
     return (wanted, " and ".join(why) or "the settings changed")
+
+
+def is_outranked(state: State, member: Incarnation, streaming: frozenset[Incarnation]) -> bool:
+    """Whether enough dependable `streaming` members have a higher sync_priority than `member`."""
+    own = _sync_priority(state, member)
+    above = sum(_sync_priority(state, m) > own and _is_dependable(state, m) for m in streaming)
+    return state.settings.synchronous and above >= state.settings.nodes_wanted_k
+
+
+def reserves(state: State, register: Register) -> list[Record]:
+    """The other running standbys that their low sync_priority keeps out of the rule. The next
+    primary's first rule needs these standbys, or that primary would acknowledge commits alone."""
+    members = register.rule.members if register.rule.k else ()
+    highest = max((_sync_priority(state, m) for m in members), default=0)
+    heard = (state.heard_lately(name) for name in sorted(state.peers))
+    return [
+        record
+        for record in heard
+        if record is not None
+        and record.sync_priority < highest
+        and record.incarnation not in (register.primary, *members)
+        and record.state is PgState.STANDBY
+        and may_count(state, record)
+        and not record.nostream
+    ]
+
+
+def _sync_priority(state: State, member: Incarnation) -> int:
+    if member.name == state.me.name:
+        return state.settings.sync_priority
+    peer = state.peers.get(member.name)
+    return peer.record.sync_priority if peer is not None and peer.record is not None else 1
+
+
+def _is_dependable(state: State, member: Incarnation) -> bool:
+    """Whether this streaming standby confirms commits, and could take over."""
+    record = state.peer(member.name).record
+    if record is None or not record.eligible or (state.dcs_ok and not record.dcs_ok):
+        return False
+    return _unconfirmed_for(state, member) < state.settings.suspect_after
 
 
 def _surely_gone(state: State, members: list[Incarnation]) -> bool:

@@ -148,6 +148,8 @@ class Copy:
     term: int
     of: Incarnation | None = field(default=None, compare=False)
     """Whose data directory is copied; None: that of `source`."""
+    basebackup: bool = False
+    """Whether pg_basebackup makes the copy even where the operator has methods of their own."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,6 +160,8 @@ class Clone:
     source: Incarnation
     term: int
     of: Incarnation | None = field(default=None, compare=False)
+    basebackup: bool = False
+    """See Copy."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -166,6 +166,10 @@ class Restart:
 class Reinitialize:
     """The operator wants this standby to get a new copy of the cluster's data."""
 
+    from_leader: bool = False
+    """Whether pg_basebackup has to copy the primary, whatever `clonefrom` and
+    `create_replica_methods` say."""
+
 
 @dataclass(frozen=True, slots=True)
 class RestoreDcs:

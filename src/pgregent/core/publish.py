@@ -66,6 +66,7 @@ def record_of(state: State) -> Record:
         dcs_lost=state.register_lost,
         eligible=not settings.nofailover and not postgres.replay_paused,
         sync=not settings.nosync,
+        sync_priority=settings.sync_priority,
         priority=state.priority,
         balanced=not settings.noloadbalance,
         answered_ago=answered_ago,

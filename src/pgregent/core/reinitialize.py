@@ -40,7 +40,7 @@ def _not_now(state: State, register: Register) -> str:
     return ""
 
 
-def begin_reinitialize(state: State) -> None:
+def begin_reinitialize(state: State, from_leader: bool) -> None:
     """Begin to reinitialize this member, or announce why not."""
     if refusal := reinitialize_refusal(state):
         state.announce("refused", f"reinitialize: {refusal}")
@@ -48,6 +48,7 @@ def begin_reinitialize(state: State) -> None:
     # A restart may still be waiting to start the data directory that is replaced now.
     end_restart(state, "its data is being replaced")
     state.reinitializing, state.reinitialize_since = True, state.now
+    state.from_leader = from_leader
     state.announce("reinitialize", "the operator asks for a new copy of the primary")
 
 

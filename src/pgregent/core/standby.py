@@ -11,6 +11,7 @@ from pgregent.core.asynchronous import (
     votes_from_disk,
 )
 from pgregent.core.copying import copied, copy_source
+from pgregent.core.durability import reserves
 from pgregent.core.effects import (
     CatchUp,
     Checkpoint,
@@ -48,6 +49,8 @@ TURN = 0.1
 WORD_PATIENCE = 2.0
 """Seconds from the beginning of an election in which the others' votes, and what they know of this
 member's log, come through the DCS if the members do not reach each other."""
+RESERVE_PATIENCE = 0.5
+"""Seconds that an appointment waits for the votes of standbys with a low sync_priority."""
 OPENING_PATIENCE = 2.0
 """Seconds that a stopped member waits for a new primary to open: if they share a machine or its
 disk, recovery here would slow the primary down."""
@@ -354,7 +357,8 @@ def _make_anew(state: State, register: Register, how: Rejoin, because: str) -> N
     rewinds = how is Rejoin.REWIND
     lost_from = _lost_from(state, register)
     of = copy_source(state, register)
-    effect = Rewind(source, term, lost_from) if rewinds else Clone(source, term, of)
+    clone = Clone(source, term, of, state.copies_leader)
+    effect = Rewind(source, term, lost_from) if rewinds else clone
     name = name if rewinds else of.name
     if not do(state, effect):
         state.durable = before
@@ -440,6 +444,8 @@ def try_appoint(state: State, register: Register) -> None:
         turn = WORD_PATIENCE if _may_be_short(state, register, cast) else 0.0
     else:
         turn = TURN * (2 + rank(state, frozenset(cast)))
+    if any(record.incarnation not in cast for record in reserves(state, register)):
+        turn += RESERVE_PATIENCE
     if state.now - state.register_seen_at >= turn:
         why = f"{register.why}; {winner.name} has everything that was acknowledged"
         if counted != register:

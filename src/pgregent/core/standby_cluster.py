@@ -180,7 +180,9 @@ def _source(state: State, register: Register) -> Incarnation | None:
     if state.leads:
         return REMOTE if state.settings.follows else None
     relay = relay_named(state, register)
-    if relay is None or state.heard_lately(relay.incarnation.name) is None or relay.leaving:
+    if relay is None or state.copies_leader:
+        return register.primary
+    if state.heard_lately(relay.incarnation.name) is None or relay.leaving:
         return register.primary
     stays = state.server.upstream == relay.incarnation and state.postgres.streaming
     return relay.incarnation if relay.streaming or stays else register.primary
@@ -231,7 +233,8 @@ def _rewind(state: State, register: Register, because: str) -> None:
 
 def _clone(state: State, register: Register, because: str) -> None:
     if (source := _ready_source(state, register, because)) is not None:
-        _replace_data(state, Clone(source, 0), Stage.CLONE, because)
+        clone = Clone(source, 0, basebackup=state.copies_leader)
+        _replace_data(state, clone, Stage.CLONE, because)
 
 
 def _ready_source(state: State, register: Register, because: str) -> Incarnation | None:
@@ -304,6 +307,7 @@ def _promoted(state: State, register: Register, vote: Vote, newest: int) -> Regi
         system_id=register.system_id,
         terms=(entry,),
         why=why,
+        plain_slots=register.plain_slots,
     )
 
 

@@ -14,8 +14,10 @@ CREATE_LIMIT = 30.0
 
 def following(state: State, register: Register | None, why: str) -> Register:
     """The register of a standby cluster that this member leads."""
-    before = register or Register(0, 0, 0, state.me, (), False, "", ())
-    return led_by(state.me, before.seq + 1, before.round, before.system_id, why)
+    if register is None:
+        return led_by(state.me, 1, 0, "", why)
+    led = led_by(state.me, register.seq + 1, register.round, register.system_id, why)
+    return replace(led, plain_slots=register.plain_slots)
 
 
 def led_by(leader: Incarnation, seq: int, election: int, system_id: str, why: str) -> Register:
@@ -32,6 +34,7 @@ def led_by(leader: Incarnation, seq: int, election: int, system_id: str, why: st
         why=why,
         released=True,
         follows=True,
+        plain_slots=True,
     )
 
 

@@ -282,6 +282,8 @@ class State:
     reinitializing: bool = False
     """The operator wants a new copy of the cluster's data in place of this member's."""
     reinitialize_since: float = float("-inf")
+    from_leader: bool = False
+    """See Reinitialize; this counts only while `reinitializing`."""
     exiting: bool = False
     agent_restart_since: float = float("inf")
     """When this agent began to announce its restart; inf if it does not."""
@@ -344,6 +346,11 @@ class State:
         """Who is promoted of several members with equally long logs: 0, the lowest, if consumers of
         logical slots would miss commits here."""
         return 0 if self.postgres.lacks_slots else self.settings.priority
+
+    @property
+    def copies_leader(self) -> bool:
+        """Whether the operator wants the next copy made from the primary by pg_basebackup."""
+        return self.reinitializing and self.from_leader
 
     @property
     def withdraws(self) -> bool:

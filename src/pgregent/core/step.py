@@ -187,8 +187,8 @@ def _told(
             renew_eligibility(state)
         case Restart(why):
             begin_restart(state, why)
-        case Reinitialize():
-            begin_reinitialize(state)
+        case Reinitialize(from_leader):
+            begin_reinitialize(state, from_leader)
 
 
 def _observed(state: State, postgres: Postgres, effects_done: int) -> None:

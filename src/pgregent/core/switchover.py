@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from pgregent.core.durability import make_rule, with_rule
+from pgregent.core.durability import is_outranked, make_rule, reserves, streaming_members, with_rule
 from pgregent.core.effects import Checkpoint, Clone, Exit, Initdb, Rewind, Stop
 from pgregent.core.events import Switchover
 from pgregent.core.history import MAX_TERMS
@@ -18,6 +18,8 @@ SHUTDOWN_RECORD_SIZE = 1024
 DCS_FRESH = 3.0
 """Seconds for which the DCS counts as reachable after a read that showed the newest register. The
 agent reads it every second."""
+JOIN_LIMIT = 5.0
+"""Seconds that a switchover waits for its candidate to join the rule."""
 HANDOVER_LIMIT = 5.0
 """Seconds after its shutdown that a primary tries to hand over; then the others elect."""
 
@@ -150,6 +152,8 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
         return "its PostgreSQL is being restarted"
     if why := dcs_is_away(state):
         return why
+    if _has_to_join(state, register, asked.candidate):
+        return ""
     able = [record.incarnation.name for record in _able(state)]
     members = [m.name for m in register.rule.members]
     if asked.candidate and asked.candidate not in members + able:
@@ -164,6 +168,17 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
             "reaches the DCS"
         )
     return ""
+
+
+def _has_to_join(state: State, register: Register, name: str) -> bool:
+    """Whether only its low sync_priority keeps this standby from taking over. The primary adds such
+    a candidate to the rule before the switchover."""
+    record = state.heard_lately(name)
+    if record is None or not (record.eligible and record.dcs_ok):
+        return False
+    member, streaming = record.incarnation, streaming_members(state)
+    joined = len(register.rules) == 1 and member in register.rule.members
+    return not joined and member in streaming and is_outranked(state, member, streaming)
 
 
 def _lead_refusal(state: State, register: Register, asked: Switchover) -> str:
@@ -208,7 +223,7 @@ def begin_switchover(state: State, asked: Switchover) -> None:
 
 
 def plan_switchover(state: State, asked: Switchover) -> bool:
-    """Do the next step of the switchover; False once the switchover is over."""
+    """Do the next step of the switchover; False while the primary goes on as usual."""
     register = state.register
     if register is None or not state.is_primary or register.term != asked.term:
         return end_switchover(state, "")
@@ -217,7 +232,12 @@ def plan_switchover(state: State, asked: Switchover) -> bool:
     stopping = isinstance(state.pg, Stop)
     if state.postgres.state is PgState.PRIMARY and not stopping and (why := dcs_is_away(state)):
         return end_switchover(state, why)
+    joins = not state.holding and _has_to_join(state, register, asked.candidate)
     match state.postgres.state:
+        case PgState.PRIMARY if joins:
+            if state.now - state.switchover_since > JOIN_LIMIT:
+                end_switchover(state, f"commits do not wait for {asked.candidate} yet")
+            return False
         case PgState.PRIMARY if candidate(state) is not None or stopping:
             stop_to_hand_over(state, "switchover")
             return True
@@ -278,6 +298,8 @@ def handed_over(state: State, register: Register, heir: Incarnation, end: int) -
     leaves = "leaves and hands over" if state.switchover is None else "hands over (switchover)"
     why = f"{state.me.name} {leaves} to {heir.name}"
     others = tuple(m for m in register.rule.members if m != heir and _stays(state, m))
+    spare = (r.incarnation for r in reserves(state, register) if _has_followed(r, register))
+    others += tuple(m for m in spare if m != heir)
     # The shutdown checkpoint is the last record; the heir's promotion will tell its exact end.
     entry = Term(term, heir, register.term, end + SHUTDOWN_RECORD_SIZE, why, state.epoch)
     return replace(
@@ -289,6 +311,12 @@ def handed_over(state: State, register: Register, heir: Incarnation, end: int) -
         terms=(*register.terms, entry)[-MAX_TERMS:],
         why=why,
     )
+
+
+def _has_followed(record: Record, register: Register) -> bool:
+    """Whether this standby has its WAL of this term from the primary itself."""
+    in_term = record.position is not None and record.position.timeline == register.term
+    return in_term and record.upstream == register.primary.name and not record.relayed
 
 
 def _stays(state: State, member: Incarnation) -> bool:

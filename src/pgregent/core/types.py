@@ -135,6 +135,9 @@ class Register(Stored):
     follows: bool = False
     """This is a standby cluster: it has no term and no primary of its own, and `primary` is the
     member that leads it. It is `released`, too, so that agents of older releases promote nobody."""
+    plain_slots: bool = False
+    """Whether the members' replication slots have Patroni's names. This never changes: a cluster
+    that an older release has created keeps the names that its agents and its users know."""
 
     @property
     def rule(self) -> Rule:
@@ -225,7 +228,7 @@ class PgState(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Walsender:
-    """A row of pg_stat_replication on the primary."""
+    """A row of pg_stat_replication."""
 
     application_name: str
     streaming: bool
@@ -365,6 +368,8 @@ class Record:
     """See Settings."""
     nostream: bool = False
     """See Settings."""
+    sync_priority: int = 1
+    """See Settings."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -389,6 +394,8 @@ class Settings:
     nofailover: bool = False
     priority: int = 1
     nosync: bool = False
+    sync_priority: int = 1
+    """Commits wait for this standby only while too few standbys with a higher priority stream."""
     noloadbalance: bool = False
     relay: str = ""
     """The standby from which this one streams while that is possible; empty: the primary."""

@@ -5,6 +5,8 @@ from typing import Any
 
 from pgregent.api.client import Status, Statuses
 
+Tags = Mapping[str, Any]
+
 
 def why_not_whole(statuses: Statuses) -> str:
     """What the cluster still lacks, in words; "" if it is whole."""
@@ -15,7 +17,9 @@ def why_not_whole(statuses: Statuses) -> str:
         return "automatic failover is paused: `pgregent resume` ends the pause"
     if not best["serving"]:
         return f"no primary takes writes: {best['why']}"
-    members = best["members"]
+    tags = {name: _tags(status) for name, status in statuses.by_node.items()}
+    # No failover needs a standby that only replays the archive.
+    members = [m for m in best["members"] if not tags.get(m["name"], {}).get("nostream")]
     for member in members:
         expected = "running" if member["name"] == best["primary"] else "streaming"
         if member["state"] != expected:
@@ -25,12 +29,24 @@ def why_not_whole(statuses: Statuses) -> str:
     register = best["register"]
     if len(register["rules"]) != 1 or register["electing"]:
         return "the rule for commits is changing"
-    never = sum(_never_synchronous(status or {}) for status in statuses.by_node.values())
-    if len(register["rules"][0]["members"]) < len(members) - 1 - never:
+    standbys = {m["name"]: tags.get(m["name"], {}) for m in members if m["name"] != best["primary"]}
+    named = {member["name"] for member in register["rules"][0]["members"]}
+    if _missed(standbys, named):
         return "a standby is not in the rule for commits yet"
     return "" if best["dcs"]["ok"] else f"the DCS: {best['dcs']['why']}"
 
 
-def _never_synchronous(status: Status) -> bool:
-    tags: Mapping[str, object] = status.get("tags") or {}
-    return bool(tags.get("nosync")) or tags.get("sync_priority") == 0
+def _tags(status: Status | None) -> Tags:
+    return (status or {}).get("tags") or {}
+
+
+def _missed(standbys: Mapping[str, Tags], named: set[str]) -> bool:
+    """Whether the rule, which has the members `named`, lacks a standby that no tag keeps out."""
+    priorities = {name: tags.get("sync_priority", 1) for name, tags in standbys.items()}
+    least = min((priorities[name] for name in named & priorities.keys()), default=1)
+    return any(
+        priorities[name] >= least
+        and not (tags.get("nosync") or tags.get("replicatefrom") in standbys)
+        for name, tags in standbys.items()
+        if name not in named
+    )

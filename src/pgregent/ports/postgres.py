@@ -5,7 +5,7 @@ not known whether it was; the agent looks again either way.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Protocol
 
@@ -34,6 +34,17 @@ class Original:
 
     member: Upstream
     newest: int
+
+
+@dataclass(frozen=True, slots=True)
+class KeptSlots:
+    """The replication slots that an agent keeps on its server."""
+
+    positions: Mapping[str, int] = field(default_factory=dict[str, int])
+    """How far the reader of each slot has come."""
+    of_members: tuple[str, ...] = ()
+    own: str = ""
+    """The slot that other members keep for this member; empty if members have no slots."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,13 +168,17 @@ class PostgresServer(Protocol):
         directory first."""
         ...
 
-    async def copy(self, source: Upstream, of: Original | None = None) -> None:
+    async def copy(
+        self, source: Upstream, of: Original | None = None, basebackup: bool = False
+    ) -> None:
         """Make a copy of `source`, or of a standby in its place, beside the data directory, whose
         server may go on serving reads. Returns at once if there is a complete copy that can follow
-        `source`."""
+        `source`. With `basebackup`, pg_basebackup makes a new copy in any case."""
         ...
 
-    async def clone(self, source: Upstream, of: Original | None = None) -> None:
+    async def clone(
+        self, source: Upstream, of: Original | None = None, basebackup: bool = False
+    ) -> None:
         """Set the data directory aside and put a complete copy in its place. The server has to be
         stopped. Without a complete copy that can follow `source`, this makes one first, as `copy`
         does, or waits for the one that is being made."""
@@ -171,6 +186,10 @@ class PostgresServer(Protocol):
 
     def followed(self) -> Upstream:
         """The server that this standby cluster follows. Raises Unavailable if there is none."""
+        ...
+
+    def name_slots(self, plain: bool) -> None:
+        """Name the members' slots as core.types.Register.plain_slots says, from now on."""
         ...
 
     async def keep_slots(

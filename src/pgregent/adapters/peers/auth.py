@@ -44,9 +44,8 @@ class Hello:
 
 
 def derive_key(secret: str, scope: str) -> bytes:
-    """Derive the channel's key (32 bytes) from the cluster's secret, as HKDF-SHA256 does."""
-    if not secret:
-        raise Refused("the cluster's secret is empty; the peer channel needs one to authenticate")
+    """Derive the channel's key (32 bytes) from the cluster's secret, as HKDF-SHA256 does. With an
+    empty secret everybody can derive the key, and api.access.Access has to keep strangers out."""
     extracted = hmac.digest(_LABEL, secret.encode(), "sha256")
     return hmac.digest(extracted, _LABEL + b"\0" + scope.encode() + b"\x01", "sha256")
 

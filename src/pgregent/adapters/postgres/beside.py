@@ -80,6 +80,13 @@ def forget(config: ServerConfig) -> None:
     render.remove_file(config.state_dir / BEGUN)
 
 
+def reject(config: ServerConfig) -> None:
+    """Mark a complete copy as unfinished, so that the next copy replaces that one."""
+    if complete(config) is not None:
+        render.write_file(config.state_dir / BEGUN, "")
+        render.remove_file(config.state_dir / RECORD)
+
+
 def complete(config: ServerConfig) -> Copied | None:
     """What copy.json says of the copy in `fresh_dir`; None if no complete copy is there."""
     try:

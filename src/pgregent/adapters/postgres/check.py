@@ -209,7 +209,9 @@ async def check_files(config: ServerConfig) -> None:
 
 
 def check_own_login(config: ServerConfig) -> None:
-    """Raise Refused for a pg_hba that keeps the agent out of its own server."""
+    """Raise Refused for a pg_hba that keeps the agent out of its own server, or asks standbys for a
+    password that this member lacks."""
+    _check_replication_password(config)
     user, lines = config.superuser.user, config.pg_hba or DEFAULT_HBA
     known = bool(config.superuser.password)
     if config.use_unix_socket:
@@ -232,6 +234,20 @@ def check_own_login(config: ServerConfig) -> None:
         raise Refused(
             f"pg_hba: it keeps the agent out of its own server, to which it connects at {host} as "
             f"{user}{without}: add the line `{line}`, before any that rejects it"
+        )
+
+
+def _check_replication_password(config: ServerConfig) -> None:
+    # initdb's lines trust the server's own host, which helps no standby.
+    own_host, role = {"127.0.0.1/32", "::1/128"}, config.replication
+    lines = [line for line in config.pg_hba or DEFAULT_HBA if own_host.isdisjoint(line.split())]
+    login = hba.Login(role.user, "replication", None)
+    if role.password or hba.may_log_in(lines, replace(login, has_password=False)):
+        return
+    if hba.may_log_in(lines, login):
+        raise Refused(
+            "postgresql.authentication.replication.password: found none, expected one, because "
+            f"pg_hba asks {role.user} for a password: give all members the same one"
         )
 
 

@@ -19,7 +19,6 @@ from pgregent.adapters.postgres.layout import (
     DEFAULT_PARAMETERS,
     ServerConfig,
     raise_to_primarys,
-    slot_name,
 )
 from pgregent.adapters.postgres.postmaster import remove_stale_pid_file
 from pgregent.adapters.postgres.slot_queries import COPIES_SLOTS
@@ -180,7 +179,7 @@ def write_role(
             label,
             config.replication.options,
         )
-        own = slot_name(config.name) if slot and config.use_slots else ""
+        own = config.slot_of(config.name) if slot and config.use_slots else ""
         role = render.Role(
             upstream=source,
             slot=own if upstream.slot is None else upstream.slot,

@@ -15,7 +15,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 from pgregent.adapters.postgres import archiver, slot_queries, sql, tools, wal
 from pgregent.adapters.postgres.guard_client import guard_runs
-from pgregent.adapters.postgres.layout import ServerConfig, slot_name
+from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.postmaster import (
     PID_FILE_COPY,
     empty_data_directory,
@@ -63,7 +63,7 @@ async def look(config: ServerConfig) -> Look:
         _lineage(config, status.timeline),
         followed,
     )
-    return Look(data, tuple(name for slot, name in users.items() if slot == slot_name(name)))
+    return Look(data, tuple(name for slot, name in users.items() if slot == config.slot_of(name)))
 
 
 @contextlib.asynccontextmanager

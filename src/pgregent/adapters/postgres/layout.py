@@ -117,7 +117,9 @@ class ServerConfig:
     """What creates a new cluster from a backup; None: initdb creates an empty one."""
     post_bootstrap: tuple[str, ...] = ()
     use_slots: bool = True
-    permanent_slots: frozenset[str] = frozenset()
+    plain_slots: bool = True
+    """See core.types.Register."""
+    physical_slots: frozenset[str] = frozenset()
     """Physical slots that pgregent keeps although they belong to no member."""
     decoding_slots: Mapping[str, DecodingSlot] = field(default_factory=dict[str, DecodingSlot])
     """Logical slots that pgregent keeps, by name."""
@@ -162,7 +164,7 @@ class ServerConfig:
             pg_ident=new.pg_ident,
             custom_conf=new.custom_conf,
             use_slots=new.use_slots,
-            permanent_slots=new.permanent_slots,
+            physical_slots=new.physical_slots,
             decoding_slots=new.decoding_slots,
             ignored_slots=new.ignored_slots,
             slot_ttl=new.slot_ttl,
@@ -174,6 +176,19 @@ class ServerConfig:
             stop_timeout=new.stop_timeout,
             start_timeout=new.start_timeout,
         )
+
+    def slot_of(self, member: str) -> str:
+        """The name of the physical slot through which a member streams."""
+        plain = plain_slot(member)
+        if self.plain_slots or plain[:50] == member:
+            return plain
+        return f"{plain[:50]}_{hashlib.sha256(member.encode()).hexdigest()[:8]}"
+
+    @property
+    def permanent_slots(self) -> frozenset[str]:
+        """The operator's physical slots that this member keeps. Nobody would read from a member's
+        own slot on that member."""
+        return self.physical_slots - {self.slot_of(self.name)}
 
     def as_started(self) -> "ServerConfig":
         """This configuration with the config_dir, address and port that the running server was
@@ -312,12 +327,9 @@ class ServerConfig:
         }
 
 
-def slot_name(member: str) -> str:
-    """The physical slot of a member: Patroni's rule, and a hash where two names would collide."""
-    plain = "".join(c if c.isascii() and c.isalnum() else "_" for c in member.lower())[:50]
-    if plain == member:
-        return plain
-    return f"{plain}_{hashlib.sha256(member.encode()).hexdigest()[:8]}"
+def plain_slot(member: str) -> str:
+    """The name that Patroni gives to a member's slot."""
+    return re.sub("[^a-z0-9]", "_", member.lower())
 
 
 def needed_by_standbys(control: ControlData) -> dict[str, int]:

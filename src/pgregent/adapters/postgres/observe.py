@@ -322,12 +322,7 @@ class Observer:
             PgState.PRIMARY,
             position=Position(status.timeline, status.flush_lsn),
             replay_lsn=status.flush_lsn,
-            walsenders=tuple(
-                Walsender(
-                    w.application_name, w.state == "streaming", w.flush_lsn, w.user, w.client_addr
-                )
-                for w in status.walsenders
-            ),
+            walsenders=_walsenders(status),
             names=status.synchronous_standby_names,
             system_id=str(status.system_identifier),
             started_at=status.started_at,
@@ -345,6 +340,7 @@ class Observer:
             upstream_timeline=receiver.received_timeline if receiver is not None else 0,
             replay_paused=status.replay_paused,
             outgrown=self._outgrown,
+            walsenders=_walsenders(status),
             system_id=str(status.system_identifier),
             newest_history=wal.newest_history(self.config.data_dir),
             started_at=status.started_at,
@@ -387,3 +383,10 @@ class Observer:
             return Position(timeline, lsn)
         whole = whole_until(data_dir, timeline, replayed, lsn, most)
         return Position(wal.wal_timeline_at(data_dir, whole) or status.timeline, whole)
+
+
+def _walsenders(status: sql.PgStatus) -> tuple[Walsender, ...]:
+    return tuple(
+        Walsender(w.application_name, w.state == "streaming", w.flush_lsn, w.user, w.client_addr)
+        for w in status.walsenders
+    )

@@ -36,10 +36,14 @@ class Replacement:
         self._replaced(config, aside)
         return system_id
 
-    async def copy(self, config: ServerConfig, source: Upstream, of: Original | None) -> None:
+    async def copy(
+        self, config: ServerConfig, source: Upstream, of: Original | None, *, reuse: bool = True
+    ) -> None:
         """Make a copy that can follow `source` beside this member's data directory, whose server
-        may run."""
+        may run. Without `reuse`, an earlier copy does not count."""
         async with self._one:
+            if not reuse:
+                await asyncio.to_thread(beside.reject, config)
             await self._copy(config, source, of)
 
     async def clone(

@@ -39,7 +39,7 @@ from pgregent.adapters.postgres.guard_client import (
     Started,
 )
 from pgregent.adapters.postgres.idle_slots import IdleSlots
-from pgregent.adapters.postgres.layout import ServerConfig, slot_name
+from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.observe import Observer
 from pgregent.adapters.postgres.postmaster import remember_pid_file
 from pgregent.adapters.postgres.probe import probe
@@ -48,7 +48,7 @@ from pgregent.adapters.postgres.side_work import SideWork
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
 from pgregent.core.types import PgState, Postgres
-from pgregent.ports.postgres import Answer, OnExit, Original, Upstream
+from pgregent.ports.postgres import Answer, KeptSlots, OnExit, Original, Upstream
 
 ARCHIVER_PATIENCE = 0.2
 """Seconds that a fast shutdown may take before its archiver is looked at, and between looks."""
@@ -125,6 +125,7 @@ class LocalServer:
         self.wants_restart: Callable[[str], None] = lambda why: None
         """Called with a reason when the running standby has to be started again."""
         self._idle_slots = IdleSlots()
+        self.kept_slots = KeptSlots()
         self._standby_slots = standby_slots.StandbySlots(self._files)
         self._thread = ThreadPoolExecutor(1, "files")
         self._open_to_clients: bool | None = None
@@ -674,6 +675,10 @@ class LocalServer:
             raise Unavailable("postgres", "the dynamic configuration has no standby_cluster")
         return Upstream(FOLLOWED, found.host, found.port, slot=found.slot)
 
+    def name_slots(self, plain: bool) -> None:
+        """See the port."""
+        self.config = replace(self.config, plain_slots=plain)
+
     async def keep_slots(
         self,
         members: tuple[str, ...],
@@ -685,8 +690,9 @@ class LocalServer:
         async with self._observer.connection() as conn:
             of_members = slots.OfMembers(members, fed, relayed)
             missing = await slots.keep(conn, self.config, of_members, self._files)
+            self.kept_slots = await slots.kept(conn, self.config, members)
             if self._role[2] is not None:
-                await self._idle_slots.drop(conn, self.config, set(map(slot_name, fed)))
+                await self._idle_slots.drop(conn, self.config, set(map(self.config.slot_of, fed)))
         await slots.create_decoding_slots(self.config, self._files, missing)
         source = self._role[2]
         if source is None:
@@ -716,14 +722,21 @@ class LocalServer:
             self._on_set_aside(kept, size)
         await copies.rewind(self.config, self._files, source)
 
-    async def copy(self, source: Upstream, of: Original | None = None) -> None:
+    async def copy(
+        self, source: Upstream, of: Original | None = None, basebackup: bool = False
+    ) -> None:
         """See the port."""
-        await self._replacement.copy(self.config, source, of)
+        await self._replacement.copy(self._copying(basebackup), source, of, reuse=not basebackup)
 
-    async def clone(self, source: Upstream, of: Original | None = None) -> None:
+    async def clone(
+        self, source: Upstream, of: Original | None = None, basebackup: bool = False
+    ) -> None:
         """See the port."""
 
         async def stop_others() -> None:
             await self._end_foreign(await self._connect_guard())
 
-        await self._replacement.clone(self.config, source, of, stop_others)
+        await self._replacement.clone(self._copying(basebackup), source, of, stop_others)
+
+    def _copying(self, basebackup: bool) -> ServerConfig:
+        return replace(self.config, replica_methods=()) if basebackup else self.config

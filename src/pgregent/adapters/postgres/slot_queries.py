@@ -32,6 +32,7 @@ class DecodingSlot:
     lost: bool
     failover: bool
     synced: bool
+    restart_lsn: int
 
 
 async def slots(conn: sql.Connection, *, timeout: float = 1.0) -> tuple[Slot, ...]:
@@ -48,6 +49,17 @@ async def slots(conn: sql.Connection, *, timeout: float = 1.0) -> tuple[Slot, ..
         )
         for row in rows
     )
+
+
+async def positions(conn: sql.Connection, *, timeout: float = 1.0) -> dict[str, int]:
+    """How far the reader of each permanent slot has come. Raises Unavailable."""
+    rows = await sql.fetch(
+        conn,
+        "SELECT slot_name, coalesce(confirmed_flush_lsn, restart_lsn) AS lsn"
+        " FROM pg_replication_slots WHERE NOT temporary",
+        timeout=timeout,
+    )
+    return {row["slot_name"]: sql.lsn_of(row["lsn"]) for row in rows if row["lsn"]}
 
 
 async def slot_users(conn: sql.Connection, *, timeout: float = 1.0) -> dict[str, str]:
@@ -106,7 +118,7 @@ async def decoding_slots(conn: sql.Connection, *, timeout: float = 1.0) -> dict[
         "SELECT slot_name, database, active, confirmed_flush_lsn, wal_status = 'lost' AS lost,"
         " coalesce((to_jsonb(s) ->> 'conflicting')::bool, false) AS conflicting,"
         " coalesce((to_jsonb(s) ->> 'failover')::bool, false) AS failover,"
-        " coalesce((to_jsonb(s) ->> 'synced')::bool, false) AS synced"
+        " coalesce((to_jsonb(s) ->> 'synced')::bool, false) AS synced, restart_lsn"
         " FROM pg_replication_slots s WHERE slot_type = 'logical' AND NOT temporary",
         timeout=timeout,
     )
@@ -119,6 +131,7 @@ async def decoding_slots(conn: sql.Connection, *, timeout: float = 1.0) -> dict[
             bool(row["lost"]) or row["conflicting"],
             row["failover"],
             row["synced"],
+            sql.lsn_of(row["restart_lsn"]),
         )
         for row in rows
     }

@@ -8,9 +8,10 @@ from dataclasses import dataclass, field
 
 from pgregent.adapters.postgres import slot_files, slot_queries, sql, wal
 from pgregent.adapters.postgres.copies import Files
-from pgregent.adapters.postgres.layout import DecodingSlot, ServerConfig, slot_name
+from pgregent.adapters.postgres.layout import DecodingSlot, ServerConfig
 from pgregent.adapters.postgres.wal import SEGMENT_SIZE
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.postgres import KeptSlots
 
 log = logging.getLogger("pgregent")
 
@@ -26,7 +27,7 @@ async def begin(
         return
     try:
         async with connection() as conn:
-            for name in map(slot_name, standbys):
+            for name in map(config.slot_of, standbys):
                 await slot_queries.create_slot(conn, name)
     except (Refused, Unavailable) as error:
         # `keep` tries again soon. The promotion itself is complete.
@@ -62,7 +63,8 @@ async def keep(
     """Do what ports.postgres.PostgresServer.keep_slots says, but for the operator's logical slots:
     returns those that a primary lacks. Raises Refused, Unavailable."""
     await _drop_unwanted(conn, config, files)
-    of_members, fed = set(map(slot_name, told.members)), set(map(slot_name, told.fed))
+    relayed = {config.slot_of(member): lsn for member, lsn in told.relayed.items()}
+    of_members, fed = set(map(config.slot_of, told.members)), set(map(config.slot_of, told.fed))
     have = {s.name: s for s in await slot_queries.slots(conn)}
     idle = {s.name for s in have.values() if not s.active}
     others = set(have) - config.permanent_slots - config.ignored_slots
@@ -73,7 +75,7 @@ async def keep(
             await slot_queries.drop_slot(conn, name)
         for name in sorted(fed - set(have)) if config.use_slots else ():
             await slot_queries.create_slot(conn, name)
-        await _advance(conn, told.relayed, {n: have[n].restart_lsn for n in idle & fed})
+        await _advance(conn, relayed, {n: have[n].restart_lsn for n in idle & fed})
         return frozenset()
     if not have.keys() - config.permanent_slots and status.timeline in await files(
         wal.history_files, config.data_dir
@@ -86,7 +88,7 @@ async def keep(
         await slot_queries.drop_slot(conn, name)
     for name in sorted((wanted - set(have)) | lost):
         await slot_queries.create_slot(conn, name)
-    await _advance(conn, told.relayed, {n: have[n].restart_lsn for n in idle & wanted - lost})
+    await _advance(conn, relayed, {n: have[n].restart_lsn for n in idle & wanted - lost})
     if not config.decoding_slots or not await slot_queries.decodes(conn):
         return frozenset()  # wal_level may wait for a restart.
     return frozenset(
@@ -94,14 +96,25 @@ async def keep(
     )
 
 
+async def kept(conn: sql.Connection, config: ServerConfig, members: tuple[str, ...]) -> KeptSlots:
+    """The slots that this server keeps for `members` and for the operator. Raises Unavailable."""
+    of_members = set(map(config.slot_of, members))
+    wanted = of_members | config.permanent_slots | config.decoding_slots.keys()
+    found = {
+        name: at for name, at in (await slot_queries.positions(conn)).items() if name in wanted
+    }
+    own = config.slot_of(config.name) if config.use_slots else ""
+    return KeptSlots(found, tuple(sorted(of_members & found.keys())), own)
+
+
 async def _advance(
     conn: sql.Connection, relayed: Mapping[str, int], idle: Mapping[str, int]
 ) -> None:
     """Keep no more WAL for members that may stream from elsewhere than they need next. `idle` are
     slots that are not in use, and from where on each keeps WAL."""
-    for member, position in relayed.items():
-        if 0 < idle.get(slot_name(member), position) < position:
-            await slot_queries.advance(conn, slot_name(member), position)
+    for slot, position in relayed.items():
+        if 0 < idle.get(slot, position) < position:
+            await slot_queries.advance(conn, slot, position)
 
 
 async def create_decoding_slots(

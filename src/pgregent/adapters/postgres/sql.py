@@ -682,7 +682,8 @@ async def ensure_role(
     timeout: float = 5.0,
 ) -> None:
     """Create the role; or give an existing one this password and the attributes that it lacks. Its
-    other attributes stay, since the role of an adopted cluster may need them.
+    other attributes stay, since the role of an adopted cluster may need them, and so does its
+    password if `credentials` has none.
 
     The server sees a SCRAM verifier only. Waits for synchronous standbys like any commit.
     Raises Refused, Unavailable.
@@ -696,11 +697,11 @@ async def ensure_role(
         (credentials.user,),
         timeout=timeout,
     )
-    statement = sql.SQL("{verb} ROLE {name} LOGIN {repl} PASSWORD {verifier}").format(
+    statement = sql.SQL("{verb} ROLE {name} LOGIN {repl} {password}").format(
         verb=sql.SQL("ALTER" if found else "CREATE"),
         name=sql.Identifier(credentials.user),
         repl=sql.SQL("REPLICATION" if replication else ""),
-        verifier=sql.Literal(verifier),
+        password=sql.SQL("PASSWORD {}").format(verifier) if credentials.password else sql.SQL(""),
     )
     # Not even the verifier may get into the server's log.
     await fetch(conn, _QUIET, timeout=timeout)

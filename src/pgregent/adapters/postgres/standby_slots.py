@@ -15,7 +15,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import restored, slot_files, slot_queries, sql, wal
 from pgregent.adapters.postgres.copies import Files
-from pgregent.adapters.postgres.layout import ServerConfig, slot_name
+from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.render import fsync_dir, refusal, write_file
 from pgregent.adapters.postgres.slot_queries import COPIES_SLOTS
 from pgregent.adapters.postgres.wal import SEGMENT_SIZE
@@ -84,9 +84,10 @@ class StandbySlots:
             await self._files(slot_files.note_made, config, wanted)
             own = await _log_in(config)
             try:
+                oldest = min(await self._files(wal.newest_segments, config.data_dir), default=0)
                 async with restored.visit(config, source) as primary:
                     await _copy_physical(own, primary.conn, config, primary.name)
-                    missing = await _keep_decoding(own, primary.conn, config)
+                    missing = await _keep_decoding(own, primary.conn, config, oldest)
                     self._whole = not missing
                     if config.major >= COPIES_SLOTS:
                         await self._hasten(own, primary.conn, missing)
@@ -272,7 +273,7 @@ async def _copy_physical(
     and a copy from its time as a standby would never move on."""
     there = {s.name: s for s in await slot_queries.slots(primary)}
     here = {s.name: s for s in await slot_queries.slots(own)}
-    if (left := slot_name(source)) in config.permanent_slots & here.keys() - there.keys():
+    if (left := config.slot_of(source)) in config.permanent_slots & here.keys() - there.keys():
         await slot_queries.drop_idle(own, left)
     for name in sorted(config.permanent_slots & there.keys()):
         if name not in here:
@@ -282,16 +283,19 @@ async def _copy_physical(
 
 
 async def _keep_decoding(
-    own: sql.Connection, primary: sql.Connection, config: ServerConfig
+    own: sql.Connection, primary: sql.Connection, config: ServerConfig, oldest: int
 ) -> frozenset[str]:
-    """Look after the logical slots; returns those that are not here yet."""
+    """Look after the logical slots; returns those that are not here yet. `oldest` is the number of
+    this standby's oldest WAL segment."""
     there = await slot_queries.decoding_slots(primary)
     here = await slot_queries.decoding_slots(own)
     native = config.major >= COPIES_SLOTS
     for name, slot in [*here.items()]:
         # A former primary's failover slot keeps PostgreSQL from copying the new primary's.
         left = slot.failover and not slot.synced
-        useless = left if native else slot.lost and name in config.decoding_slots
+        # Patroni copies a slot without its WAL, and PostgreSQL does not call such a copy lost.
+        lost = slot.lost or slot.restart_lsn // SEGMENT_SIZE < oldest
+        useless = left if native else lost and name in config.decoding_slots
         if useless and not slot.active:
             await slot_queries.drop_slot(own, name)
             del here[name]
@@ -317,7 +321,7 @@ async def _hold(config: ServerConfig, held: list[sql.Connection]) -> None:
     try:
         with suppress(Refused, Unavailable):
             while time.monotonic() < until:
-                if await slot_queries.protects_catalogs(held[0], slot_name(config.name)):
+                if await slot_queries.protects_catalogs(held[0], config.slot_of(config.name)):
                     break
                 await asyncio.sleep(POLL)
     finally:

@@ -7,7 +7,6 @@ from pathlib import Path
 import click
 
 from pgregent.adapters.postgres import parameter_changes, patroni_files, render
-from pgregent.adapters.postgres.layout import slot_name
 from pgregent.cli.patroni.plan import Planned, planned
 from pgregent.cli.patroni.scope import named, open_scope, patronis_config
 from pgregent.config.load import read
@@ -60,7 +59,7 @@ def _lost(plan: Planned) -> Iterator[str]:
 
 
 def _others(plan: Planned) -> Iterator[str]:
-    name = plan.server.name
     yield "PostgreSQL restarts once, when its agent starts"
-    if slot_name(name) != name and plan.server.use_slots:
-        yield f"it streams through the slot {slot_name(name)}"
+    if plan.synchronous:
+        yield "pg_stat_replication shows standbys as NAME@ID, with the sync_state quorum"
+        yield "any standby may confirm a commit, unless `nosync` or `sync_priority` excludes it"

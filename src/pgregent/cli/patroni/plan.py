@@ -36,6 +36,7 @@ class Planned:
     """The members that stream from here."""
     ended: frozenset[str]
     """The members whose Patroni has ended, though their keys are still in the DCS."""
+    synchronous: bool
 
     @property
     def role(self) -> str:
@@ -63,7 +64,8 @@ async def planned(scope: Scope, *, patroni_runs: bool = False) -> Planned:
         changed = {**changed, "pause": None}
     told = replace(told, running=running)
     plan = _plan(scope, dynamic.dcs, told, seen.data, own, patroni_runs=patroni_runs)
-    return Planned(plan, server, changed, dynamic.warnings, seen.standbys, gone)
+    synchronous = dynamic.dcs.synchronous_mode != "off"
+    return Planned(plan, server, changed, dynamic.warnings, seen.standbys, gone, synchronous)
 
 
 def _in_force(scope: Scope) -> bool:

@@ -1,0 +1,27 @@
+"""`sync_priority` chooses the standby that PostgreSQL waits for."""
+
+from pathlib import Path
+
+from tests.cluster.site import Site
+
+CONFIRMS = """SELECT slot_name::text FROM pg_stat_replication
+JOIN pg_replication_slots ON pid = active_pid WHERE sync_state <> 'async'"""
+
+
+def test_commits_wait_for_the_preferred_standby(bin_dir: Path) -> None:
+    tags = {"pg-3": {"sync_priority": 2}}
+    with Site(bin_dir, ("pg-1", "pg-2", "pg-3"), {"synchronous_mode": True}, tags) as site:
+        site.start("pg-1").wait_for("/primary")
+        site.start("pg-2").wait_for("/sync", "pg-2")
+        site.start("pg-3").wait_sql("pg-1", CONFIRMS, [("pg_3",)])
+
+        site.kill("pg-3")
+        site.wait_sql("pg-1", CONFIRMS, [("pg_2",)])
+        site.sql("pg-1", "CREATE TABLE rows AS SELECT 1 AS i")
+        site.start("pg-3").wait_sql("pg-1", CONFIRMS, [("pg_3",)])
+
+        switched = site.cli("switchover", "--candidate", "pg-2", "--force")
+        assert switched.code == 0, switched.message
+        site.wait_for("/async", "pg-1")
+        site.wait_sql("pg-2", CONFIRMS, [("pg_3",)])
+        assert site.sql("pg-2", "SELECT i FROM rows") == [(1,)]
