@@ -22,6 +22,7 @@ LONGEST = (
     "cluster/test_services.py",
     "cluster/test_smoke.py",
     "cluster/test_releases.py",
+    "patroni/test_adopt_five.py",
     "patroni/test_adopt.py",
     "patroni/test_overtaken.py",
     "conformance/test_dcs_etcd.py",
