@@ -60,6 +60,14 @@ def test_all_mistakes_of_all_files_are_said(tmp_path: Path) -> None:
     assert f"cannot read the configuration {missing}" in done.stderr
 
 
+def test_a_pg_hba_that_keeps_standbys_out_is_the_first_warning(tmp_path: Path) -> None:
+    done = check(
+        variant(tmp_path, "\npostgresql:", "\npostgresql:\n pg_hba: [host all all all md5]")
+    )
+    assert done.exit_code == 0, done.output
+    assert "lets replicator in from no other host" in done.stdout.split("  warning: ")[1]
+
+
 def test_what_an_agent_would_refuse_is_refused(tmp_path: Path) -> None:
     done = check(variant(tmp_path, "wal_level: replica", "fsync: off"))
     assert done.exit_code == 2

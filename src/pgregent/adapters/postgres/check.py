@@ -120,7 +120,7 @@ async def check_configuration(config: ServerConfig, before: ServerConfig | None 
 
 
 async def complaints(config: ServerConfig, *, on_its_host: bool) -> list[str]:
-    """All that `check_configuration` has to refuse, not only the first of it. `on_its_host`: the
+    """All that an agent refuses at its start, not only the first of it. `on_its_host`: the
     directories that the configuration names are on this machine."""
     config = without(config, await unknown_parameters(config))
     found: list[str] = []
@@ -133,8 +133,6 @@ async def complaints(config: ServerConfig, *, on_its_host: bool) -> list[str]:
             await check_files(config)
         else:
             check_own_login(config)
-    with _noting(found):
-        check_members_login(config)
     wrong_values: list[str] = []
     with _noting(wrong_values):
         await check_values(config)

@@ -48,6 +48,7 @@ def examine(file: str, environ: Mapping[str, str]) -> Examined:
             said = asyncio.run(check.complaints(server, on_its_host=on_its_host))
             unknown = asyncio.run(check.unknown_parameters(server))
             remarks += (_unknown(found.document, name) for name in sorted(unknown))
+            remarks[:0] = _keeps_members_out(found.document, server)
             if on_its_host and (lacking := lacks_watchdog(config)):
                 remarks.append(found.document.finding(("watchdog", "device"), lacking))
         except Refused as refused:
@@ -70,6 +71,14 @@ def _server(config: AgentConfig) -> tuple[ServerConfig, bool, str]:
         return server_of(config, dcs, bin_dir, None), False, tried
     server = server_of(config, dcs, bin_dir, custom_conf_of(config))
     return server, True, "would start with these settings"
+
+
+def _keeps_members_out(document: Document, server: ServerConfig) -> Iterator[Finding]:
+    """An agent starts with such a pg_hba, as Patroni does: a single member needs no more."""
+    try:
+        check.check_members_login(server)
+    except Refused as refused:
+        yield _placed(document, str(refused), 0)
 
 
 def _unknown(document: Document, name: str) -> Finding:

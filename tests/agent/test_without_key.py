@@ -1,0 +1,22 @@
+"""Without a replication password everybody can sign, so an agent looks at who asks."""
+
+from typing import Any, cast
+
+from pgregent.adapters.peers.channel import PATH
+from pgregent.agent import wiring
+from pgregent.api.signed import SIGNED
+from pgregent.config.load import check_config
+from pgregent.ports.keyring import Keyring
+from tests.config.test_load import MINIMAL
+
+
+def test_signatures_prove_nothing_while_the_public_key_is_accepted() -> None:
+    with_password, _ = check_config(MINIMAL)
+    without, _ = check_config(MINIMAL.replace(", password: s3cret-two", ""))
+    assert with_password is not None and without is not None
+    key = Keyring(wiring._key(with_password), lambda: None)
+    access = wiring._access(with_password, cast(Any, None), key, [])
+    assert access.unproven() == frozenset()
+    for config in (without, with_password):
+        key.renew(wiring._key(config))
+        assert access.unproven() == SIGNED | {PATH}
