@@ -184,8 +184,8 @@ MUTANTS: tuple[Mutant, ...] = (
         old="not streams_as(state, record.incarnation) & labels",
         new="not labels",
         why="The rule keeps one that confirms nothing.",
-        caught_by=RULE_STORIES + "test_standby_dies_and_writes_go_on",
-        says="n3 leaves the rule",
+        caught_by=RULE_STORIES + "test_a_standby_without_a_walsender_does_not_count",
+        says="n3 counts",
     ),
     # Elections
     Mutant(
@@ -228,7 +228,7 @@ MUTANTS: tuple[Mutant, ...] = (
         new="term = 1 + newest",
         why="Two timelines with one number.",
         caught_by=ELECTIONS + "test_one_promoted_by_hand_is_not_appointed",
-        says="timeline 2 is on n2's disk",
+        says="S1: n2 opens",
     ),
     Mutant(
         name="a log of a timeline that it cannot have",
@@ -299,8 +299,8 @@ MUTANTS: tuple[Mutant, ...] = (
 names = {h.name for h in holders}
         return sum(m.name in names for m in self.members)""",
         why="Restored from a backup, it has not what the member acknowledged.",
-        caught_by=ELECTIONS + "test_one_made_anew_from_a_backup_counts_for_nothing",
-        says="S1: n2 opens",
+        caught_by=ELECTIONS + "test_a_namesake_satisfies_no_rule",
+        says="the name counts",
     ),
     Mutant(
         name="a writer re-created under its name counted",
@@ -433,7 +433,7 @@ names = {h.name for h in holders}
         new="else:",
         why="Its server may be frozen since.",
         caught_by=ELECTIONS + "test_an_office_is_not_taken_back_without_an_answer_of_its_server",
-        says="assert not True",
+        says="n1 gives way",
     ),
     Mutant(
         name="a handover to one that has not everything",
@@ -824,18 +824,11 @@ state.read_at = state.now
         says="cp /nowhere",
     ),
     Mutant(
-        name="barrier on an old connection",
-        file="adapters/postgres/server.py",
-        old="""\
-        result = await sql.barrier(
-            self.config.local, self.config.superuser, names=names, timeout=BARRIER_TIMEOUT
-        )
-""",
-        new="""\
-        async with self._observer.connection() as conn:
-            result = await sql._barrier(conn, names, [], BARRIER_TIMEOUT)
-""",
-        why="It was made with the operator's settings, under which no commit waits.",
+        name="barrier with the operator's synchronous_commit",
+        file="adapters/postgres/sql.py",
+        old='    "synchronous_commit": "on",\n',
+        new="",
+        why="The barrier may wait for no standby.",
         caught_by=REAL + "test_a_barrier_waits_also_where_the_operators_sessions_do_not",
         says="DID NOT RAISE",
     ),
@@ -902,9 +895,8 @@ state.read_at = state.now
         old="max([newest, *(v.newest_history for v in cast.values())])",
         new="max(newest, vote.newest_history)",
         why="Two timelines with one number, and the longer one is not the newer one.",
-        caught_by=READER
-        + "test_a_number_on_the_disk_of_one_that_is_not_appointed_is_not_given_again",
-        says="S1: ",
+        caught_by=ELECTIONS + "test_a_term_is_above_the_timelines_of_all_voters",
+        says="n3 has timeline 4",
     ),
     Mutant(
         name="a turn counted from the newest suspicion",
@@ -920,9 +912,9 @@ state.read_at = state.now
         file="core/answers.py",
         old="state.server = ServerLife()",
         new="state.server = ServerLife(vote=state.server.vote)",
-        why="The server is not started again, and the election has no end.",
+        why="The others may appoint a member whose server is dead.",
         caught_by=READER + "test_a_voter_whose_server_dies_votes_again",
-        says="not within 10.0 s: n2 serves",
+        says="a dead server votes",
     ),
     Mutant(
         name="every rule asked when the register is lost",

@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from pgregent.core.effects import WriteRegister
-from pgregent.core.election import cancel, elect
+from pgregent.core.election import appoint, cancel, elect
 from pgregent.core.state import State
-from pgregent.core.types import Stage, Term
+from pgregent.core.types import Incarnation, Position, Rule, Stage, Term, Vote
 from tests.stories.story import Story
 
 ALIVE = "is alive and stays primary"
@@ -293,3 +293,19 @@ def test_one_that_leaves_is_not_appointed_for_what_it_voted() -> None:
     story["n2"].start_agent()
     story["n1"].start_agent()
     story.well(60)
+
+
+def test_a_namesake_satisfies_no_rule() -> None:
+    rule = Rule(Incarnation("n1", "a"), 1, (Incarnation("n2", "b"),))
+    assert rule.satisfied_by(frozenset(rule.members))
+    assert not rule.satisfied_by(frozenset({Incarnation("n2", "c")})), "the name counts"
+
+
+def test_a_term_is_above_the_timelines_of_all_voters() -> None:
+    story = Story()
+    agent, register = story["n2"].agent, elect(story.register, "n1 is dead")
+    assert agent is not None
+    n2, n3 = register.rule.members
+    vote = Vote(register.round, Position(1, 100), newest_history=0, eligible=True)
+    cast = {n2: vote, n3: replace(vote, newest_history=4)}
+    assert appoint(agent.state, register, n2, cast, "").term == 5, "n3 has timeline 4"

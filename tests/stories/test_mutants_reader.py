@@ -156,7 +156,10 @@ def test_a_voter_whose_server_dies_votes_again() -> None:
     story.until("n2 votes", lambda: state.server.vote is not None, 3.0)
     server = story["n2"].server
     assert server is not None
+    life = state.server
     server.die("killed")
+    story.until("n2's agent notices", lambda: state.server is not life, 1.0)
+    assert state.server.vote is None, "a dead server votes"
     story.run(2.0)
     story.dcs.away = False
     story.primary_is("n2", within=10.0)

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from pgregent.core.durability import streaming_members
 from tests.stories.story import Story
 
 
@@ -220,3 +221,13 @@ def test_a_strict_new_primary_waits_for_standbys_that_are_slow_to_turn(seed: int
     story["n1"].start_agent()
     others = [name for name in story.cluster.nodes if name != successor]
     story.until("another serves", lambda: any(map(story.serves, others)), 10.0)
+
+
+def test_a_standby_without_a_walsender_does_not_count() -> None:
+    """The last record of a dead standby still says that the standby streams."""
+    story = Story()
+    story["n3"].kill()
+    story.run(2.0)
+    agent = story["n1"].agent
+    assert agent is not None
+    assert [m.name for m in streaming_members(agent.state)] == ["n2"], "n3 counts"
