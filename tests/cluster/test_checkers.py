@@ -13,6 +13,7 @@ from tests.cluster.checkers import (
     stale_reads,
     terms,
 )
+from tests.cluster.checkers.asynchronous import lawfully_lost
 
 
 def attempt(
@@ -140,3 +141,10 @@ def test_percentile_is_a_measured_value() -> None:
     assert percentile([5.0, 1.0, 4.0, 2.0, 3.0], 95) == 5.0
     assert percentile([float(n) for n in range(1, 101)], 95) == 95.0
     assert percentile([7.0], 50) == 7.0
+
+
+def test_only_the_last_commits_before_an_announced_loss_may_be_lost() -> None:
+    history = [attempt(key, start=key) for key in (1, 2, 3)] + [attempt(4, start=4, term=2)]
+    assert lawfully_lost(history, {1}, {1}) == {2, 3}
+    assert lawfully_lost(history, {2}, {1}) == {3}
+    assert lawfully_lost(history, {1}, set()) == set()

@@ -37,6 +37,7 @@ def options() -> argparse.Namespace:
     parser.add_argument("--dcs", choices=DCS, help="default: either")
     parser.add_argument("--alone", action="store_true", help="never two nemeses at once")
     parser.add_argument("--workload", choices=(*WORKLOADS, NONE), help="none: inserts only")
+    parser.add_argument("--asynchronous", action="store_true", help="inserts only, and no tally")
     parser.add_argument("--limit", type=float, default=float("inf"), help="seconds")
     parser.add_argument("--bin-dir", type=Path, help="PostgreSQL's programs")
     parser.add_argument("--no-tally", action="store_true", help="do not add to docs/proof")
@@ -87,9 +88,10 @@ def main() -> int:
         dcs=found.dcs,
         only=found.only,
         pairs=0.0 if found.alone else PAIRS,
-        workload=found.workload,
+        workload=NONE if found.asynchronous else found.workload,
+        synchronous=not found.asynchronous,
         evidence=evidence,
-        record=(lambda _: None) if found.no_tally else recorder(),
+        record=(lambda _: None) if found.no_tally or found.asynchronous else recorder(),
     )
     try:
         asyncio.run(_interruptible(run, found.bin_dir or servers.full()[1]))

@@ -213,6 +213,12 @@ class ChaosCluster(Nodes):
         """Return what every agent says."""
         return await fetch_statuses({n: (m.host, REST_PORT) for n, m in self.members.items()})
 
+    async def lossy_timelines(self) -> set[int]:
+        """Return the timelines whose last commits the register says may be lost."""
+        best: Any = (await self.statuses()).best
+        terms = (term for term in best["register"]["terms"] if term.get("lossy"))
+        return {timeline for term in terms for timeline in range(term["parent"], term["term"])}
+
     async def why_not_redundant(self) -> str:
         """Return why not every fault of one node would be survived, or ""."""
         found = await self.statuses()
@@ -220,7 +226,8 @@ class ChaosCluster(Nodes):
             return why
         best: Any = found.best
         rule = best["register"]["rules"][-1]
-        if (rule["k"], len(best["members"])) != (self.settings.count, len(self.names)):
+        k = self.settings.count if self.settings.synchronous else 0
+        if (rule["k"], len(best["members"])) != (k, len(self.names)):
             return f"not the rule that was asked for: {rule}"
         sentence = str(best["if_dies"][best["primary"]])
         return "" if "would take over" in sentence else sentence

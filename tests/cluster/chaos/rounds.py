@@ -5,7 +5,7 @@ import random
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import pairwise
 
 from pgregent.drill.history import Attempt
@@ -17,6 +17,7 @@ from tests.cluster.chaos.links import Partition
 from tests.cluster.chaos.machines import AgentKilledAt, Operator
 from tests.cluster.chaos.nemesis import AGENT_START_S, Nemesis
 from tests.cluster.checkers import late_acknowledgements, shared_terms
+from tests.cluster.checkers.asynchronous import lawfully_lost
 from tests.cluster.writers import CREATE, TABLE, Writers
 
 HEALED_WITHIN_S = 5.0
@@ -24,6 +25,8 @@ HEALED_WITHIN_S = 5.0
 REDUNDANT_WITHIN_S = 60.0
 _GIVE_UP_S = 60.0
 _PACE = Pace(rate=40.0, connect_timeout=1.5, query_timeout=1.0)
+_LEASE_S = 5.5
+"""Seconds that an asynchronous cluster waits until its old primary has surely stopped."""
 _ENOUGH = 20
 _LOOK_EVERY_S = 0.1
 _POINT_WITHIN_S = 8.0
@@ -44,6 +47,8 @@ class Round:
     acknowledged: int = 0
     unknown: int = 0
     stale: int = 0
+    lost: int = 0
+    """Rows that an asynchronous cluster has lost within its promise."""
     violations: list[str] = field(default_factory=list[str])
 
 
@@ -87,8 +92,10 @@ class Player:
         finally:
             self.history += writers.history
             await clients.stop()
-        await self.cluster.wait_redundant(REDUNDANT_WITHIN_S)
+        primary = await self.cluster.wait_redundant(REDUNDANT_WITHIN_S)
         found.violations += await clients.finish()
+        if not self.cluster.settings.synchronous:
+            await self._excuse_losses(found, primary)
         found.violations += await self._violations()
         found.unknown = clients.unknown + sum(a.outcome == "unknown" for a in writers.history)
         found.stale = clients.stale
@@ -120,6 +127,7 @@ class Player:
         healed = time.monotonic()
         whole = asyncio.create_task(self._wait_whole())
         allowed = HEALED_WITHIN_S + _allowance(kinds)
+        allowed += 0.0 if self.cluster.settings.synchronous else _LEASE_S
         await self._written(writers, healed, 1, _GIVE_UP_S)
         found.resumed_s = time.monotonic() - healed
         while time.monotonic() < healed + allowed and clients.progress(healed, allowed):
@@ -164,6 +172,19 @@ class Player:
     async def _make_table(self) -> None:
         async with await connect(self.cluster.dsn) as conn:
             await conn.execute(CREATE.encode())
+
+    async def _excuse_losses(self, found: Round, primary: str) -> None:
+        """Count the rows that were lost within the promise as failed from now on."""
+        if {"freeze-node", "freeze-guard"}.isdisjoint(found.nemeses):
+            # Only a guard that was frozen may let an old primary acknowledge beside the new one.
+            found.violations += late_acknowledgements(self.history)
+        keys = set(await self._keys(primary, "0/0"))
+        lost = lawfully_lost(self.history, keys, await self.cluster.lossy_timelines())
+        self.history = [replace(a, outcome="fail") if a.key in lost else a for a in self.history]
+        found.lost = len(lost)
+        beside = (p.name for disk in self.cluster.disks.values() for p in disk.place.iterdir())
+        if lost and not any(".lost-wal-" in name or ".aside-" in name for name in beside):
+            found.violations.append(f"no member has kept the WAL of {len(lost)} lost rows")
 
     async def _violations(self) -> list[str]:
         entries = (ENTRY, *self.cluster.other_entries())

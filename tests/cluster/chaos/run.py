@@ -5,7 +5,7 @@ import shutil
 import time
 import traceback
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import psycopg
@@ -40,6 +40,7 @@ class Run:
     only: list[str]
     pairs: float
     workload: str | None
+    synchronous: bool
     evidence: Path
     record: Callable[[Round], None]
     played: list[Round] = field(default_factory=list[Round])
@@ -77,6 +78,7 @@ class Run:
         """Play all rounds, on one cluster after the other."""
         while not self.over():
             settings = drawn(self._rng, self.nodes, self.dcs)
+            settings = replace(settings, synchronous=self.synchronous)
             say(f"new cluster: {settings}")
             cluster = ChaosCluster(bin_dir, settings)
             try:
@@ -114,6 +116,7 @@ class Run:
                 f"{found.redundant_s:.1f} s; {found.acknowledged} acknowledged, {found.unknown} in"
                 f" doubt, {len(found.violations)} violations ({time.monotonic() - began:.0f} s)"
                 + (f" point: {found.point}" if found.point else "")
+                + (f" lost as announced: {found.lost}" if found.lost else "")
             )
             if found.violations:
                 self.failures += 1

@@ -32,6 +32,7 @@ class Settings:
     suspect_after: float = 1.0
     standby_grace: float = 60.0
     use_pg_rewind: bool = True
+    synchronous: bool = True
 
 
 def drawn(rng: random.Random, nodes: int | None = None, dcs: str | None = None) -> Settings:
@@ -97,7 +98,7 @@ def agent_yaml(
 
 def _dynamic(settings: Settings) -> dict[str, Any]:
     return {
-        "synchronous_mode": "quorum",
+        "synchronous_mode": "quorum" if settings.synchronous else "off",
         "synchronous_mode_strict": settings.strict,
         "synchronous_node_count": settings.count,
         "postgresql": {
