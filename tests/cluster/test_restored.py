@@ -1,4 +1,4 @@
-"""A primary's machine comes back as it was some time ago, after all had lost their power."""
+"""A member's machine comes back as it was some time ago, after all had lost their power."""
 
 import json
 import sqlite3
@@ -10,6 +10,7 @@ import psycopg
 import pytest
 
 from tests.cluster.cluster import Cluster
+from tests.cluster.command import COMMAND, clean_environment
 from tests.cluster.processes import kill_all_of, wait_for
 
 
@@ -25,34 +26,73 @@ def _execute(cluster: Cluster, query: str) -> list[tuple[object, ...]]:
         return found.fetchall() if found.description else []
 
 
-def _replayed(cluster: Cluster, member: str) -> int:
-    """How far its log has been, as its key in the DCS says."""
+def _key(cluster: Cluster, member: str) -> tuple[str, bytes]:
+    """The member's key in the DCS, and the value."""
     with sqlite3.connect(cluster.dir / "dcs.sqlite") as dcs:
-        for key, value in dcs.execute("SELECT key, value FROM entries"):
-            if str(key).endswith(f"members/{member}"):
-                return int(json.loads(value).get("replay_lsn", 0))
-    return 0
+        query = "SELECT key, value FROM entries WHERE key LIKE ?"
+        return dcs.execute(query, (f"%members/{member}",)).fetchone()
+
+
+def _take_snapshot(cluster: Cluster, member: str) -> None:
+    _execute(cluster, "CREATE TABLE kept (i int)")
+    assert cluster.stop() == 0
+    folder = cluster.members[member].data_dir.parent
+    subprocess.run(["cp", "-a", folder, cluster.base / "snapshot"], check=True)
+
+
+def _commit_and_cut_the_power(cluster: Cluster, primary: str, standby: str) -> None:
+    cluster.start()
+    assert cluster.wait_healthy() == primary
+    _execute(cluster, "INSERT INTO kept VALUES (1)")
+    ((end,),) = _execute(cluster, "SELECT (pg_current_wal_lsn() - '0/0')::bigint")
+    wait_for(
+        "the standby's key to show the commit",
+        lambda: json.loads(_key(cluster, standby)[1]).get("replay_lsn", 0) >= end,
+        timeout=20.0,
+    )
+    kill_all_of(cluster.base)
+    cluster.reap_up()
+
+
+def _restore(cluster: Cluster, member: str) -> None:
+    folder = cluster.members[member].data_dir.parent
+    folder.rename(cluster.base / "lost")
+    (cluster.base / "snapshot").rename(folder)
 
 
 def test_a_restored_primary_gives_way_to_its_standby(cluster: Cluster) -> None:
     primary = cluster.wait_healthy()
     (standby,) = cluster.standbys()
-    _execute(cluster, "CREATE TABLE kept (i int)")
-    assert cluster.stop() == 0
-    folder = cluster.members[primary].data_dir.parent
-    subprocess.run(["cp", "-a", folder, cluster.base / "snapshot"], check=True)
-
-    cluster.start()
-    assert cluster.wait_healthy() == primary
-    _execute(cluster, "INSERT INTO kept VALUES (1)")
-    ((end,),) = _execute(cluster, "SELECT (pg_current_wal_lsn() - '0/0')::bigint")
-    known = lambda: _replayed(cluster, standby) >= int(str(end))  # noqa: E731
-    wait_for("the standby's key to tell of it", known, timeout=20.0)
-    kill_all_of(cluster.base)
-    cluster.reap_up()
-    folder.rename(cluster.base / "lost")
-    (cluster.base / "snapshot").rename(folder)
+    _take_snapshot(cluster, primary)
+    _commit_and_cut_the_power(cluster, primary, standby)
+    _restore(cluster, primary)
 
     cluster.start()
     assert cluster.wait_healthy() == standby
+    assert _execute(cluster, "SELECT i FROM kept") == [(1,)]
+
+
+def test_a_restored_standby_learns_from_its_own_key_what_it_lacks(cluster: Cluster) -> None:
+    """The primary's key is as old as the snapshot, as if the primary had not reached the DCS."""
+    primary = cluster.wait_healthy()
+    (standby,) = cluster.standbys()
+    key, old = _key(cluster, primary)
+    _take_snapshot(cluster, standby)
+    _commit_and_cut_the_power(cluster, primary, standby)
+    _restore(cluster, standby)
+    with sqlite3.connect(cluster.dir / "dcs.sqlite") as dcs:
+        dcs.execute("UPDATE entries SET value = ? WHERE key = ?", (old, key))
+
+    (file,) = cluster.members[standby].data_dir.parent.glob("*.yml")
+    log = cluster.dir / "alone.log"
+    with log.open("wb") as out:
+        command = [*COMMAND, "agent", str(file)]
+        agent = subprocess.Popen(command, env=clean_environment(), stdout=out, stderr=out)
+    outcomes = ("was longer before", "has everything that was acknowledged")
+    wait_for("its election", lambda: any(o in log.read_text() for o in outcomes), timeout=90.0)
+    kill_all_of(cluster.base)
+    agent.wait(10)
+
+    cluster.start()
+    cluster.wait_healthy()
     assert _execute(cluster, "SELECT i FROM kept") == [(1,)]

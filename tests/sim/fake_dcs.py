@@ -55,7 +55,7 @@ class FakeDcs:
             raise Unavailable("dcs", "no reply")
         if member in self.misled:
             return self.misled[member], ()
-        found = self.register, tuple(r for n, r in self.members.items() if n != member)
+        found = self.register, tuple(self.members.values())
         yield min(back, TIMEOUT)
         if there + back > TIMEOUT or not self.world.net.open("dcs", "dcs", member):
             yield TIMEOUT

@@ -231,8 +231,10 @@ def lose_data(chaos: Chaos) -> bool:
     whole = {n.store.incarnation for n in chaos.nodes() if chaos.whole(n)}
     if not named <= whole or len(register.rules) != 1:
         return False
-    if chaos.cluster.dcs.in_flight or (node.agent and node.agent.state.server.vote):
-        # It may be being appointed: then nobody can be without its log.
+    voted = register.electing and chaos.cluster.checker.voted.get(node.name) == register.round
+    if chaos.cluster.dcs.in_flight or voted or (node.agent and node.agent.state.server.vote):
+        # Its vote can appoint this member, even if its agent has died since. Then no election can
+        # do without its log.
         return False
     if node.name == register.primary.name:
         # Else it could still make the rule weaker: then this is more than the rule tolerates.

@@ -51,6 +51,8 @@ class Checker:
         """The newest acknowledged records whose loss the operator accepted."""
         self.late_acks = 0
         self.appointed: dict[int, Incarnation] = {}
+        self.voted: dict[str, int] = {}
+        """The last round in which each node voted."""
         self.writers: dict[tuple[str, int], tuple[str, Incarnation]] = {}
         self.openings: list[tuple[float, int, str]] = []
         self.opened_logs: dict[int, tuple[list[Wal], int]] = {}
@@ -258,6 +260,8 @@ class Checker:
             self.broken(f"L3: {node.name} gives no reason for {state.postgres.state.value}")
         if state.me != self._now.setdefault(node.name, state.me):
             self._before[node.name], self._now[node.name] = self._now[node.name], state.me
+        if state.server.vote is not None:
+            self.voted[node.name] = state.server.vote.round
         register = state.register
         term = register.term if register is not None and serving(state) else 0
         server = node.server

@@ -48,6 +48,23 @@ def test_a_restored_primary_does_not_start_behind_its_standby(seed: int) -> None
     story.well(60)
 
 
+@pytest.mark.parametrize("seed", range(1, 6))
+def test_a_restored_standby_learns_from_its_own_key_what_it_lacks(seed: int) -> None:
+    """The primary has not reached the DCS since the snapshot, and its host is gone."""
+    story = Story(2, seed=seed)
+    story.block("dcs", "n1", "dcs")
+    snapshot = story["n2"].snapshot()
+    story.run(6.0)
+    story["n1"].kill()
+    story["n2"].restore(snapshot)
+    story["n2"].start_agent()
+    story.run(60.0)
+    assert not story.serves("n2")
+    story.heal()
+    story["n1"].start_agent()
+    story.well(60)
+
+
 @pytest.mark.parametrize("seed", range(1, 13))
 def test_a_restored_primary_that_is_cut_off_learns_in_the_dcs_what_it_lacks(seed: int) -> None:
     """Its standbys begin an election. It could win with its own vote alone."""

@@ -297,7 +297,8 @@ class Agent:
                     # Never overwrite the register of another cluster, whatever its seq.
                     ours = not is_anothers(self.state.register, register)
                     self._versions = {register.seq: value.version} if ours else {}
-                elif key != self._keys.member(self.state.me.name):
+                else:
+                    # This member's own key may be the only one that says how long its log was.
                     members.append(decode(Record, value.value, f"the DCS key {key}"))
             except Refused as error:
                 if key == self._keys.register:
