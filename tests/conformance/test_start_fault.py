@@ -4,6 +4,7 @@ import asyncio
 import os
 import shutil
 import socket
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -79,6 +80,26 @@ async def test_only_data_that_may_be_at_fault_is_told_as_that(members: Members) 
         segment.rename(members.root / segment.name)
     why, data_at_fault = await exit_of(server, members.deadline)
     assert data_at_fault, why
+
+
+async def test_a_busy_agent_forgets_a_server_that_ended_at_once(members: Members) -> None:
+    """A busy agent reads the guard's reply together with the news that the server has ended."""
+    server = await members.add("n1")
+    pg.copy_tree(members.template, server.config.data_dir)
+    ended = asyncio.Event()
+    await server.open(lambda why, *, data_at_fault=True: ended.set())
+    with taken(server.config.port):
+        for busy in (0.002, 0.004, 0.006, 0.008, 0.012, 0.016, 0.024, 0.032):
+            ended.clear()
+            starting = asyncio.create_task(server.start("", "", None, False, members.deadline))
+            async with asyncio.timeout(60):
+                while not ended.is_set():
+                    time.sleep(busy)  # noqa: ASYNC251
+                    await asyncio.sleep(0)
+            starting.cancel()
+            await asyncio.wait({starting})
+            assert server.processes()[1] is None
+            await server.stop(immediate=True)
 
 
 def test_such_a_start_does_not_count_against_the_data() -> None:

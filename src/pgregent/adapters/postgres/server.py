@@ -111,6 +111,9 @@ class LocalServer:
         self._is_watched = False
         """Whether the guard uses the watchdog device."""
         self._start = 0
+        self._ended: int | None = None
+        """The guard's number of the last server that ended. A reply of the guard that shows this
+        server as running may still be waiting for its reader."""
         self._misled = False
         """Whether recovery has read the beginning of a record that `wal_tail.cut` has overwritten
         since."""
@@ -155,7 +158,7 @@ class LocalServer:
     async def _connect_guard_once(self) -> Guard:
         if self._guard is not None and not self._guard.closed.is_set():
             return self._guard
-        config = self.config
+        config, self._ended = self.config, None
         guard = await Guard.connect_or_spawn(
             config.state_dir, config.data_dir, user=config.user, on_event=self._guard_event
         )
@@ -168,8 +171,13 @@ class LocalServer:
         if status.descendants:
             with contextlib.suppress(OSError):
                 self._take_started(self.config.as_started())
-        self._observer.postmaster = status.postmaster if status.descendants else None
+        self._note_postmaster(guard, status.postmaster if status.descendants else None)
         return guard
+
+    def _note_postmaster(self, guard: Guard, pid: int | None) -> None:
+        """Observe the postmaster that the guard has named, unless either has ended since."""
+        ended = self._ended == self._start or guard.closed.is_set()
+        self._observer.postmaster = None if ended else pid
 
     async def _use_watchdog(self, guard: Guard) -> None:
         """Raises Unavailable if the configuration requires a device that cannot be used."""
@@ -185,6 +193,7 @@ class LocalServer:
     def _guard_event(self, event: GuardEvent) -> None:
         match event:
             case Exited(ended):
+                self._ended = ended.start
                 self._observer.gone()
                 if not self._stopping:
                     how = f"signal {ended.signal}" if ended.signal else f"exit code {ended.code}"
@@ -289,9 +298,7 @@ class LocalServer:
 
     async def _wait_for_answer(self, guard: Guard, started: Started, config: ServerConfig) -> None:
         self._start = started.start
-        # A server that ended before its pid was known here was not reported as ended.
-        running = (await guard.status()).postmaster == started.pid
-        self._observer.postmaster = started.pid if running else None
+        self._note_postmaster(guard, started.pid)
         until = time.monotonic() + config.start_timeout
         while not await self._observer.answers(max(POLL, until - time.monotonic())):
             with contextlib.suppress(OSError):
