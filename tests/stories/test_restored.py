@@ -9,6 +9,7 @@ from tests.sim.fake_postgres import Server
 from tests.sim.port import Port
 from tests.sim.world import Work
 from tests.stories.story import Story
+from tests.stories.test_accepted_loss import ask
 
 
 @pytest.mark.parametrize("seed", range(1, 6))
@@ -179,6 +180,43 @@ def recover_slowly(monkeypatch: pytest.MonkeyPatch, seconds: float) -> None:
         self.world.call(seconds, self.proc, booted, self)
 
     monkeypatch.setattr(Server, "_booted", slowly)
+
+
+@pytest.mark.parametrize("restored", [False, True])
+@pytest.mark.parametrize("seed", range(1, 4))
+def test_the_log_is_compared_also_if_the_first_start_fails(
+    monkeypatch: pytest.MonkeyPatch, seed: int, restored: bool
+) -> None:
+    story = Story(2, seed=seed)
+    snapshot = story["n1"].snapshot()
+    story.run(6.0)
+    for name in ("n1", "n2"):
+        story[name].kill()
+    if restored:
+        story["n1"].restore(snapshot)
+    recover_slowly(monkeypatch, 1.0)
+    story["n1"].start_agent()
+    story.until("its server starts", lambda: story["n1"].server is not None, 10.0)
+    story["n1"].kill_server()
+    story.run(30.0)
+    assert story.serves("n1") != restored
+    story["n2"].start_agent()
+    story.well(60)
+
+
+def test_the_loss_can_be_accepted_on_a_restored_primary_after_a_reboot() -> None:
+    story = Story(2)
+    snapshot = story["n1"].snapshot()
+    story.run(6.0)
+    story["n2"].kill()
+    story["n1"].restore(snapshot)
+    for _ in range(2):
+        story["n1"].kill()
+        story["n1"].start_agent()
+        story.run(20.0)
+        assert not story.serves("n1")
+    ask(story, "n1")
+    story.primary_is("n1", within=20.0)
 
 
 @pytest.mark.parametrize("settings", [{}, {"nofailover": True}])

@@ -12,7 +12,7 @@ from pgregent.core.durability import (
     streaming_members,
     synchronous_standby_names,
 )
-from pgregent.core.effects import Admit, ApplyRule, Checkpoint, Promote, Start, Stop
+from pgregent.core.effects import Admit, ApplyRule, Checkpoint, Promote, ReadLog, Start, Stop
 from pgregent.core.election import cancel, cannot_be_promoted, elect, vote_is_eligible
 from pgregent.core.lease import authority_until, has_authority
 from pgregent.core.proved import disown_if_short
@@ -303,12 +303,8 @@ def _restart(state: State, register: Register) -> None:
     if not state.dcs_ok:
         state.why = "reading in the DCS who is the primary, and what the standbys had of its log"
         return
-    started = state.server_started_at > float("-inf") or state.start_failures
-    if not (state.whole or state.has_served or started) and state.me.id in state.proved:
-        # The machine may have been restored from a snapshot, or have lost its power.
-        state.why = "starting as a standby first, to see whether its log is whole"
-        if do(state, Start(register.term, None, None)):
-            state.look_began_at = state.now
+    if not (state.whole or state.has_served) and state.me.id in state.proved:
+        _check_log(state, register)
         return
     if state.server.written_seq != register.seq:
         state.why = "confirming in the DCS that it is still the primary before it starts"
@@ -317,6 +313,21 @@ def _restart(state: State, register: Register) -> None:
     state.why = "no other member has taken over: starting as the primary again"
     state.restarted = True
     do(state, Start(register.term, register.rule, None, authority_until(state)))
+
+
+def _check_log(state: State, register: Register) -> None:
+    """Compare this stopped primary's log with what the standbys had: the machine may have been
+    restored from a snapshot. After a start that did not last, the WAL on disk tells the end."""
+    started = state.server_started_at > float("-inf") or state.start_failures
+    if state.postgres.position is not None:
+        state.whole = not disown_if_short(state, state.postgres.position)
+    elif started and not state.server.unread:
+        state.why = "looking on its disk whether its log is whole"
+        do(state, ReadLog(register.round))
+    else:
+        state.why = "starting as a standby first, to see whether its log is whole"
+        if do(state, Start(register.term, None, None)):
+            state.look_began_at = state.now
 
 
 def _others_could_succeed(state: State, register: Register, *voters: Incarnation) -> bool:

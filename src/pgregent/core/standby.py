@@ -297,6 +297,9 @@ def _start(state: State, register: Register) -> None:
         return
     if register.primary.name == state.me.name:
         state.why = EARLIER_LIFE
+        if state.durable.stage is Stage.NONE:
+            # The operator can accept a loss only on a member whose PostgreSQL runs.
+            do(state, Start(register.term, None, None))
         return
     if state.now - state.register_seen_at < OPENING_PATIENCE and not primary_serves(
         state, register

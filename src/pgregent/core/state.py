@@ -246,8 +246,8 @@ class State:
     look_began_at: float = float("inf")
     """When the server of this primary was last started as a standby, to see its log."""
     whole: bool = False
-    """Whether this primary, started as a standby first, has shown that its log is not shorter than
-    it once was. Then it may start as a primary."""
+    """Whether this primary has shown that its log is not shorter than it once was. Then it may
+    start as a primary."""
     proved: dict[str, Position] = field(default_factory=dict[str, Position])
     """How far each member's log has certainly reached, by incarnation id."""
     told: dict[str, Position] = field(default_factory=dict[str, Position])
