@@ -185,11 +185,10 @@ class RealClient(Client):
 
     async def read(self) -> View:
         found = await self.dcs.read(PREFIX)
-        own = f"{MEMBERS}{self.name}"
         members = {
             key.removeprefix(MEMBERS): int(entry.value)
             for key, entry in found.items()
-            if key.startswith(MEMBERS) and key != own
+            if key.startswith(MEMBERS)
         }
         entry = found.get(REGISTER)
         return View(int(entry.value), entry.version, members) if entry else View(None, 0, members)

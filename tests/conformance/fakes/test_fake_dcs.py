@@ -111,7 +111,7 @@ async def test_a_member_key_is_its_own_and_read_with_the_register(store: Store) 
     await two.put(2)
     await one.put(3)
     assert await three.read() == View(5, before.version, {"n1": 3, "n2": 2})
-    assert (await one.read()).members == {"n2": 2}
+    assert (await one.read()).members == {"n1": 3, "n2": 2}
     assert await one.cas(before.version, 6) is True  # A put is not a change of the register.
 
 
