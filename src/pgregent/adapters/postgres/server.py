@@ -112,8 +112,8 @@ class LocalServer:
         """Whether the guard uses the watchdog device."""
         self._start = 0
         self._ended: int | None = None
-        """The guard's number of the last server that ended. A reply of the guard that shows this
-        server as running may still be waiting for its reader."""
+        """The guard's number of the last server that ended. The agent may learn of the end before
+        it handles an earlier reply of the guard, which shows the server as running."""
         self._misled = False
         """Whether recovery has read the beginning of a record that `wal_tail.cut` has overwritten
         since."""
@@ -175,7 +175,7 @@ class LocalServer:
         return guard
 
     def _note_postmaster(self, guard: Guard, pid: int | None) -> None:
-        """Observe the postmaster that the guard has named, unless either has ended since."""
+        """Give the observer this postmaster, unless the postmaster or the guard has ended."""
         ended = self._ended == self._start or guard.closed.is_set()
         self._observer.postmaster = None if ended else pid
 
