@@ -114,7 +114,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=50)
     parser.add_argument("--load", type=float, default=15, help="processes that want a core")
-    parser.add_argument("--bin-dir", type=Path, default=servers.full()[1])
+    parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
     options = parser.parse_args()
     sys.stdout.write(report(run(options.bin_dir, options.rounds, options.load)) + "\n")
 

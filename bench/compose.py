@@ -11,6 +11,7 @@ from pathlib import Path
 from bench.tables import Figures, markdown, say
 from tests.compose import engine, faults, figures
 from tests.compose.test_two_nodes import COMPOSE, mounts_of_the_seed
+from tests.suites.needs import why_unmet
 
 FAULTS: tuple[Callable[[str], faults.Undo], ...] = (
     faults.stop,
@@ -22,7 +23,7 @@ FAULTS: tuple[Callable[[str], faults.Undo], ...] = (
 
 def run(rounds: int) -> dict[str, list[float]]:
     """Milliseconds of every round by fault. AssertionError where a row was lost."""
-    why = engine.why_not()
+    why = why_unmet("containers")
     if why:
         raise SystemExit(f"python -m bench.compose: {why}")
     engine.make_images()

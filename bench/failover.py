@@ -208,7 +208,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--faults", default="a,b,c,d,e,f,f2")
-    parser.add_argument("--bin-dir", type=Path, default=servers.full()[1])
+    parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
     parser.add_argument("--json", type=Path, help="write every single round here")
     options = parser.parse_args()
     wanted = set(options.faults.split(","))

@@ -157,7 +157,7 @@ def report(rounds: list[Handover]) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=10)
-    parser.add_argument("--bin-dir", type=Path, default=servers.full()[1])
+    parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
     options = parser.parse_args()
     measured: list[Handover] = []
     with Floor(options.bin_dir) as floor:

@@ -102,7 +102,7 @@ def _total(costs: Sequence[Cost]) -> list[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=float, default=20)
-    parser.add_argument("--bin-dir", type=Path, default=servers.full()[1])
+    parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
     options = parser.parse_args()
     sys.stdout.write(report(run(options.bin_dir, options.seconds)))
 

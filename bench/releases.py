@@ -54,7 +54,7 @@ def report(outages: dict[str, list[float]]) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=10)
-    parser.add_argument("--bin-dir", type=Path, default=servers.full()[1])
+    parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
     options = parser.parse_args()
     sys.stdout.write(report(run(options.bin_dir, options.rounds)))
 

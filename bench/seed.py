@@ -128,7 +128,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=6)
     parser.add_argument("--faults", default=",".join(fault.name for fault in FAULTS))
-    parser.add_argument("--bin-dir", type=Path, default=servers.full()[1])
+    parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
     parser.add_argument("--json", type=Path, help="write every single round here")
     options = parser.parse_args()
     wanted = set(options.faults.split(","))

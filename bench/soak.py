@@ -69,7 +69,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--minutes", type=float, default=10)
     parser.add_argument("--clients", type=int, default=16 * (os.cpu_count() or 1))
-    parser.add_argument("--bin-dir", type=Path, default=servers.full()[1])
+    parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
     options = parser.parse_args()
     soak = run(options.bin_dir, options.minutes, options.clients)
     sys.stdout.write(report(soak))

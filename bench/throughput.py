@@ -194,7 +194,7 @@ def main() -> None:
     parser.add_argument("--scale", type=int, default=10)
     parser.add_argument("--megabytes", type=int, default=256)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--bin-dir", type=Path, default=servers.full()[1])
+    parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
     o = parser.parse_args()
     sys.stdout.write(report(run(o.bin_dir, o.seconds, o.scale, o.megabytes, o.rounds)))
 

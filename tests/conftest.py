@@ -1,5 +1,4 @@
-"""For every test: where servers keep their data, which files a parallel run begins first, and what
-is freed at the end."""
+"""For every test: the plugins of tests/suites, and which files a parallel run begins first."""
 
 import sys
 from pathlib import Path
@@ -8,7 +7,13 @@ import pytest
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from tests import leftovers, places
+pytest_plugins = [
+    "tests.suites.selection",  # Before those that import it.
+    "tests.suites.isolation",
+    "tests.suites.postgresql",
+    "tests.suites.programs",
+    "tests.suites.time_limits",
+]
 
 HERE = Path(__file__).parent
 LONGEST = (
@@ -22,19 +27,17 @@ LONGEST = (
     "cluster/test_services.py",
     "cluster/test_smoke.py",
     "cluster/test_releases.py",
+    "cluster/test_standby_cluster.py",
+    "cluster/test_drill.py",
     "patroni/test_adopt_five.py",
     "patroni/test_adopt.py",
     "patroni/test_overtaken.py",
     "conformance/test_dcs_etcd.py",
     "conformance/test_dcs_zookeeper.py",
+    "conformance/test_peers.py",
+    "sim/test_sim.py",
 )
 """So that no process is left alone with one of them at the end."""
-
-places.is_memory_used = True
-
-
-def pytest_sessionfinish() -> None:
-    leftovers.free_segments()
 
 
 @pytest.hookimpl(trylast=True)

@@ -1,4 +1,4 @@
-"""Where tests keep the data of their servers."""
+"""Where tests and benchmarks keep the data of their servers."""
 
 import os
 import tempfile
@@ -6,8 +6,10 @@ from pathlib import Path
 
 _MEMORY = Path("/dev/shm")
 _ROOM_BYTES = 6 << 30
-is_memory_used = False
-"""Whether make_directory() may use it. Benchmarks measure the disk, too."""
+scratch: Path | None = None
+"""Under pytest, the parent of all such directories. It is emptied after each file of tests."""
+KEPT = "kept-"
+"""The prefix of those that stay until pytest ends."""
 
 
 def memory() -> Path | None:
@@ -18,8 +20,14 @@ def memory() -> Path | None:
     return _MEMORY if found.f_bavail * found.f_frsize >= _ROOM_BYTES else None
 
 
+def fast_parent() -> Path | None:
+    """The parent for a directory whose disk no benchmark measures."""
+    return scratch or memory()
+
+
 def make_directory(prefix: str) -> Path:
-    """Return a new temporary directory that an unprivileged user can reach."""
-    path = Path(tempfile.mkdtemp(prefix=prefix, dir=memory() if is_memory_used else None))
+    """Return a new temporary directory that an unprivileged user can reach. A benchmark gets it on
+    disk."""
+    path = Path(tempfile.mkdtemp(prefix=prefix, dir=scratch))
     path.chmod(0o755)
     return path

@@ -6,30 +6,33 @@ import tarfile
 from io import BytesIO
 from pathlib import Path
 
-import pytest
-
 FIRST = "e2f6530"
 """The first release: format 1 of the register, the state directory and cluster.json."""
 _ROOT = Path(__file__).resolve().parents[1]
 
 
-def source_of(commit: str, place: Path) -> Path:
-    """Put the commit's source into `place`; returns what PYTHONPATH has to name. Skips the test
-    where the history does not hold the commit."""
-    try:
-        done = subprocess.run(
-            ["git", "archive", "--format=tar", commit, "src"],
-            cwd=_ROOT,
-            capture_output=True,
-            timeout=60,
-            check=False,
-        )
-    except FileNotFoundError:
-        pytest.skip(f"git is not installed: it has the source of {commit}")
+def _archive(commit: str) -> bytes:
+    """Raises LookupError where the history does not hold the commit."""
+    command = ["git", "archive", "--format=tar", commit, "src"]
+    done = subprocess.run(command, cwd=_ROOT, capture_output=True, timeout=60, check=False)
     if done.returncode:
         reason = done.stderr.decode(errors="replace").strip()
-        pytest.skip(f"no source of {commit} here (git fetch --unshallow): {reason}")
-    with tarfile.open(fileobj=BytesIO(done.stdout)) as archive:
+        raise LookupError(f"no source of {commit} here (git fetch --unshallow): {reason}")
+    return done.stdout
+
+
+def history_problem() -> str:
+    """Return why this checkout cannot give the first release, or ""."""
+    try:
+        _archive(FIRST)
+    except LookupError as error:
+        return str(error)
+    return ""
+
+
+def source_of(commit: str, place: Path) -> Path:
+    """Put the commit's source into `place`; returns what PYTHONPATH has to name."""
+    with tarfile.open(fileobj=BytesIO(_archive(commit))) as archive:
         archive.extractall(place)
     return place / "src"
 

@@ -26,6 +26,7 @@ from pgregent.ports.dcs import Dcs
 from tests.api.members import node, primary, standby
 from tests.conformance import pg
 from tests.conformance.test_dcs import STORES
+from tests.suites.stores import each_store
 
 KEY = "/service/demo/failover"
 
@@ -70,7 +71,7 @@ class World:
         await asyncio.wait(tasks)
 
 
-@pytest.fixture(params=["local", "etcd", "zookeeper"])
+@pytest.fixture(params=each_store(["local", "etcd", "zookeeper"]))
 async def world(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[World]:
     async with AsyncExitStack() as stack:
         connect_one = await stack.enter_async_context(STORES[request.param](tmp_path))

@@ -142,6 +142,7 @@ def misread(value: Any, theirs: Any, known: Mapping[str, list[str]], at: str) ->
 
 
 @pytest.mark.parametrize("kind", [Register, Record, Durable])
+@pytest.mark.needs("git")
 def test_it_reads_what_members_tell_and_store(old: Path, kind: type) -> None:
     values = [sample(kind, number) for number in range(12)]
     given = json.dumps([(kind.__name__, encode(value).decode()) for value in values])
@@ -150,6 +151,7 @@ def test_it_reads_what_members_tell_and_store(old: Path, kind: type) -> None:
         assert not list(misread(value, theirs, told["known"], kind.__name__))
 
 
+@pytest.mark.needs("git")
 def test_what_it_tells_of_a_register_is_the_same_register(old: Path) -> None:
     """Else a member of today would hold that the DCS has forgotten something."""
     register: Register = sample(Register, 1)
@@ -159,6 +161,7 @@ def test_what_it_tells_of_a_register_is_the_same_register(old: Path) -> None:
     assert again.is_copy_of(register)
 
 
+@pytest.mark.needs("git")
 def test_it_reads_the_state_file(old: Path, tmp_path: Path) -> None:
     Store(tmp_path).save(sample(Durable, 0))
     program = (
@@ -184,6 +187,7 @@ GIVEN = """{
 """Every key of the first release, with a value that is not its default."""
 
 
+@pytest.mark.needs("git")
 def test_it_reads_the_dynamic_configuration(old: Path) -> None:
     """A member stores what its file says, and no key that nobody gave."""
     stored = document(parse_dynamic(GIVEN, "the file").dcs)
@@ -198,6 +202,7 @@ def test_it_reads_the_dynamic_configuration(old: Path) -> None:
     assert json.loads(run_with(old, program, stored.encode())) == json.loads(stored)
 
 
+@pytest.mark.needs("git")
 def test_it_reads_cluster_json(old: Path, tmp_path: Path) -> None:
     nodes, server = (Node("n1", 5432, 8008),), Server("system", "/usr/bin", "15.20", "/usr/bin")
     save_cluster(ClusterDir(tmp_path, "demo", nodes, 5000, 5001, server, 15.0, 7.5))

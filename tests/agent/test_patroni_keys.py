@@ -39,6 +39,7 @@ from tests.api.members import (
 )
 from tests.conformance.test_dcs import STORES
 from tests.conformance.test_patroni_keys import Connect, Store
+from tests.suites.stores import each_store
 
 BASE = "/service/demo"
 PLACE = Keys(f"{BASE}/pgregent")
@@ -101,7 +102,7 @@ class World:
                 await running
 
 
-@pytest.fixture(params=["etcd", "zookeeper"])
+@pytest.fixture(params=each_store(["etcd", "zookeeper"]))
 async def world(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[World]:
     async with AsyncExitStack() as stack:
         connect_one = await stack.enter_async_context(STORES[request.param](tmp_path))

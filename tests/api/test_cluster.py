@@ -106,6 +106,7 @@ async def test_who_is_silent_is_not_waited_for(monkeypatch: pytest.MonkeyPatch) 
             takes_and_says_nothing.accept()
 
 
+@pytest.mark.needs("openssl")
 async def test_agents_with_tls_are_asked_with_it(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     certificate, key = authority.issue("agent")

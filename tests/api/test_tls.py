@@ -25,7 +25,10 @@ from pgregent.ports.peers import Evidence, PeerClosed, PeerConnected, PeerEvent,
 from tests.api.certificates import Authority
 from tests.api.members import LOOPBACK, node, primary, served
 
-pytestmark = pytest.mark.filterwarnings("ignore:Overriding the .event_loop_policy. fixture")
+pytestmark = [
+    pytest.mark.filterwarnings("ignore:Overriding the .event_loop_policy. fixture"),
+    pytest.mark.needs("openssl"),
+]
 
 CHANGE = "/change"
 KEY = auth.derive_key("a secret of the tests", "demo")

@@ -12,7 +12,6 @@ from bench.race.packages import Packages
 from bench.race.results import Failure, Results, read
 from bench.race.rounds import FAULTS, Round
 from bench.race.run import Race
-from tests.cluster import servers
 
 QUICK, SLOW, BROKEN = "Quick & small", "Slow", "Broken"
 SVG = "{http://www.w3.org/2000/svg}"
@@ -70,9 +69,9 @@ class Unstartable(Competitor):
         raise NotImplementedError
 
 
-def test_a_competitor_that_does_not_start_is_told(tmp_path: Path) -> None:
+def test_a_competitor_that_does_not_start_is_told(bin_dir: Path, tmp_path: Path) -> None:
     packages = Packages(tmp_path)
-    packages.bin_dir = servers.full()[1]
+    packages.bin_dir = bin_dir
     results = Results("", "", 0.0, {BROKEN: []})
     Race(packages, results, tmp_path / "race.json").play([Unstartable], True, 1)
     assert [(f.competitor, f.synchronous) for f in results.failures] == [(BROKEN, True)]

@@ -1,7 +1,6 @@
 """Directories and clusters for the command line's tests, with everything removed afterwards."""
 
 import shutil
-import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -9,12 +8,13 @@ import pytest
 
 from pgregent.up.cluster_dir import ClusterDir, Node, Server
 from pgregent.up.free_ports import pick_free
+from tests.places import make_directory
 
 
 @pytest.fixture
 def place() -> Iterator[Path]:
     """An empty directory that any user can enter."""
-    path = Path(tempfile.mkdtemp(prefix="pgregent-test-"))
+    path = make_directory("cli-")
     path.chmod(0o711)
     yield path
     shutil.rmtree(path)

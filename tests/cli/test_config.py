@@ -117,6 +117,7 @@ def test_a_copied_file_has_the_address_of_another_member(tmp_path: Path) -> None
     assert str(link) not in done.stderr
 
 
+@pytest.mark.needs("postgresql-15")
 def test_everything_is_said_at_once_the_worst_first(tmp_path: Path) -> None:
     """Also what only PostgreSQL, or an agent at its start, would find."""
     file = variant(tmp_path, "   wal_level: replica", "   fsync: off\n       work_mem: much")
@@ -141,6 +142,7 @@ def test_everything_is_said_at_once_the_worst_first(tmp_path: Path) -> None:
     assert "archive_command: `test ! -f … && cp` has two faults" in done.stderr
 
 
+@pytest.mark.needs("postgresql-15")
 def test_postgresql_is_started_without_parameters_that_it_does_not_know(tmp_path: Path) -> None:
     text = (SEED.parent / "config" / "patroni" / "removed-parameter.yml").read_text()
     file = tmp_path / "agent.yml"

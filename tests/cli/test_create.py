@@ -1,6 +1,5 @@
 """What a new directory holds, who may read it, and what is kept when it is resumed."""
 
-import os
 import shutil
 from dataclasses import replace
 from pathlib import Path
@@ -105,7 +104,7 @@ def test_another_place_of_the_programs_is_written_to_agent_yml(made: ClusterDir)
     assert load_config(file).postgresql.bin_dir == link
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root starts PostgreSQL as another user")
+@pytest.mark.needs("root")
 def test_nodes_live_elsewhere_where_postgres_cannot_enter(cluster: ClusterDir) -> None:
     cluster = replace(cluster, server=plan.choose_server(None))
     cluster.path.parent.chmod(0o700)

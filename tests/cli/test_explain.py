@@ -42,9 +42,10 @@ postgresql:
 
 
 @pytest.fixture
-def file(tmp_path: Path) -> Path:
+def file(tmp_path: Path, bin_dir: Path) -> Path:
+    """For Debian's PostgreSQL: the embedded one has no LDAP."""
     path = tmp_path / "agent.yml"
-    path.write_text(TEXT.replace("DATA", str(tmp_path / "data")))
+    path.write_text(TEXT.replace("DATA", str(tmp_path / "data")) + f"  bin_dir: {bin_dir}\n")
     return path
 
 
@@ -96,7 +97,7 @@ def test_commands_that_make_data_directories(file: Path) -> None:
     found = explained(file)
     shown = "mine: /a (hidden) b; restore_command: c (hidden)"
     assert found["bootstrap.method"] == f"{shown}  # agent.yml:10"
-    assert found["postgresql.create_replica_methods"].endswith(", basebackup  # agent.yml:30")
+    assert found["postgresql.create_replica_methods"].endswith(", basebackup  # agent.yml:31")
 
 
 def test_the_members_own_lines_are_all(tmp_path: Path) -> None:

@@ -1,7 +1,6 @@
 """`pgregent haproxy`: from the agents' files to haproxy.cfg, and what is refused."""
 
 import errno
-import shutil
 import signal
 import socket
 import subprocess
@@ -65,7 +64,7 @@ def test_a_machine_without_ipv6_gets_a_file_that_haproxy_starts_with(
     assert "bind *:5432\n" in run("config", write(place, "a")).stdout
 
 
-@pytest.mark.skipif(shutil.which("haproxy") is None, reason="needs haproxy")
+@pytest.mark.needs("haproxy")
 def test_config_writes_a_file_that_haproxy_accepts(place: Path):
     out, socket = place / "haproxy.cfg", place / "admin.sock"
     result = run("config", write(place, "a"), "--socket", str(socket), "-o", str(out))

@@ -8,7 +8,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -18,6 +18,7 @@ import pytest
 from pgregent.config.lockfile import lock_holder
 from pgregent.up import processes
 from pgregent.up.cluster_dir import open_cluster
+from tests.cluster.command import OBEYING_MODES
 
 STANDIN = Path(__file__).with_name("standin.py")
 FREE = ("--entry-port", "0", "--port-base", "0")
@@ -98,9 +99,9 @@ def all_hello(up: Up) -> None:
     until("all four run", lambda: len(living(up.path)) == 4)
 
 
-def run(*arguments: str) -> subprocess.CompletedProcess[str]:
+def run(*arguments: str, under: Sequence[str] = ()) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
-        [sys.executable, "-m", "pgregent.cli.main", *arguments],
+        [*under, sys.executable, "-m", "pgregent.cli.main", *arguments],
         capture_output=True,
         text=True,
         timeout=TIMEOUT_S,
@@ -246,19 +247,17 @@ def test_a_refusal_changes_nothing(place: Path) -> None:
 @contextmanager
 def mounted(place: Path, options: str) -> Iterator[Path]:
     """A file system of its own, for root only."""
-    if os.geteuid() != 0:
-        pytest.skip("needs root to mount a file system")
     path = place / "mounted"
     path.mkdir()
     argv = ["mount", "-t", "tmpfs", "-o", options, "tmpfs", str(path)]
-    if subprocess.run(argv, check=False).returncode != 0:
-        pytest.skip("may not mount here")
+    subprocess.run(argv, check=True)
     try:
         yield path
     finally:
         subprocess.run(["umount", str(path)], check=True)
 
 
+@pytest.mark.needs("root")
 def test_a_full_disk_is_refused_before_anything_is_made(place: Path) -> None:
     with mounted(place, "size=8m,mode=0755") as small:
         refused = run("up", str(small / "new"), *FREE)
@@ -267,6 +266,7 @@ def test_a_full_disk_is_refused_before_anything_is_made(place: Path) -> None:
         assert list(small.iterdir()) == []
 
 
+@pytest.mark.needs("root")
 def test_a_disk_that_may_not_be_written_is_one_clear_error(place: Path) -> None:
     with mounted(place, "size=2g,ro,mode=0755") as path:
         refused = run("up", str(path / "new"), *FREE)
@@ -275,10 +275,9 @@ def test_a_disk_that_may_not_be_written_is_one_clear_error(place: Path) -> None:
         assert len(refused.stderr.strip().splitlines()) == 1
 
 
-@pytest.mark.skipif(os.geteuid() == 0, reason="root has every permission")
 def test_no_permission_is_one_clear_error(place: Path) -> None:
     place.chmod(0o555)
-    refused = run("up", str(place / "new"), *FREE)
+    refused = run("up", str(place / "new"), *FREE, under=OBEYING_MODES)
     assert refused.returncode == 2
     assert f"Permission denied: {place}/new" in refused.stderr
     assert len(refused.stderr.strip().splitlines()) == 1

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 COMMAND = (sys.executable, "-m", "pgregent.cli.main")
+OBEYING_MODES = ("setpriv", "--bounding-set", "-dac_override") if os.geteuid() == 0 else ()
+"""Before a command, keeps even root from writing where a file's mode forbids it."""
 _DROPPED = ("PG", "PGREGENT_", "PATRONI_")
 
 

@@ -6,21 +6,11 @@ from typing import cast
 
 import pytest
 
-from tests.cluster import servers
 from tests.cluster.cluster import Cluster
 from tests.cluster.nodes import Nodes
 from tests.cluster.plain import PlainCluster
 from tests.cluster.production.demo import Demo
 from tests.cluster.trial import Keeper, Trials
-
-
-@pytest.fixture(scope="session")
-def bin_dir() -> Path:
-    """Return the binaries that the full suite runs on."""
-    try:
-        return servers.full()[1]
-    except LookupError as error:
-        pytest.skip(str(error))
 
 
 @pytest.fixture(scope="module")

@@ -1,7 +1,6 @@
 """Plain PostgreSQL, started by hand: for the floor of the benchmark and for the harness's tests."""
 
 import os
-import pwd
 import secrets
 import shutil
 import signal
@@ -11,6 +10,7 @@ from pathlib import Path
 
 import psycopg
 
+from pgregent.adapters.postgres.installation import service_owner
 from tests.cluster.processes import alive, descendants, kill_all_of, send, wait_for, working_in
 from tests.places import make_directory
 from tests.ports import free_port
@@ -29,10 +29,8 @@ class Identity:
 
 def as_postgres() -> Identity:
     """Return the unprivileged identity that root's servers take."""
-    if os.geteuid() != 0:
-        return Identity()
-    user = pwd.getpwnam("postgres")
-    return Identity(user.pw_uid, user.pw_gid, ())
+    owner = service_owner()
+    return Identity() if owner is None else Identity(owner.uid, owner.gid, ())
 
 
 def as_servers_user() -> list[str]:

@@ -1,6 +1,7 @@
 """What /proc says about processes: the harness believes it rather than the product."""
 
 import os
+import re
 import signal
 import time
 from collections.abc import Callable, Iterable
@@ -104,11 +105,12 @@ def working_in(directory: Path) -> set[int]:
 def belonging_to(directory: Path) -> set[int]:
     """Return the processes with `directory` in their arguments or working directory."""
     path = str(directory.resolve())
+    named = re.compile(rf"{re.escape(path)}(?!\w)")
 
     def belongs(pid: int) -> bool:
         place = _link(pid, "cwd")
         inside = place == path or place.startswith(path + "/")
-        return inside or any(path in argument for argument in command_line(pid))
+        return inside or any(map(named.search, command_line(pid)))
 
     return {pid for pid in all_processes() if pid != os.getpid() and belongs(pid)}
 

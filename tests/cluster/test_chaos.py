@@ -19,7 +19,7 @@ from pgregent.drill.history import Attempt
 from tests.cluster.chaos import leftovers, net, tally
 from tests.cluster.chaos.disks import Disk, make_base, remove_base
 from tests.cluster.chaos.hooked_agent import kind_of_write
-from tests.cluster.chaos.leftovers import what_is_missing
+from tests.cluster.chaos.leftovers import NEEDS
 from tests.cluster.chaos.rounds import Round, longest_silence
 from tests.cluster.processes import alive, wait_for
 from tests.sim.tally import core_hash
@@ -28,11 +28,9 @@ ROOT = Path(__file__).resolve().parents[2]
 SECONDS = float(os.environ.get("CHAOS_SECONDS", "150"))
 _CLOSING_S = 150.0
 
-_missing = what_is_missing()
-needs_rights = pytest.mark.skipif(bool(_missing), reason=_missing)
 
-
-@needs_rights
+@pytest.mark.needs(*NEEDS)
+@pytest.mark.timeout(SECONDS + _CLOSING_S + 30)
 def test_rounds() -> None:
     command = [sys.executable, "-m", "tests.cluster.chaos", "--rounds", "1000", "--no-tally"]
     done = subprocess.run(
@@ -51,8 +49,6 @@ def test_rounds() -> None:
 
 @pytest.fixture
 def network() -> Iterator[net.Net]:
-    if _missing:
-        pytest.skip(_missing)
     with net.Net() as found:
         for number, name in enumerate(("a", "b", "c"), 11):
             found.add(name, number)
@@ -94,6 +90,7 @@ def arrives(network: net.Net, sender: str, receiver: str) -> bool:
     return crossing(network, sender, receiver) is not None
 
 
+@pytest.mark.needs("namespaces")
 def test_a_cut_is_one_way_and_mends(network: net.Net) -> None:
     assert arrives(network, "a", "b")
     network.cut("a", "b")
@@ -104,6 +101,7 @@ def test_a_cut_is_one_way_and_mends(network: net.Net) -> None:
     assert arrives(network, "a", "b")
 
 
+@pytest.mark.needs("namespaces")
 def test_a_split_cuts_both_ways_and_nobody_else(network: net.Net) -> None:
     network.split(["a"], ["b"])
     assert not arrives(network, "a", "b")
@@ -111,6 +109,7 @@ def test_a_split_cuts_both_ways_and_nobody_else(network: net.Net) -> None:
     assert arrives(network, "a", "c")
 
 
+@pytest.mark.needs("namespaces")
 def test_a_lossy_link_loses_about_as_many_as_it_says(network: net.Net) -> None:
     network.lose("a", 30)
     sent = 300
@@ -126,6 +125,7 @@ def test_a_lossy_link_loses_about_as_many_as_it_says(network: net.Net) -> None:
     assert arrives(network, "b", "c")
 
 
+@pytest.mark.needs("namespaces")
 def test_a_slow_cable_delays_both_ways_and_ends(network: net.Net) -> None:
     with network.delayed("a", 0.1):
         slow = [crossing(network, *way, timeout=2) or 0.0 for way in ("ab", "ba")]
@@ -138,8 +138,6 @@ def test_a_slow_cable_delays_both_ways_and_ends(network: net.Net) -> None:
 
 @pytest.fixture
 def disk() -> Iterator[Disk]:
-    if _missing:
-        pytest.skip(_missing)
     base = make_base()
     found = Disk(base / "image", base / "nodes" / "n")
     try:
@@ -150,6 +148,7 @@ def disk() -> Iterator[Disk]:
     assert not base.exists()
 
 
+@pytest.mark.needs("namespaces")
 def test_a_full_disk_takes_nothing_and_an_emptied_one_does(disk: Disk) -> None:
     disk.fill()
     with pytest.raises(OSError, match="No space left"):
@@ -158,6 +157,7 @@ def test_a_full_disk_takes_nothing_and_an_emptied_one_does(disk: Disk) -> None:
     (disk.place / "file").write_bytes(b"x" * 100_000)
 
 
+@pytest.mark.needs("namespaces")
 def test_a_frozen_disk_lets_writes_wait(disk: Disk) -> None:
     disk.freeze()
     writing = threading.Thread(target=(disk.place / "file").write_bytes, args=(b"x",), daemon=True)
@@ -169,7 +169,7 @@ def test_a_frozen_disk_lets_writes_wait(disk: Disk) -> None:
     assert not writing.is_alive()
 
 
-@needs_rights
+@pytest.mark.needs(*NEEDS)
 def test_a_run_that_was_killed_is_cleaned_up_after() -> None:
     """Namespaces, mounts and processes of a SIGKILLed run go when the next one begins."""
     code = (
@@ -196,7 +196,7 @@ def test_a_run_that_was_killed_is_cleaned_up_after() -> None:
     assert not Path(base.decode()).exists()
 
 
-@needs_rights
+@pytest.mark.needs(*NEEDS)
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_an_interrupted_run_leaves_nothing(number: signal.Signals) -> None:
     command = [sys.executable, "-m", "tests.cluster.chaos", "--rounds", "1", "--no-tally"]

@@ -13,16 +13,14 @@ from tests.cluster.chaos.dcs import DCS
 from tests.cluster.chaos.settings import Settings, agent_yaml, drawn
 from tests.cluster.command import run_cli
 from tests.cluster.processes import wait_for
-from tests.conformance import etcd_servers, zookeeper_servers
+from tests.suites.stores import each_store
 
 ADDRESSES = ["127.0.31.1", "127.0.31.2", "127.0.31.3"]
 
 
-@pytest.fixture(params=DCS)
+@pytest.fixture(params=each_store(DCS))
 def kind(request: pytest.FixtureRequest) -> str:
-    name = str(request.param)
-    {"zookeeper": zookeeper_servers, "etcd": etcd_servers}[name].skip_if_missing()
-    return name
+    return str(request.param)
 
 
 @pytest.fixture

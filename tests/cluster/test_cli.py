@@ -1,12 +1,14 @@
 """The command line: resuming, who is refused, and that secrets stay secret."""
 
 import os
+import select
 import shlex
 import shutil
 import signal
 import socket
 import stat
 import subprocess
+import time
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -22,7 +24,7 @@ from psycopg.conninfo import conninfo_to_dict
 from pgregent.adapters.faults import kill_at_once
 from pgregent.adapters.postgres.installation import REQUIRED
 from tests.cluster.cluster import Cluster
-from tests.cluster.command import COMMAND, Finished, clean_environment, run_cli
+from tests.cluster.command import COMMAND, OBEYING_MODES, Finished, clean_environment, run_cli
 from tests.cluster.faults import kill_postgres
 from tests.cluster.plain import as_postgres
 from tests.cluster.processes import (
@@ -35,6 +37,8 @@ from tests.cluster.processes import (
 )
 from tests.cluster.production.page import DOCS, blocks, other_than_shown
 from tests.places import make_directory
+
+pytestmark = pytest.mark.postgresql(15, 18)
 
 LEFT = b"\x1b[?1049l"
 """A terminal's command: show again what was there before."""
@@ -362,16 +366,26 @@ def test_top_gives_the_terminal_back(cluster: Cluster) -> None:
     controller, terminal = os.openpty()
     command = (*COMMAND, "top", "-d", str(cluster.dir))
     environ = clean_environment(TERM="xterm", LINES="40", COLUMNS="120")
-    shown = b""
-    with subprocess.Popen(command, env=environ, stdout=terminal, stderr=terminal) as top:
-        os.close(terminal)  # Else reading would hang once `top` has ended.
-        while b"takes writes" not in shown:
-            shown += os.read(controller, 1 << 16)
+    top = subprocess.Popen(command, env=environ, stdout=terminal, stderr=terminal)
+    os.close(terminal)  # Else reading would hang once `top` has ended.
+    try:
+        read_until(controller, b"takes writes")
         top.send_signal(signal.SIGINT)
-        while LEFT not in shown:
-            shown += os.read(controller, 1 << 16)
-    assert top.returncode == 0, shown
-    os.close(controller)
+        shown = read_until(controller, LEFT)
+        assert top.wait(30) == 0, shown
+    finally:
+        top.kill()
+        top.wait()
+        os.close(controller)
+
+
+def read_until(descriptor: int, wanted: bytes) -> bytes:
+    deadline, shown = time.monotonic() + 30, b""
+    while wanted not in shown:
+        left = deadline - time.monotonic()
+        assert left > 0 and select.select([descriptor], [], [], left)[0], f"no {wanted} in {shown}"
+        shown += os.read(descriptor, 1 << 16)
+    return shown
 
 
 def started(cluster: Cluster) -> dict[str, str]:
@@ -571,11 +585,9 @@ def test_a_missing_tool_is_named(base: Path, bin_dir: Path) -> None:
 def test_no_permission(base: Path, bin_dir: Path) -> None:
     closed = base / "closed"
     closed.mkdir(mode=0o555)
-    # Root may write everywhere unless it gives that capability away.
-    plain_user = ["setpriv", "--bounding-set", "-dac_override,-dac_read_search"]
     done = subprocess.run(
         [
-            *(plain_user if os.geteuid() == 0 else []),
+            *OBEYING_MODES,
             *(*COMMAND, "up", str(closed / "c"), "--nodes", "1", "--bin-dir", str(bin_dir)),
             *("--entry-port", "0", "--port-base", "0", "--json"),
         ],
@@ -588,12 +600,12 @@ def test_no_permission(base: Path, bin_dir: Path) -> None:
     assert not (closed / "c").exists()
 
 
+@pytest.mark.needs("root")
 def test_disk_full(base: Path, bin_dir: Path) -> None:
     small = base / "small"
     small.mkdir()
     mount = ["mount", "-t", "tmpfs", "-o", "size=64k,mode=755", "none", str(small)]
-    if subprocess.run(mount, capture_output=True, timeout=10, check=False).returncode:
-        pytest.skip("cannot mount here")
+    subprocess.run(mount, timeout=10, check=True)
     try:
         (small / "filler").write_bytes(b"x" * 60_000)
         before = snapshot(small)

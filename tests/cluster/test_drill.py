@@ -18,6 +18,8 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.command import COMMAND, clean_environment, run_cli
 from tests.cluster.processes import alive, wait_for
 
+pytestmark = pytest.mark.postgresql(15, 18)
+
 LONG_S = 180.0
 """Seconds that a drill may take on a busy machine."""
 
@@ -122,8 +124,16 @@ def test_ctrl_c_thaws_what_is_frozen(
     cluster.wait_healthy()
 
 
-def test_a_schema_of_another_making_or_another_drill_is_left_alone(cluster: Cluster) -> None:
+@pytest.fixture
+def schema(cluster: Cluster) -> Iterator[None]:
+    """A schema with the name of a drill's."""
     query(cluster, "CREATE SCHEMA pgregent_drill CREATE TABLE written (mine int)")
+    yield
+    query(cluster, "DROP SCHEMA IF EXISTS pgregent_drill CASCADE")
+
+
+@pytest.mark.usefixtures("schema")
+def test_a_schema_of_another_making_or_another_drill_is_left_alone(cluster: Cluster) -> None:
     done = cluster.cli("drill", "--fault", "postgres")
     assert (done.code, done.out) == (2, "")
     assert "has a schema pgregent_drill that no drill made: rename that schema" in done.err
@@ -135,9 +145,11 @@ def test_a_schema_of_another_making_or_another_drill_is_left_alone(cluster: Clus
     assert "another drill writes to this cluster" in done.err
 
 
+@pytest.mark.usefixtures("schema")
 def test_agents_hit_their_own_members_only_if_their_files_allow_that(cluster: Cluster) -> None:
-    """As on several hosts: the command knows one agent's file, and psql's variables. The schema of
-    the test before is there as if a drill had been killed."""
+    """As on several hosts: the command knows one agent's file, and psql's variables. The schema is
+    there as if a drill had been killed."""
+    query(cluster, f"COMMENT ON SCHEMA pgregent_drill IS '{MARK}'")
     primary = cluster.wait_healthy()
     postmaster = cluster.postmaster(primary)
     files = [cluster.dir / "nodes" / name / "agent.yml" for name in cluster.members]

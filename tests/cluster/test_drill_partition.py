@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.chaos.__main__ import what_is_missing
 from tests.cluster.chaos.cluster import ChaosCluster
+from tests.cluster.chaos.leftovers import NEEDS
 from tests.cluster.chaos.settings import PASSWORD, Settings
 from tests.cluster.command import COMMAND, clean_environment
 
 
-@pytest.mark.skipif(bool(missing := what_is_missing()), reason=missing)
+@pytest.mark.needs(*NEEDS)
 def test_the_primary_is_cut_off_from_the_others(bin_dir: Path, tmp_path: Path) -> None:
     cluster = ChaosCluster(bin_dir, Settings())
     try:

@@ -1,6 +1,5 @@
 """The seed's two nodes on etcd in place of ZooKeeper: a failover, an outage, an empty store."""
 
-import shutil
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,8 +10,10 @@ from tests.cluster.command import run_cli
 from tests.cluster.faults import kill_node
 from tests.cluster.pair import Pair
 from tests.cluster.trial import Keeper, Trials
-from tests.conformance.etcd_servers import EtcdServer, skip_if_missing
+from tests.conformance.etcd_servers import EtcdServer
 from tests.ports import free_port
+
+pytestmark = pytest.mark.needs("etcd", "haproxy")
 
 # Far above what the benchmark measures: a busy machine must not fail a correct run.
 SLACK = 10.0
@@ -34,9 +35,6 @@ class EtcdPair(Pair):
 
 @pytest.fixture(scope="module")
 def keeper(bin_dir: Path) -> Iterator[Keeper[EtcdPair]]:
-    skip_if_missing()
-    if not (shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")):
-        pytest.skip("haproxy is not installed: apt-get install haproxy")
     found = Keeper(lambda: EtcdPair(bin_dir))
     yield found
     found.close()

@@ -1,6 +1,8 @@
 """The harness itself, against plain PostgreSQL: it must see what it is there to see."""
 
 import json
+import os
+import signal
 import subprocess
 import sys
 import time
@@ -110,7 +112,7 @@ def test_processes_of_a_server_are_found_even_as_orphans(plain: PlainCluster) ->
     backend = psycopg.connect(server.conninfo)
     assert len(server.processes()) > 4
     send(server.processes() - {postmaster}, STOP)
-    subprocess.run(["kill", "-9", str(postmaster)], check=True)
+    os.kill(postmaster, signal.SIGKILL)
     wait_for("the postmaster is gone", lambda: not alive(postmaster), timeout=5)
     assert server.processes(), "the orphans are seen"
     assert titled(server.processes(), "checkpointer")

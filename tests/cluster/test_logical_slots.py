@@ -16,7 +16,8 @@ from tests.cluster.faults import kill_node, kill_postgres
 from tests.cluster.plain import PlainCluster
 from tests.cluster.processes import wait_for
 
-SERVERS = servers.available()
+FAILOVERS = {15: 20, 18: 4, 16: 2}
+"""By the publisher's version."""
 SLOTS = "slots.cdc.type=logical", "slots.cdc.database=app", "slots.cdc.plugin=pgoutput"
 
 
@@ -81,10 +82,10 @@ def publisher(bin_dir: Path) -> Iterator[Cluster]:
         yield found
 
 
-@pytest.mark.parametrize(("server", "failovers"), [*zip(SERVERS, (20, 4, 2), strict=False)])
-def test_a_subscriber_misses_nothing(server: str, failovers: int, plain: PlainCluster) -> None:
-    with publisher(SERVERS[server]) as cluster:
-        follow(cluster, plain, failovers)
+@pytest.mark.parametrize("version", FAILOVERS, ids="publisher{}".format)
+def test_a_subscriber_misses_nothing(version: int, plain: PlainCluster) -> None:
+    with publisher(servers.bin_dir_of(version)) as cluster:
+        follow(cluster, plain, FAILOVERS[version])
 
 
 def follow(cluster: Cluster, plain: PlainCluster, failovers: int) -> None:

@@ -13,7 +13,8 @@ from tests.cluster.faults import kill_node
 from tests.cluster.pair import Pair
 from tests.cluster.processes import wait_for
 from tests.cluster.production.page import DOCS, blocks, other_than_shown
-from tests.conformance.zookeeper_servers import skip_if_missing
+
+pytestmark = pytest.mark.needs("haproxy", "zookeeper")
 
 ASK_AGAIN = 40.0
 """Seconds within which a member that is stopped counts as stopped; an agent starts meanwhile."""
@@ -21,7 +22,6 @@ ASK_AGAIN = 40.0
 
 @pytest.fixture(scope="module")
 def pair(bin_dir: Path) -> Iterator[Pair]:
-    skip_if_missing()
     with Pair(bin_dir) as found:
         yield found
 

@@ -2,7 +2,6 @@
 check_patroni. The configuration that they are given is a member's own file."""
 
 import json
-import shutil
 import subprocess
 import sys
 from base64 import b64decode
@@ -19,7 +18,6 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 from psycopg.conninfo import conninfo_to_dict
 
-from tests.cluster import vip_manager
 from tests.cluster.command import COMMAND, Finished, clean_environment
 from tests.cluster.faults import kill_node
 from tests.cluster.pair import Pair
@@ -28,6 +26,9 @@ from tests.cluster.test_etcd import EtcdPair
 from tests.cluster.vip_manager import VipManager
 from tests.conformance import etcd_servers, zookeeper_servers
 from tests.conformance.etcd_servers import EtcdServer, text
+from tests.suites.stores import each_store
+
+pytestmark = pytest.mark.needs("haproxy")
 
 SCOPE = "my_cluster"
 BASE = f"/service/{SCOPE}"
@@ -115,18 +116,14 @@ def _run(*command: str) -> Finished:
     return Finished(done.returncode, done.stdout, done.stderr)
 
 
-@pytest.fixture(scope="module", params=["zookeeper", "etcd"])
+@pytest.fixture(scope="module", params=each_store(["zookeeper", "etcd"]))
 def patronis(request: pytest.FixtureRequest, bin_dir: Path) -> Iterator[Patronis]:
-    if not (shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")):
-        pytest.skip("haproxy is not installed: apt-get install haproxy")
     with ExitStack() as stack:
         if request.param == "zookeeper":
-            zookeeper_servers.skip_if_missing()
             pair = stack.enter_context(Pair(bin_dir))
             client = stack.enter_context(zookeeper_servers.operator(pair.zookeeper.host))
             yield Patronis(pair, client)
         else:
-            etcd_servers.skip_if_missing()
             yield Patronis(stack.enter_context(EtcdPair(bin_dir)), None)
 
 
@@ -207,7 +204,6 @@ def test_check_patroni_is_content(patronis: Patronis) -> None:
 @contextmanager
 def vips(patronis: Patronis) -> Generator[dict[str, VipManager]]:
     """A vip-manager beside each member."""
-    vip_manager.skip_if_missing()
     with ExitStack() as stack:
         yield {
             name: stack.enter_context(
@@ -227,6 +223,7 @@ def wait_address(found: dict[str, VipManager], owner: str) -> None:
     )
 
 
+@pytest.mark.needs("namespaces", "vip-manager")
 def test_patronictl_switches_over_and_the_address_follows(patronis: Patronis) -> None:
     primary, standby = patronis.whole()
     with vips(patronis) as found:
@@ -292,6 +289,7 @@ def _started_since(pair: Pair, name: str, at: datetime) -> bool:
         return False
 
 
+@pytest.mark.needs("namespaces", "vip-manager")
 def test_the_address_follows_when_the_primary_is_killed(patronis: Patronis) -> None:
     pair = patronis.cluster
     primary, standby = patronis.whole()
@@ -305,6 +303,7 @@ def test_the_address_follows_when_the_primary_is_killed(patronis: Patronis) -> N
         wait_address(found, standby)
 
 
+@pytest.mark.needs("namespaces", "vip-manager")
 def test_without_a_primary_there_is_no_address(patronis: Patronis) -> None:
     """Its only possible successor is stopped: who leaves takes `leader` along."""
     pair = patronis.cluster

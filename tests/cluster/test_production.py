@@ -20,7 +20,7 @@ from pgregent.drill.history import acknowledged
 from tests.cluster.faults import HeldSession
 from tests.cluster.processes import command_line, wait_for
 from tests.cluster.production.demo import DATA_DIR, Applications, Demo, agent
-from tests.cluster.production.hosts import Host, Hosts, what_is_missing
+from tests.cluster.production.hosts import NEEDS, Host, Hosts, what_is_missing
 from tests.cluster.production.page import DOCS, Block, blocks, other_than_shown
 
 INSTALL, OPERATIONS = DOCS / "install.md", DOCS / "operations.md"
@@ -37,9 +37,6 @@ ELSEWHERE = {
     "test_operators.py": ("pgregent failover --candidate db2 --accept-loss",),
 }
 """Commands of operations.md that other tests run anyway, and compare what they say."""
-
-_missing = what_is_missing()
-needs_hosts = pytest.mark.skipif(bool(_missing), reason=_missing)
 
 
 def manual() -> list[Block]:
@@ -78,6 +75,7 @@ def test_what_a_page_shows_is_compared() -> None:
 @pytest.fixture
 def demo() -> Iterator[Demo]:
     """The cluster of install.md, and a host for a fourth member."""
+    assert what_is_missing() == ""
     with Hosts(MEMBERS | FOURTH, CLIENT) as hosts:
         found = Demo(hosts, manual(), MEMBERS)
         try:
@@ -93,7 +91,8 @@ def steps() -> list[str]:
     return [*dict.fromkeys(b.section for b in blocks(INSTALL) if b.section[:1].isdigit())]
 
 
-@needs_hosts
+@pytest.mark.needs(*NEEDS)
+@pytest.mark.timeout(900)
 def test_the_pages(demo: Demo) -> None:
     demo.wait_whole()
     promises_of_the_hosts(demo)

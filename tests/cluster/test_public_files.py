@@ -19,14 +19,15 @@ import psycopg
 import pytest
 import yaml
 
-from tests.cluster import servers
 from tests.cluster.command import COMMAND, clean_environment
 from tests.cluster.plain import own
 from tests.cluster.processes import kill_all_of, wait_for
-from tests.conformance.etcd_servers import EtcdServer, skip_if_missing
-from tests.conformance.zookeeper_servers import JAR, ZookeeperServer
+from tests.conformance.etcd_servers import EtcdServer
+from tests.conformance.zookeeper_servers import ZookeeperServer
 from tests.places import make_directory
 from tests.ports import free_ports
+
+pytestmark = pytest.mark.needs("etcd", "zookeeper")
 
 FILES = Path(__file__).parents[1] / "config" / "patroni"
 NAMES = ("003", "006", "009", "015", "036", "045", "063", "072", "075", "093", "105")
@@ -182,9 +183,6 @@ class Described:
 @pytest.fixture(scope="module")
 def dcs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mapping[str, str]]:
     """The addresses of etcd and ZooKeeper, by the section that names them."""
-    skip_if_missing()
-    if not Path(JAR).exists():
-        pytest.skip("ZooKeeper is not installed: apt-get install zookeeper")
     place = tmp_path_factory.mktemp("dcs")
     etcd, zookeeper = EtcdServer(place / "etcd"), ZookeeperServer(place / "zookeeper", {})
     try:
@@ -199,8 +197,10 @@ def dcs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mapping[str, str]]
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_its_users_log_in_before_and_after_a_failover(name: str, dcs: Mapping[str, str]) -> None:
-    with Described(name, dcs, servers.full()[1]) as cluster:
+def test_its_users_log_in_before_and_after_a_failover(
+    name: str, dcs: Mapping[str, str], bin_dir: Path
+) -> None:
+    with Described(name, dcs, bin_dir) as cluster:
         cluster.says("CREATE TABLE IF NOT EXISTS kept AS SELECT 7 AS number")
         wait_for("a standby that can take over", cluster.has_heir, timeout=WITHIN_S)
         before = cluster.kill_primary()

@@ -13,6 +13,8 @@ from tests.cluster.site import Site
 from tests.cluster.trial import Keeper, Trial, Trials
 from tests.releases import FIRST, source_of
 
+pytestmark = pytest.mark.needs("git")
+
 TODAY = Path(__file__).resolve().parents[2] / "src"
 SLACK = 10.0
 

@@ -25,7 +25,7 @@ from tests.ports import free_ports
 HOST = "127.0.0.1"
 NAMES = ("n1", "n2", "n3")
 _LIMIT_S = 60.0
-pytestmark = pytest.mark.skipif(shutil.which("curl") is None, reason="no curl")
+pytestmark = [pytest.mark.needs("curl"), pytest.mark.needs("openssl")]
 
 
 def until(what: str, holds: Callable[[], Any], limit: float = _LIMIT_S) -> Any:

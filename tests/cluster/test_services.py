@@ -78,16 +78,12 @@ def test_j_the_dcs_locked(trials: Trials) -> None:
 
 
 def _mount(*arguments: str) -> None:
-    done = subprocess.run(["mount", *arguments], capture_output=True, timeout=10, check=False)
-    if done.returncode:
-        pytest.skip(f"cannot mount here: {done.stderr.decode().strip()}")
+    subprocess.run(["mount", *arguments], timeout=10, check=True)
 
 
 @contextmanager
 def small_disk(cluster: Cluster, megabytes: int = 16) -> Generator[None]:
     """Put everything of a stopped cluster but its nodes on a small file system of its own."""
-    if os.geteuid() != 0:
-        pytest.skip("only root can mount")
     aside = cluster.base / "aside"
     cluster.dir.rename(aside)
     cluster.dir.mkdir()
@@ -130,6 +126,7 @@ def fill(directory: Path) -> Path:
     return path
 
 
+@pytest.mark.needs("root")
 def test_j_the_disk_of_the_dcs_full(bin_dir: Path) -> None:
     with Cluster(bin_dir) as cluster:
         cluster.wait_healthy()

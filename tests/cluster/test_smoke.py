@@ -1,22 +1,16 @@
-"""The same on the other servers that are here: killed, asked to leave, rewound."""
+"""Failovers on the embedded servers: killed, asked to leave, rewound."""
 
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.cluster import servers
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import TERM, diverge, kill_postgres, some
 from tests.cluster.processes import send
 from tests.cluster.trial import Trials
 
-OTHERS = servers.others()
-
-
-@pytest.fixture(params=OTHERS.values(), ids=list(OTHERS))
-def bin_dir(request: pytest.FixtureRequest) -> Path:
-    return Path(request.param)
+pytestmark = pytest.mark.postgresql(16, 18)
 
 
 @pytest.fixture

@@ -12,7 +12,6 @@ import pytest
 from tests.cluster.plain import as_postgres, own
 from tests.cluster.processes import wait_for
 from tests.cluster.site import HOST, PASSWORD, Site
-from tests.conformance import etcd_servers
 from tests.conformance.etcd_servers import EtcdServer
 
 SYNC = {"synchronous_mode": True}
@@ -229,8 +228,8 @@ def test_a_site_that_only_has_the_archive(bin_dir: Path) -> None:
         assert second.sql("b1", delay) == [("true", "1ms")]
 
 
+@pytest.mark.needs("etcd")
 def test_patronictl_promotes_and_demotes_a_site(bin_dir: Path, tmp_path: Path) -> None:
-    etcd_servers.skip_if_missing()
     etcd = EtcdServer(tmp_path / "etcd")
     with Site(bin_dir, ("a1",)) as first, Site(bin_dir, ("b1",)) as second, ExitStack() as stack:
         etcd.start()

@@ -2,10 +2,14 @@
 
 import time
 
+import pytest
+
 from pgregent.adapters.faults import frozen
 from tests.cluster.faults import TERM, kill_node, kill_postgres, some
 from tests.cluster.processes import send
 from tests.cluster.trial import Trials
+
+pytestmark = pytest.mark.postgresql(15, 18)
 
 NODES = 2
 SUSPECT_AFTER = 1.0

@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import signal
 import subprocess
 import time
@@ -19,7 +18,9 @@ from tests.cluster.faults import CONT, STOP, TERM, HeldSession, kill_node, some
 from tests.cluster.pair import Pair
 from tests.cluster.processes import send, wait_for
 from tests.cluster.trial import Keeper, Trial, Trials
-from tests.conformance.zookeeper_servers import operator, skip_if_missing
+from tests.conformance.zookeeper_servers import operator
+
+pytestmark = pytest.mark.needs("haproxy", "zookeeper")
 
 # Twice as long as the agents' sessions with ZooKeeper last without it.
 ZOOKEEPER_OUTAGE = float(os.environ.get("TEST_ZOOKEEPER_OUTAGE", "20"))
@@ -32,9 +33,6 @@ SYSTEM_ID = "SELECT system_identifier::text FROM pg_control_system()"
 
 @pytest.fixture(scope="module")
 def keeper(bin_dir: Path) -> Iterator[Keeper[Pair]]:
-    skip_if_missing()
-    if not (shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")):
-        pytest.skip("haproxy is not installed: apt-get install haproxy")
     found = Keeper(lambda: Pair(bin_dir))
     yield found
     found.close()

@@ -7,7 +7,6 @@ whichever DCS, is read by a function here, and told to it in v2's words.
 import ctypes
 import json
 import os
-import shutil
 import socket
 import subprocess
 import threading
@@ -16,8 +15,6 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from itertools import count
 from typing import Any
 
-import pytest
-
 from tests.cluster.command import clean_environment
 
 _CLONE_NEWNET = 0x40000000
@@ -25,14 +22,6 @@ _DEVICE, _OWN, _VIP = "vip0", "10.99.0.1/24", "10.99.0.7"
 _ENDPOINT = ("127.0.0.1", 2379)
 _libc = ctypes.CDLL(None, use_errno=True)
 _numbers = count()
-
-
-def skip_if_missing() -> None:
-    """Skip the test where it cannot run."""
-    if shutil.which("vip-manager") is None:
-        pytest.skip("vip-manager is not installed: apt-get install vip-manager")
-    if os.geteuid() != 0:
-        pytest.skip("network namespaces need root")
 
 
 class VipManager:

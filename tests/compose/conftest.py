@@ -1,4 +1,4 @@
-"""These tests need a container engine; where there is none they say so and are counted."""
+"""The images of these tests, and the downtimes that they saw."""
 
 import pytest
 
@@ -8,12 +8,8 @@ from tests.compose import engine, figures
 @pytest.fixture(scope="session", autouse=True)
 def images() -> None:
     """The engine with the images that the Compose files name."""
-    why = engine.why_not()
-    if why:
-        pytest.skip(why)
     if not all(engine.has_image(name) for name in (engine.BASE, *engine.STAND_INS)):
-        if not engine.has_image(engine.BASE):
-            pytest.skip(f"{engine.BASE} is not here, and nothing can stand in for the images")
+        assert engine.has_image(engine.BASE), f"no image {engine.BASE}: run .ci/container-engine"
         engine.make_images()
 
 

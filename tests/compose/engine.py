@@ -1,7 +1,6 @@
 """The container engine: whether one runs, the images, and projects of docker-compose."""
 
 import json
-import shutil
 import subprocess
 import time
 from collections.abc import Callable, Sequence
@@ -21,17 +20,6 @@ STAND_INS = {
 NODES = ("pg-master", "pg-slave")
 _BUILD_S = 600
 _CALL_S = 120
-
-
-def why_not() -> str:
-    """Why no container can be run here; empty if it can."""
-    for program in ("docker", "docker-compose"):
-        if shutil.which(program) is None:
-            return f"{program} is not installed"
-    asked = subprocess.run(
-        ["docker", "info"], check=False, capture_output=True, text=True, timeout=30
-    )
-    return "" if asked.returncode == 0 else f"no container engine runs: {asked.stderr.strip()}"
 
 
 def run(*command: str, timeout: float = _CALL_S, cwd: Path | None = None) -> str:

@@ -28,6 +28,8 @@ from tests.compose.engine import (
 )
 from tests.compose.load import ENTRY_PORT, load, query
 
+pytestmark = [pytest.mark.needs("containers", "curl"), pytest.mark.timeout(1200)]
+
 HERE = Path(__file__).parent / "report"
 MASTER, SLAVE = 5433, 5434
 PIP_LINE = "/opt/patroni-venv/bin/pip install patroni[zookeeper] psycopg2-binary"

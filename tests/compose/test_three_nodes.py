@@ -1,8 +1,12 @@
 """deploy/compose with its third node, and our own YAML."""
 
+import pytest
+
 from tests.compose.engine import DEPLOY, NODES, Project, healthy, run, until
 from tests.compose.faults import fail_over, kill
 from tests.compose.load import query
+
+pytestmark = [pytest.mark.needs("containers", "curl"), pytest.mark.timeout(1200)]
 
 THREE = (*NODES, "pg-third")
 FILES = (

@@ -19,6 +19,8 @@ from tests.compose.engine import (
 from tests.compose.faults import Undo, disconnect, fail_over, kill, pause, stop
 from tests.compose.load import load, query
 
+pytestmark = [pytest.mark.needs("containers", "curl"), pytest.mark.timeout(1200)]
+
 FILES = {"pg-master": "/postgres0.yml", "pg-slave": "/postgres1.yml"}
 # The names of the images that the override builds; none of these is pulled.
 COMPOSE = (DEPLOY / "docker-compose.yml", DEPLOY / "docker-compose.debian.yml")

@@ -2,10 +2,11 @@
 
 from pathlib import Path
 
+import pytest
+
 from pgregent.adapters.postgres import installation
 from pgregent.config.types import parse_host_port
 from pgregent.core.types import Incarnation
-from tests.conformance import pg
 
 
 def test_a_label_fits_however_long_the_name_is() -> None:
@@ -22,8 +23,11 @@ def test_addresses_in_a_list_lose_their_brackets() -> None:
     assert parse_host_port("[::1],10.20.0.11:5432").host == "::1,10.20.0.11"
 
 
-def test_the_programs_are_those_of_the_version_that_made_the_data(tmp_path: Path) -> None:
-    for bin_dir in pg.installations():
-        major = installation.postgres_version(bin_dir).major
-        (tmp_path / "PG_VERSION").write_text(f"{major}\n")
-        assert installation.find_bin_dir(data_dir=tmp_path) == bin_dir
+@pytest.mark.postgresql(15, 18)
+def test_the_programs_are_those_of_the_version_that_made_the_data(
+    bin_dir: Path, tmp_path: Path
+) -> None:
+    major = installation.postgres_version(bin_dir).major
+    (tmp_path / "PG_VERSION").write_text(f"{major}\n")
+    found = installation.find_bin_dir(data_dir=tmp_path)
+    assert installation.postgres_version(found).major == major

@@ -1,7 +1,6 @@
 """Throw-away etcd members: real ones, each in a folder of its own, stopped by process id."""
 
 import asyncio
-import atexit
 import base64
 import ctypes
 import json
@@ -14,24 +13,16 @@ import time
 import urllib.request
 from collections.abc import AsyncGenerator, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager, suppress
-from functools import cache
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from tests.conformance.zookeeper_servers import PR_SET_PDEATHSIG, Relay
-from tests.places import memory
+from tests.places import fast_parent
 from tests.ports import free_port
+from tests.suites import per_file
 
 START_S = 30.0
 _libc = ctypes.CDLL(None)
-
-
-def skip_if_missing() -> None:
-    """Skip the test where etcd cannot run."""
-    if shutil.which("etcd") is None:
-        pytest.skip("etcd is not installed: apt-get install etcd-server")
 
 
 class EtcdServer:
@@ -167,10 +158,9 @@ def running(
     wait: bool = True,
 ) -> Iterator[EtcdServer]:
     """A member of its own, in a temporary folder."""
-    skip_if_missing()
     # It has nobody to wait for before it elects itself.
     quick = {"heartbeat-interval": 20, "election-timeout": 200}
-    with tempfile.TemporaryDirectory(prefix="pgregent-etcd-", dir=memory()) as folder:
+    with tempfile.TemporaryDirectory(prefix="pgregent-etcd-", dir=fast_parent()) as folder:
         server = EtcdServer(Path(folder) / "1", {**quick, **(options or {})}, context=context)
         try:
             server.start()
@@ -275,13 +265,12 @@ def _sender(head: bytes) -> int:
 @asynccontextmanager
 async def ensemble(count: int = 3) -> AsyncGenerator[tuple[list[EtcdServer], Peers]]:
     """Members that form one cluster, with a leader."""
-    skip_if_missing()
     peers, real = Peers(), {str(i): free_port() for i in range(1, count + 1)}
     listeners = [await peers.add(name, port) for name, port in real.items()]
     urls = {name: f"http://127.0.0.1:{port}" for name, port in peers.ports.items()}
     cluster = ",".join(f"{name}={url}" for name, url in urls.items())
     servers: list[EtcdServer] = []
-    with tempfile.TemporaryDirectory(prefix="pgregent-etcd-", dir=memory()) as folder:
+    with tempfile.TemporaryDirectory(prefix="pgregent-etcd-", dir=fast_parent()) as folder:
         try:
             for name, port in real.items():
                 options = {"initial-advertise-peer-urls": urls[name], "initial-cluster": cluster}
@@ -299,18 +288,9 @@ async def ensemble(count: int = 3) -> AsyncGenerator[tuple[list[EtcdServer], Pee
             peers.stop()
 
 
-@cache
-def _shared() -> EtcdServer:
-    manager = running()
-    server = manager.__enter__()
-    atexit.register(manager.__exit__, None, None, None)
-    return server
-
-
 def shared() -> EtcdServer:
-    """One member for all tests of this run, emptied."""
-    skip_if_missing()
-    server = _shared()
+    """One member for all tests of a file, emptied."""
+    server = per_file.get(running)
     server.ask("kv/deleterange", {"key": text(b"\0"), "range_end": text(b"\0")})
     return server
 

@@ -18,7 +18,7 @@ from typing import LiteralString, TypeVar
 
 from pgregent.adapters.postgres import installation, render, sql, tools, wal
 from pgregent.core.errors import Unavailable
-from tests.places import memory
+from tests.places import KEPT, fast_parent
 from tests.ports import free_port
 
 T = TypeVar("T")
@@ -39,16 +39,6 @@ SMALL: Mapping[str, render.Value] = {
 }
 
 
-def system_bin_dir() -> Path | None:
-    found = installation.find_bin_dir()
-    return found if found.is_relative_to(installation.SYSTEM_ROOT) else None
-
-
-def wheel_bin_dir() -> Path | None:
-    found = installation.find_bin_dir(wheel_first=True)
-    return found if installation.WHEEL_INSTALL in found.parts else None
-
-
 async def eventually(
     what: str, check: Callable[[], Awaitable[T]], timeout: float = 15.0, every: float = 0.01
 ) -> T:
@@ -65,10 +55,10 @@ async def eventually(
 
 
 @contextmanager
-def folder(owner: render.Owner | None) -> Generator[Path]:
+def folder(owner: render.Owner | None, prefix: str = "pg-") -> Generator[Path]:
     """A folder that PostgreSQL reaches, removed at the end; in memory if possible: copying a
     data directory is most of the work of a test."""
-    path = Path(tempfile.mkdtemp(prefix="pgregent-pg-", dir=memory()))
+    path = Path(tempfile.mkdtemp(prefix=prefix, dir=fast_parent()))
     try:
         if owner is not None:
             os.chown(path, owner.uid, owner.gid)
@@ -301,11 +291,6 @@ def copy_tree(source: Path, target: Path) -> None:
     subprocess.run(["cp", "-a", "--", source, target], check=True, timeout=30)
 
 
-def installations() -> list[Path]:
-    """The system's PostgreSQL and the wheel's, as far as they are there."""
-    return [path for path in (system_bin_dir(), wheel_bin_dir()) if path is not None]
-
-
 async def make_template(bin_dir: Path, root: Path, owner: render.Owner | None) -> Path:
     """A data directory fresh from initdb."""
     pwfile, template = root / "pwfile", root / "template"
@@ -318,7 +303,7 @@ async def make_template(bin_dir: Path, root: Path, owner: render.Owner | None) -
 def template_of(bin_dir: Path) -> tuple[Path, Path, render.Owner | None]:
     """Programs within reach, a template made with them, and the user; kept until the end."""
     owner = installation.service_owner()
-    kept = folder(owner)
+    kept = folder(owner, KEPT)
     root = kept.__enter__()
     atexit.register(kept.__exit__, None, None, None)
     bin_dir = installation.reachable_bin_dir(bin_dir, owner, root)

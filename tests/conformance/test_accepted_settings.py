@@ -8,19 +8,19 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import trial
+from pgregent.adapters.postgres import installation, trial
 from pgregent.adapters.postgres.check import check_configuration
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.core.errors import Refused
 from tests.conformance import pg
 from tests.ports import free_port
 
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
+pytestmark = pytest.mark.postgresql(15, 18)
 
 
-@pytest.fixture(params=pg.installations(), ids=str)
-def config(request: pytest.FixtureRequest) -> Iterator[ServerConfig]:
-    bin_dir, template, owner = pg.template_of(request.param)
+@pytest.fixture
+def config(bin_dir: Path) -> Iterator[ServerConfig]:
+    bin_dir, template, owner = pg.template_of(bin_dir)
     with pg.folder(owner) as root:
         data = root / "data"
         pg.copy_tree(template, data)
@@ -46,7 +46,7 @@ async def refusal(config: ServerConfig, **changed: object) -> str:
 
 async def test_combinations_that_the_parser_lets_through(config: ServerConfig) -> None:
     before = sorted(config.data_dir.parent.iterdir())
-    is_wheel = config.bin_dir != pg.system_bin_dir()
+    is_wheel = installation.postgres_version(config.bin_dir).major != 15
     began = time.monotonic()
     await check_configuration(config)
     print(f"checked in {time.monotonic() - began:.3f} s")
@@ -134,7 +134,7 @@ async def test_where_nothing_is_known_nothing_is_said(config: ServerConfig) -> N
     assert await trial.complaint(fresh), "without a data directory it can be tried, too"
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="mounts a small disk")
+@pytest.mark.needs("root")
 @pytest.mark.parametrize("free_mb", [1, 10, 40])
 async def test_a_full_disk_refuses_no_setting(config: ServerConfig, free_mb: int) -> None:
     """It may be the setting that helps: archive_command, max_slot_wal_keep_size."""

@@ -27,7 +27,8 @@ from tests.conformance import etcd_servers, pg
 from tests.conformance.etcd_servers import EtcdServer
 from tests.ports import free_port
 
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
+pytestmark = pytest.mark.needs("etcd")
+
 
 BASE = "/service/demo"
 CONFIG = {
@@ -126,14 +127,13 @@ class Host:
 
 @pytest.fixture
 def etcd() -> Iterator[EtcdServer]:
-    etcd_servers.skip_if_missing()
     shared = etcd_servers.shared()
     yield shared
 
 
 @pytest.fixture
-def servers() -> Iterator[pg.Servers]:
-    with pg.servers_of(pg.installations()[0]) as made:
+def servers(bin_dir: Path) -> Iterator[pg.Servers]:
+    with pg.servers_of(bin_dir) as made:
         try:
             yield made
         finally:

@@ -8,9 +8,9 @@ from tests.conformance import pg
 from tests.conformance.test_adopt import CONFIG, Host, etcd, host, servers
 from tests.ports import free_port
 
-__all__ = ["etcd", "host", "servers"]
+pytestmark = pytest.mark.needs("etcd")
 
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
+__all__ = ["etcd", "host", "servers"]
 
 
 def key(port: int, postgres: str = "127.0.0.1") -> dict[str, str]:

@@ -19,9 +19,9 @@ from tests.cluster.command import COMMAND, clean_environment, run_cli
 from tests.conformance import pg
 from tests.conformance.test_adopt import Host, etcd, host, servers
 
-__all__ = ["etcd", "host", "servers"]
+pytestmark = pytest.mark.needs("etcd")
 
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
+__all__ = ["etcd", "host", "servers"]
 
 
 async def test_two_at_once_on_one_host(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -5,6 +5,7 @@ import os
 import signal
 import stat
 from collections.abc import AsyncIterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -14,17 +15,15 @@ from tests.conformance import pg
 from tests.conformance.test_agent_settings import Agent, Agents
 from tests.ports import free_port
 
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
-
 ACTIONS = ("on_start", "on_stop", "on_role_change", "on_reload", "on_restart")
 
 
 @pytest.fixture
-async def agents(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Agents]:
+async def agents(bin_dir: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Agents]:
     monkeypatch.setenv("PATRONI_SUPERUSER_PASSWORD", "one")
     monkeypatch.setenv("PATRONI_LOG_LEVEL", "debug")
     with pg.folder(installation.service_owner()) as root:
-        made = Agents(root)
+        made = Agents(root, bin_dir)
         try:
             yield made
         finally:

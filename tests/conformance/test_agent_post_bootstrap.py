@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator
+from pathlib import Path
 
 import pytest
 
@@ -10,16 +11,14 @@ from tests.conformance import pg
 from tests.conformance.test_agent_settings import Agent, Agents
 from tests.ports import free_port
 
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
-
 LIMIT = 40.0
 PASSWORD = "the-superusers-own"
 
 
 @pytest.fixture
-async def agents() -> AsyncIterator[Agents]:
+async def agents(bin_dir: Path) -> AsyncIterator[Agents]:
     with pg.folder(installation.service_owner()) as root:
-        made = Agents(root)
+        made = Agents(root, bin_dir)
         try:
             yield made
         finally:
@@ -39,12 +38,12 @@ async def serves(agent: Agent) -> bool:
     return (await agent.get("/primary"))[0] == 200
 
 
-async def test_it_is_run_once_and_its_failure_is_no_cluster(agents: Agents) -> None:
+async def test_it_is_run_once_and_its_failure_is_no_cluster(bin_dir: Path, agents: Agents) -> None:
     port, place = free_port(), agents.root / "script"
     place.mkdir()
     place.chmod(0o777)  # PostgreSQL's user writes into it.
     script, told, environ = place / "fill.sh", place / "told", place / "environ"
-    psql = f'{pg.installations()[0]}/psql -X "$2" -v ON_ERROR_STOP=1'
+    psql = f'{bin_dir}/psql -X "$2" -v ON_ERROR_STOP=1'
     fill = f'echo "$@" >> {told}\nenv >> {environ}\n{psql} -c "CREATE DATABASE app"\n'
     script.write_text(f"#!/bin/sh\n{fill}echo out of luck\nexit 3\n")
     script.chmod(0o755)

@@ -26,8 +26,6 @@ from tests.conformance import pg
 from tests.conformance.trio import _kill as kill
 from tests.ports import free_port
 
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
-
 PROGRAM = (sys.executable, "-P", "-m", "pgregent.cli.main", "agent")
 Section = dict[str, Any]
 
@@ -106,6 +104,7 @@ class Agents:
     """Agents in one folder."""
 
     root: Path
+    bin_dir: Path
     made: list[Agent] = field(default_factory=list[Agent])
 
     def start(
@@ -130,6 +129,7 @@ class Agents:
             "postgresql": {
                 "listen": f"127.0.0.1:{free_port()}",
                 "data_dir": str(place / "data"),
+                "bin_dir": str(self.bin_dir),
                 "parameters": {"shared_buffers": "16MB"},
                 "authentication": {
                     "superuser": {"username": "postgres", "password": "one"},
@@ -159,9 +159,9 @@ def _run(config: Path, log: Path) -> "subprocess.Popen[bytes]":
 
 
 @pytest.fixture
-async def agents() -> AsyncIterator[Agents]:
+async def agents(bin_dir: Path) -> AsyncIterator[Agents]:
     with pg.folder(installation.service_owner()) as root:
-        made = Agents(root)
+        made = Agents(root, bin_dir)
         try:
             yield made
         finally:
@@ -205,6 +205,7 @@ async def test_where_it_is_found_and_what_it_logs(agents: Agents) -> None:
     assert re.search(r" DEBUG Initdb took \d+ ms$", agent.log.read_text(), re.MULTILINE)
 
 
+@pytest.mark.needs("root")  # For Debian's socket directory.
 async def test_a_file_of_patronis_makes_the_cluster_that_patroni_would_make(
     agents: Agents,
 ) -> None:
@@ -342,7 +343,7 @@ async def test_a_directory_of_files_that_is_read_again(agents: Agents) -> None:
         )
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="mounts a small disk")
+@pytest.mark.needs("root")
 async def test_a_data_dir_that_is_a_mount_point_is_told_at_once(agents: Agents) -> None:
     """And not only when the member has to be cloned."""
     with pg.small_disk(agents.root / "disk", 1) as disk:

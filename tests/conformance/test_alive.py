@@ -6,6 +6,7 @@ import signal
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -22,8 +23,6 @@ from tests.conformance import pg
 from tests.conformance.test_reconfigure import members  # noqa: F401 (a fixture)
 from tests.conformance.test_settings import SMALL, Members, shown, streams
 from tests.ports import free_port
-
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
 
 NOT_THE_AGENT = ("host all shop all scram-sha-256", "host replication all all scram-sha-256")
 
@@ -267,18 +266,15 @@ async def test_no_default_of_the_users_changes_a_session_of_the_agent(members: M
     assert row == ("pg_catalog",)
 
 
-def test_no_transaction_timeout_ends_what_an_agent_does() -> None:
-    installed = pg.wheel_bin_dir()
-    if installed is None:
-        pytest.skip("no PostgreSQL 17 or newer")
-
+@pytest.mark.postgresql(18)
+def test_no_transaction_timeout_ends_what_an_agent_does(bin_dir: Path) -> None:
     async def works(servers: pg.Servers) -> None:
         server = await servers.primary("a", transaction_timeout="200ms")
         conn = await sql.connect(server.server, pg.ADMIN, timeout=5, superuser=True)
         await conn.execute("SELECT pg_sleep(0.5)")
         await sql.close(conn)
 
-    with pg.servers_of(installed) as servers:
+    with pg.servers_of(bin_dir) as servers:
         asyncio.run(works(servers))
 
 

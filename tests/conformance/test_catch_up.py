@@ -1,23 +1,24 @@
 """In an election, a standby completes its log from another one that may not be primary."""
 
+from pathlib import Path
+
 import pytest
 
 from pgregent.core.durability import standby_names
 from pgregent.core.errors import Unavailable
-from tests.conformance import pg
 from tests.conformance.trio import any_of, real_standbys, real_trio
 
 NOBODY = standby_names()
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
 
 
 async def test_a_sealed_standby_gets_the_rest_and_confirms_nothing(
+    bin_dir: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """n3 sealed early, and n2 has commits that n3 lacks. n1 lives and still writes: nothing that it
     writes after the votes is acknowledged, also not while n3 streams from n2."""
     monkeypatch.setattr("pgregent.adapters.postgres.server.BARRIER_TIMEOUT", 0.5)
-    async with real_trio() as trio:
+    async with real_trio(bin_dir) as trio:
         n1, n2, n3 = await real_standbys(trio)
         await n1.apply_names(any_of("n2", "n3"), True)
         behind = (await n3.seal(1, NOBODY)).position

@@ -17,13 +17,12 @@ from pgregent.core.errors import Refused
 from tests.conformance import pg
 from tests.conformance.trio import RealTrio, label, real_trio
 
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
 NOBODY = standby_names()
 
 
 @pytest.fixture
-async def trio() -> AsyncGenerator[RealTrio]:
-    async with real_trio() as made:
+async def trio(bin_dir: Path) -> AsyncGenerator[RealTrio]:
+    async with real_trio(bin_dir) as made:
         assert isinstance(made, RealTrio)
         yield made
 

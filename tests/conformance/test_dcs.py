@@ -27,6 +27,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs, Versioned
 from tests.conformance import etcd_servers, zookeeper_servers
 from tests.conformance.fakes.memory_dcs import Landing, MemoryDcs, MemoryStore
+from tests.suites.stores import each_store
 
 Connect = Callable[[], Awaitable[Dcs]]
 KEY = "/service/demo/pgregent/register"
@@ -82,7 +83,7 @@ STORES: dict[str, Callable[[Path], AbstractAsyncContextManager[Connect]]] = {
 }
 
 
-@pytest.fixture(params=sorted(STORES))
+@pytest.fixture(params=each_store(sorted(STORES)))
 async def connect(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Connect]:
     clients: list[Dcs] = []
     async with STORES[request.param](tmp_path) as connect_one:
@@ -484,7 +485,7 @@ async def test_local_file_is_private(local: LocalDcs, path: Path) -> None:
     }
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+@pytest.mark.needs("root")
 async def test_local_file_belongs_to_the_owner_of_the_directory(path: Path) -> None:
     os.chown(path.parent, 65534, 65534)
     dcs = await LocalDcs.open(path)

@@ -33,6 +33,8 @@ from tests.conformance import etcd_servers
 from tests.conformance.etcd_servers import EtcdServer, Peers, delete_below, put, text
 from tests.ports import free_port
 
+pytestmark = pytest.mark.needs("etcd")
+
 PREFIX = "/service/demo/pgregent"
 KEY = f"{PREFIX}/register"
 BOUND_S = 15.0
@@ -153,7 +155,6 @@ def parted(leader: EtcdServer, others: list[EtcdServer], peers: Peers) -> Genera
 
 
 async def test_open_without_a_server_then_it_comes(tmp_path: Path) -> None:
-    etcd_servers.skip_if_missing()
     server = EtcdServer(tmp_path / "etcd")
     async with bounded_without_blocking():
         dcs = await EtcdDcs.open(EtcdOptions(hosts=(server.host,)), "node1")
@@ -793,7 +794,6 @@ def certify(folder: Path, name: str, extension: str, subject: str = "") -> None:
 @pytest.fixture
 def secure_server(tmp_path: Path) -> Iterator[EtcdServer]:
     """Wants a client's certificate; agent.pem and nameless.pem are some."""
-    etcd_servers.skip_if_missing()
     ca = "req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -days 2 -subj /CN=test-ca"
     openssl(tmp_path, *ca.split())
     certify(tmp_path, "etcd", "subjectAltName = IP:127.0.0.1\n")
@@ -822,6 +822,7 @@ def secure(secure_server: EtcdServer, tmp_path: Path) -> EtcdOptions:
     )
 
 
+@pytest.mark.needs("openssl")
 async def test_tls_with_an_authority_of_ones_own(secure: EtcdOptions, tmp_path: Path) -> None:
     both = tmp_path / "both.pem"
     both.write_text((tmp_path / "agent.pem").read_text() + (tmp_path / "agent.key").read_text())
@@ -836,6 +837,7 @@ async def test_tls_with_an_authority_of_ones_own(secure: EtcdOptions, tmp_path: 
         await dcs.close()
 
 
+@pytest.mark.needs("openssl")
 async def test_tls_checks_authority_name_and_certificate(secure: EtcdOptions) -> None:
     named = replace(secure, hosts=(secure.hosts[0].replace("127.0.0.1", "localhost"),))
     for options, words in (
@@ -850,6 +852,7 @@ async def test_tls_checks_authority_name_and_certificate(secure: EtcdOptions) ->
         await dcs.close()
 
 
+@pytest.mark.needs("openssl")
 async def test_with_passwords_a_certificate_must_have_no_common_name(
     secure: EtcdOptions, secure_server: EtcdServer, tmp_path: Path
 ) -> None:

@@ -32,6 +32,8 @@ from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Versioned
 from tests.conformance import pg, zookeeper_servers
 from tests.conformance.zookeeper_servers import ZookeeperServer, operator
 
+pytestmark = pytest.mark.needs("zookeeper")
+
 PREFIX = "/service/demo/pgregent"
 KEY = f"{PREFIX}/register"
 BOUND_S = 15.0
@@ -109,7 +111,6 @@ async def bounded_without_blocking(seconds: float = CALL_BOUND_S) -> AsyncGenera
 
 
 async def test_open_without_a_server_then_it_comes(tmp_path: Path) -> None:
-    zookeeper_servers.skip_if_missing()
     server = ZookeeperServer(tmp_path / "zookeeper", {})
     async with bounded_without_blocking():
         dcs = await ZookeeperDcs.open(ZookeeperOptions(hosts=(server.host,)), "node1")
@@ -561,7 +562,6 @@ def certify(folder: Path, name: str, extension: str) -> None:
 
 @pytest.fixture
 def secure(tmp_path: Path) -> Iterator[tuple[ZookeeperServer, ZookeeperOptions]]:
-    zookeeper_servers.skip_if_missing()
     ca = "req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -days 2 -subj /CN=test-ca"
     openssl(tmp_path, *ca.split())
     certify(tmp_path, "zookeeper", "subjectAltName = IP:127.0.0.1")
@@ -590,6 +590,7 @@ def secure(tmp_path: Path) -> Iterator[tuple[ZookeeperServer, ZookeeperOptions]]
         yield server, options
 
 
+@pytest.mark.needs("openssl")
 async def test_tls(secure: tuple[ZookeeperServer, ZookeeperOptions]) -> None:
     server, options = secure
     dcs = await ZookeeperDcs.open(replace(options, set_acls={"CN=agent": ("ALL",)}), "node1")
@@ -607,6 +608,7 @@ async def test_tls(secure: tuple[ZookeeperServer, ZookeeperOptions]) -> None:
             await stranger.read(PREFIX)
 
 
+@pytest.mark.needs("openssl")
 async def test_tls_refuses_another_host_name(
     secure: tuple[ZookeeperServer, ZookeeperOptions],
 ) -> None:

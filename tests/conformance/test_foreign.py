@@ -15,14 +15,12 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.adoption import DataDir, Ended
 from pgregent.core.types import PgState
 from tests.conformance import pg
-from tests.conformance.trio import _end as end
-
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
+from tests.conformance.trio import end
 
 
 @pytest.fixture
-def servers() -> Iterator[pg.Servers]:
-    with pg.servers_of(pg.installations()[0]) as made:
+def servers(bin_dir: Path) -> Iterator[pg.Servers]:
+    with pg.servers_of(bin_dir) as made:
         yield made
 
 

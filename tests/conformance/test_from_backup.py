@@ -18,8 +18,6 @@ from tests.conformance.test_wal_archive import write_program
 from tests.conformance.trio import _kill as kill
 from tests.ports import free_port
 
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
-
 __all__ = ["agents"]
 
 ROOT = sql.Credentials("root of all", "an'other \\ one")
@@ -30,8 +28,8 @@ ROWS: LiteralString = "SELECT t FROM public.t ORDER BY t"
 
 
 @pytest.fixture
-def servers() -> Iterator[pg.Servers]:
-    with pg.servers_of(pg.installations()[0]) as made:
+def servers(bin_dir: Path) -> Iterator[pg.Servers]:
+    with pg.servers_of(bin_dir) as made:
         yield made
 
 

@@ -4,16 +4,15 @@ import asyncio
 import contextlib
 import ctypes
 import os
-import pwd
 import resource
 import shutil
 import signal
 import socket
 import struct
 import subprocess
-import tempfile
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Generator, Iterator
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any, cast
 
@@ -25,15 +24,19 @@ from psycopg.conninfo import make_conninfo
 from pgregent.adapters.entry import protocol
 from pgregent.adapters.entry.gate import Address, Gate, Routes
 from pgregent.core.errors import Refused
+from tests.cluster.plain import as_postgres, own
+from tests.places import make_directory
 from tests.ports import free_port
 
 LOOPBACK = "127.0.0.1"
-BIN = Path("/usr/lib/postgresql/15/bin")
 BULK_BYTES = 50_000_000
 SSL_REQUEST = struct.pack("!II", 8, 80877103)
 TLS_RECORD = b"\x16\x03\x01" + struct.pack("!H", 1561) + bytes(1561)
 
-pytestmark = pytest.mark.filterwarnings("ignore:Overriding the .event_loop_policy")
+pytestmark = [
+    pytest.mark.filterwarnings("ignore:Overriding the .event_loop_policy"),
+    pytest.mark.postgresql(15, 18),
+]
 
 
 @pytest.fixture(params=["asyncio", "uvloop"])
@@ -61,19 +64,15 @@ async def within(work: Awaitable[Any], seconds: float = 10) -> Any:
 
 
 class Postgres:
-    """A PostgreSQL 15 of the tests' own."""
+    """A PostgreSQL of the tests' own."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, bin_dir: Path, folder: Path) -> None:
         self.data = folder / "data"
         self.address = (LOOPBACK, free_port())
-        user = pwd.getpwnam("postgres")
-        self._as: dict[str, Any] = {
-            "user": user.pw_uid,
-            "group": user.pw_gid,
-            "extra_groups": [],
-        }
-        os.chown(folder, user.pw_uid, user.pw_gid)
-        self._run(BIN / "initdb", "-D", self.data, "-A", "trust", "-U", "postgres", "--no-sync")
+        self.bin_dir = bin_dir
+        self._as = asdict(as_postgres())
+        own(folder)
+        self._run(bin_dir / "initdb", "-D", self.data, "-A", "trust", "-U", "postgres", "--no-sync")
         self._process: subprocess.Popen[Any] | None = None
 
     def _run(self, *command: object) -> None:
@@ -96,7 +95,7 @@ class Postgres:
         options = [text for name, value in settings.items() for text in ("-c", f"{name}={value}")]
         with (self.data.parent / "log").open("ab") as log:
             self._process = subprocess.Popen(
-                [str(BIN / "postgres"), "-D", str(self.data), *options],
+                [str(self.bin_dir / "postgres"), "-D", str(self.data), *options],
                 stdout=log,
                 stderr=log,
                 cwd=self.data,
@@ -156,13 +155,11 @@ class Postgres:
 
 
 @pytest.fixture(scope="module")
-def postgres() -> Iterator[Postgres]:
-    if not (BIN / "postgres").exists() or os.geteuid() != 0:
-        pytest.skip("needs PostgreSQL 15 of Debian, and root to become the user postgres")
-    folder = Path(tempfile.mkdtemp(prefix="pgregent-gate-"))
+def postgres(bin_dir: Path) -> Iterator[Postgres]:
+    folder = make_directory("gate-")
     server = None
     try:
-        server = Postgres(folder)
+        server = Postgres(bin_dir, folder)
         server.start()
         yield server
     finally:
@@ -575,7 +572,7 @@ async def psql_sleeping(
     """A psql that cancels at SIGINT as libpq before 17 does: in the clear, on one connection."""
     await eventually(lambda: postgres.sql(SLEEPERS) == [(0,)])
     process = await asyncio.create_subprocess_exec(
-        *(str(BIN / "psql"), "-X", "-d", postgres.dsn(address, sslmode=sslmode)),
+        *(str(postgres.bin_dir / "psql"), "-X", "-d", postgres.dsn(address, sslmode=sslmode)),
         *("-c", "SELECT pg_sleep(60)"),
         stderr=asyncio.subprocess.PIPE,
     )
@@ -634,6 +631,8 @@ async def test_cancel_finds_a_long_key_that_comes_in_pieces(stage: Staging) -> N
     assert unknown in one.received and unknown in two.received
 
 
+@pytest.mark.needs("openssl")
+@pytest.mark.postgresql(15)  # The embedded one has no TLS.
 async def test_cancel_of_a_tls_session_reaches_its_standby(
     stage: Staging, postgres: Postgres
 ) -> None:
@@ -686,6 +685,8 @@ async def test_standbys_without_tls_share_the_clients_that_ask_for_it(stage: Sta
 # --- TLS ---------------------------------------------------------------------------------------
 
 
+@pytest.mark.needs("openssl")
+@pytest.mark.postgresql(15)  # The embedded one has no TLS.
 async def test_ssl_request_passes_through(stage: Staging, postgres: Postgres) -> None:
     s = await stage()
     s.gate.set_routes(Routes(postgres.address, 1))
@@ -871,6 +872,7 @@ def go_deaf(sock: socket.socket) -> None:
     sock.setsockopt(socket.SOL_SOCKET, 26, program)  # SO_ATTACH_FILTER
 
 
+@pytest.mark.needs("root")  # Some kernels attach a filter only for root.
 async def test_a_vanished_client_is_noticed_and_a_slow_one_left_alone(stage: Staging) -> None:
     s = await stage(dead_after=1.0)
     primary = await s.fake("primary")

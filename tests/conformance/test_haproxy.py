@@ -11,7 +11,6 @@ import ssl
 import struct
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import asdict, dataclass, replace
@@ -29,7 +28,8 @@ from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.core.codec import encode
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import Incarnation, PgState, Record, Register, Rule
-from tests.conformance.pg import Pg, Servers, installations, servers_of
+from tests.conformance.pg import Pg, Servers, servers_of
+from tests.places import make_directory
 from tests.ports import free_ports
 
 LOOPBACK = "127.0.0.1"
@@ -37,7 +37,7 @@ DOWN, UP, STOPPING = "0", "2", "3"
 SECRET, SCOPE = "a secret of the tests", "demo"
 _libc = ctypes.CDLL(None)
 
-pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="needs haproxy")
+pytestmark = pytest.mark.needs("haproxy")
 
 
 async def eventually(condition: Callable[[], Any], what: str, seconds: float = 10) -> None:
@@ -233,7 +233,7 @@ class Cluster:
 
 @pytest.fixture
 def folder() -> Iterator[Path]:
-    path = Path(tempfile.mkdtemp(prefix="pgregent-haproxy-"))
+    path = make_directory("haproxy-")
     yield path
     shutil.rmtree(path)
 
@@ -702,11 +702,8 @@ def test_what_haproxy_would_not_start_with(nodes, entry, why):
 
 
 @pytest.fixture
-def servers() -> Iterator[Servers]:
-    found = installations()
-    if not found:
-        pytest.skip("needs PostgreSQL")
-    with servers_of(found[0]) as made:
+def servers(bin_dir: Path) -> Iterator[Servers]:
+    with servers_of(bin_dir) as made:
         yield made
 
 

@@ -32,7 +32,7 @@ from tests.conformance.test_haproxy import (
 )
 from tests.ports import free_ports
 
-pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="needs haproxy")
+pytestmark = [pytest.mark.needs("haproxy"), pytest.mark.needs("openssl")]
 
 COMMAND = "from pgregent.cli.haproxy import command; command()"
 

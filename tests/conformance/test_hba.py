@@ -10,12 +10,12 @@ from pgregent.adapters.postgres.hba import Login
 from pgregent.core.errors import Unavailable
 from tests.conformance import pg
 
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
+pytestmark = pytest.mark.postgresql(15, 18)
 
 
-@pytest.fixture(params=pg.installations(), ids=str)
-def servers(request: pytest.FixtureRequest) -> Iterator[pg.Servers]:
-    with pg.servers_of(request.param) as made:
+@pytest.fixture
+def servers(bin_dir: Path) -> Iterator[pg.Servers]:
+    with pg.servers_of(bin_dir) as made:
         yield made
 
 

@@ -1,5 +1,7 @@
 """A standby that has heard of a timeline and got nothing of it is promoted."""
 
+from pathlib import Path
+
 from pgregent.adapters.postgres import wal
 from pgregent.core.durability import standby_names
 from tests.conformance.trio import label, real_standbys, real_trio
@@ -7,9 +9,9 @@ from tests.conformance.trio import label, real_standbys, real_trio
 NOBODY = standby_names()
 
 
-async def test_its_timeline_forks_from_the_one_that_its_log_is_on() -> None:
+async def test_its_timeline_forks_from_the_one_that_its_log_is_on(bin_dir: Path) -> None:
     """n2 takes over with commits that n3 lacks, and is lost before n3 gets them."""
-    async with real_trio() as trio:
+    async with real_trio(bin_dir) as trio:
         n1, n2, n3 = await real_standbys(trio)
         end = (await n3.seal(1, NOBODY)).position
         await trio.write("n1")

@@ -3,18 +3,21 @@
 import os
 import signal
 from collections.abc import Awaitable, Callable, Iterator
+from pathlib import Path
 
 import pytest
 
 from pgregent.adapters.postgres import render, sql, unopened, wal
 from pgregent.adapters.postgres.layout import ServerConfig
 from tests.conformance import pg as fixture
-from tests.conformance.pg import Pg, Servers, eventually, installations, servers_of
+from tests.conformance.pg import Pg, Servers, eventually, servers_of
+
+pytestmark = pytest.mark.postgresql(15, 18)
 
 
-@pytest.fixture(params=installations(), ids=lambda p: f"pg{p.parent.name}")
-def servers(request: pytest.FixtureRequest) -> Iterator[Servers]:
-    with servers_of(request.param) as servers:
+@pytest.fixture
+def servers(bin_dir: Path) -> Iterator[Servers]:
+    with servers_of(bin_dir) as servers:
         yield servers
 
 

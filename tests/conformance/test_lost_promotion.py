@@ -1,6 +1,7 @@
 """A promotion whose answer is lost leaves as true a history file as any other."""
 
 import contextlib
+from pathlib import Path
 
 import pytest
 
@@ -15,10 +16,10 @@ NOBODY = standby_names()
 
 @pytest.mark.parametrize("lost", [False, True])
 async def test_who_is_rewound_forgets_what_the_primary_lacks(
-    lost: bool, monkeypatch: pytest.MonkeyPatch
+    bin_dir: Path, lost: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The core sees a primary on the term's timeline, and goes on with it."""
-    async with real_trio() as trio:
+    async with real_trio(bin_dir) as trio:
         n1, n2, n3 = await real_standbys(trio)
         end = (await n3.seal(1, NOBODY)).position
         written = await trio.write("n1")

@@ -4,15 +4,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-import pytest
-
 from pgregent.adapters.postgres import sql
 from tests.conformance import pg
 from tests.conformance.test_reconfigure import members  # noqa: F401 (a fixture)
 from tests.conformance.test_settings import Members
-
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
-
 
 OWN = Path("/proc/self/oom_score_adj")
 
@@ -30,11 +25,6 @@ def other_score() -> Iterator[int]:
         try:
             OWN.write_text("-100")
         except PermissionError:
-            OWN.write_text("100")
-            try:
-                OWN.write_text("0")
-            except PermissionError:
-                pytest.skip("oom_score_adj may not be lowered to 0 here (no CAP_SYS_RESOURCE)")
             OWN.write_text("100")
         yield int(OWN.read_text())
     finally:

@@ -2,13 +2,10 @@
 
 from dataclasses import replace
 
-import pytest
-
 from pgregent.adapters.postgres import sql
 from tests.conformance import pg
 from tests.conformance.test_settings import Members, members, shown
 
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
 __all__ = ["members"]
 
 

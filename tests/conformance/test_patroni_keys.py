@@ -15,6 +15,7 @@ from pgregent.ports.dcs import CasDone
 from pgregent.ports.patroni_keys import Found, Guard, PatroniKeys
 from tests.conformance import etcd_servers
 from tests.conformance.test_dcs import STORES
+from tests.suites.stores import each_store
 
 Store = EtcdDcs | ZookeeperDcs
 Connect = Callable[[], Awaitable[Store]]
@@ -24,7 +25,7 @@ TTL_S = 2
 GONE_S = 15.0
 
 
-@pytest.fixture(params=["etcd", "zookeeper"])
+@pytest.fixture(params=each_store(["etcd", "zookeeper"]))
 async def connect(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Connect]:
     clients: list[Any] = []
     async with STORES[request.param](tmp_path) as connect_one:

@@ -17,10 +17,7 @@ from tests.conformance.test_settings import SMALL, Members, members, shown
 PROGRAM = shutil.which("pgbackrest")
 PAGE = Path(__file__).parents[2] / "docs" / "backup.md"
 
-pytestmark = [
-    pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL"),
-    pytest.mark.skipif(PROGRAM is None, reason="no pgBackRest"),
-]
+pytestmark = pytest.mark.needs("pgbackrest")
 
 __all__ = ["members"]
 

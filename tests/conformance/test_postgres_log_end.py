@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator
+from pathlib import Path
 
 import pytest
 
@@ -10,17 +11,15 @@ from pgregent.adapters.postgres.render import BASE_CONF
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.durability import standby_names
 from pgregent.core.types import Position
-from tests.conformance import pg
 from tests.conformance.trio import Trio, label, real_trio
 
 NOBODY = standby_names()
 DELAY = "recovery_min_apply_delay = '1h'\n"
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
 
 
 @pytest.fixture
-async def trio() -> AsyncGenerator[Trio]:
-    async with real_trio() as made:
+async def trio(bin_dir: Path) -> AsyncGenerator[Trio]:
+    async with real_trio(bin_dir) as made:
         yield made
 
 

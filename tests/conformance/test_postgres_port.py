@@ -10,19 +10,18 @@ from pgregent.adapters.postgres import server as real
 from pgregent.core.durability import standby_names
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import PgState, Position
-from tests.conformance import pg
+from tests.cluster.servers import bin_dir_of
 from tests.conformance.trio import Trio, Write, any_of, fake_trio, label, real_trio
+from tests.suites.postgresql import on
 
 SEEDS = range(8)
 NOBODY = standby_names()
 Maker = Callable[[], AbstractAsyncContextManager[Trio]]
 FAKES = [pytest.param(partial(fake_trio, seed), id=f"fake{seed}") for seed in SEEDS]
-REAL = pytest.param(
-    real_trio, id="real", marks=pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
-)
+REAL = [on(version, partial(real_trio, bin_dir_of(version)), "real-") for version in (15, 18)]
 
 
-@pytest.fixture(params=[*FAKES, REAL])
+@pytest.fixture(params=[*FAKES, *REAL])
 async def trio(
     request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncGenerator[Trio]:

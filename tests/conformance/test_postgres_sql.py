@@ -5,6 +5,7 @@ import os
 import signal
 import time
 from collections.abc import Awaitable, Iterator
+from pathlib import Path
 
 import pytest
 
@@ -16,18 +17,18 @@ from tests.conformance.pg import (
     Pg,
     Servers,
     eventually,
-    installations,
     servers_of,
     streams,
-    system_bin_dir,
 )
+
+pytestmark = pytest.mark.postgresql(15, 18)
 
 ANY_1_B = 'ANY 1 ("b")'
 
 
 @pytest.fixture(scope="module")
-def installed() -> Iterator[Servers]:
-    with servers_of(system_bin_dir() or installation.find_bin_dir()) as servers:
+def installed(bin_dir: Path) -> Iterator[Servers]:
+    with servers_of(bin_dir) as servers:
         yield servers
 
 
@@ -53,27 +54,15 @@ async def barrier_done(pg: Pg, names: str) -> int:
     return await eventually("barrier", done)
 
 
-@pytest.fixture(scope="module", params=installations(), ids=lambda p: f"pg{p.parent.name}")
-def each_installed(request: pytest.FixtureRequest) -> Iterator[Servers]:
-    with servers_of(request.param) as servers:
-        yield servers
-
-
-@pytest.fixture
-def each(each_installed: Servers) -> Iterator[Servers]:
-    yield each_installed
-    each_installed.close()
-
-
-async def test_observe_both_sides(each: Servers) -> None:
-    a = await each.primary("a")
+async def test_observe_both_sides(servers: Servers) -> None:
+    a = await servers.primary("a")
     async with a.session() as conn:
         await slot_queries.create_slot(conn, "b")
         await slot_queries.create_slot(conn, "b")
         assert [(s.name, s.active, s.restart_lsn > 0) for s in await slot_queries.slots(conn)] == [
             ("b", False, True)
         ]
-    b = await each.standby("b", a, cluster_name="x")
+    b = await servers.standby("b", a, cluster_name="x")
     b.configure(max_connections=101)
     b.set_role(render.Role(upstream=b.upstream(a), slot="b"))
     await b.execute("SELECT pg_reload_conf()")
@@ -90,7 +79,7 @@ async def test_observe_both_sides(each: Servers) -> None:
     assert (primary.in_recovery, standby.in_recovery) == (False, True)
     assert (primary.timeline, standby.timeline) == (1, 1)
     assert primary.system_identifier == standby.system_identifier > 0
-    assert primary.version // 10000 == installation.postgres_version(each.bin_dir).major
+    assert primary.version // 10000 == installation.postgres_version(servers.bin_dir).major
     assert primary.flush_lsn >= lsn and standby.receive_lsn >= lsn
     assert (primary.receive_lsn, standby.flush_lsn) == (0, 0)
     assert time.time() - 60 < primary.started_at < time.time() + 1
@@ -338,12 +327,12 @@ async def seal(pg: Pg) -> None:
 
 
 async def test_handover_to_term_4_over_stubs(
-    each: Servers, capsys: pytest.CaptureFixture[str]
+    servers: Servers, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Terms 2 and 3 had no primary: timeline 4 descends from 1, and the others follow it."""
-    a = await each.primary("a")
-    b = await each.standby("b", a)
-    c = await each.standby("c", a)
+    a = await servers.primary("a")
+    b = await servers.standby("b", a)
+    c = await servers.standby("c", a)
     await set_names(a, 'ANY 1 ("b", "c")')
     await barrier_done(a, 'ANY 1 ("b", "c")')
     await a.execute("CREATE TABLE t AS SELECT 1 AS i")
@@ -354,7 +343,7 @@ async def test_handover_to_term_4_over_stubs(
     votes = {pg.name: (await pg.status()).receive_lsn for pg in (b, c)}
     winner, follower = (b, c) if votes["b"] >= votes["c"] else (c, b)
     for pg in (b, c):
-        assert wal.ensure_history(pg.data_dir, {}, below=4, owner=each.owner) == (2, 3)
+        assert wal.ensure_history(pg.data_dir, {}, below=4, owner=servers.owner) == (2, 3)
     rule = render.quorum_names(1, [follower.name])
     winner.set_role(render.Role(synchronous_standby_names=rule))
     async with winner.session() as conn:
@@ -381,8 +370,8 @@ async def test_handover_to_term_4_over_stubs(
     assert wal.wal_timeline_at(follower.data_dir, status.receive_lsn) == 4
 
     # With a late stub it would not start again; without, it does, and follows.
-    wal.ensure_history(follower.data_dir, {}, below=7, owner=each.owner)
+    wal.ensure_history(follower.data_dir, {}, below=7, owner=servers.owner)
     follower.stop()
     assert wal.remove_late_stubs(follower.data_dir) == (5, 6)
-    await each.start_standby(follower, winner)
+    await servers.start_standby(follower, winner)
     assert await follower.execute("SELECT i FROM t") == [(1,)]

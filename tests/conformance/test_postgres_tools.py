@@ -13,27 +13,18 @@ import pytest
 
 from pgregent.adapters.postgres import installation, render, sql, tools, wal
 from pgregent.core.errors import Refused, Unavailable
+from tests.cluster.servers import bin_dir_of
 from tests.conformance import pg as fixture
-from tests.conformance.pg import Pg, Servers, eventually, installations, servers_of
+from tests.conformance.pg import Pg, Servers, eventually, servers_of
 
-as_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root switches users")
+pytestmark = pytest.mark.postgresql(15, 18)
 
-
-@pytest.fixture(scope="module", params=installations(), ids=lambda p: f"pg{p.parent.name}")
-def each_installed(request: pytest.FixtureRequest) -> Iterator[Servers]:
-    with servers_of(request.param) as servers:
-        yield servers
+EMBEDDED = bin_dir_of(18)
 
 
 @pytest.fixture
-def each(each_installed: Servers) -> Iterator[Servers]:
-    yield each_installed
-    each_installed.close()
-
-
-@pytest.fixture
-def servers() -> Iterator[Servers]:
-    with servers_of(installation.find_bin_dir()) as servers:
+def servers(bin_dir: Path) -> Iterator[Servers]:
+    with servers_of(bin_dir) as servers:
         yield servers
 
 
@@ -59,11 +50,10 @@ def test_find_bin_dir_by_itself() -> None:
     assert (
         installation.postgres_version(installation.find_bin_dir()).major >= installation.MAJOR_MIN
     )
-    if wheel := fixture.wheel_bin_dir():
-        assert installation.find_bin_dir(wheel_first=True) == wheel
+    assert installation.find_bin_dir(wheel_first=True) == EMBEDDED
 
 
-@as_root
+@pytest.mark.needs("root")
 def test_service_owner() -> None:
     owner = installation.service_owner("nobody")
     assert owner is not None and owner.uid != 0
@@ -72,11 +62,9 @@ def test_service_owner() -> None:
             installation.service_owner(name)
 
 
-@as_root
+@pytest.mark.needs("root")
 def test_binaries_out_of_reach_are_copied_once(tmp_path: Path) -> None:
-    bin_dir, owner = fixture.wheel_bin_dir(), installation.service_owner()
-    if bin_dir is None or owner is None:
-        pytest.skip("needs the wheel")
+    bin_dir, owner = EMBEDDED, installation.service_owner()
     tmp_path.chmod(0o700)
     package = bin_dir.parent.parent
     hidden = tmp_path / package.name / bin_dir.parent.name
@@ -94,7 +82,7 @@ def test_binaries_out_of_reach_are_copied_once(tmp_path: Path) -> None:
         assert installation.reachable_bin_dir(first, owner, Path("/nowhere")) == first
 
 
-@as_root
+@pytest.mark.needs("root")
 def test_a_copy_that_is_out_of_reach_as_well_is_refused(tmp_path: Path) -> None:
     tmp_path.chmod(0o700)
     hidden = fake_install(tmp_path / "bin", "15.1")
@@ -109,12 +97,12 @@ def link_or_copy(source: str, target: str) -> None:
         shutil.copy2(source, target)
 
 
-def test_initdb(each: Servers) -> None:
-    control = wal.controldata(each.bin_dir, each.template)
+def test_initdb(servers: Servers) -> None:
+    control = wal.controldata(servers.bin_dir, servers.template)
     assert control.state == "shut down" and control.shut_down
     assert (control.timeline, control.wal_segment_size) == (1, wal.SEGMENT_SIZE)
     assert control.checksum_version == 1
-    hba = (each.template / "pg_hba.conf").read_text()
+    hba = (servers.template / "pg_hba.conf").read_text()
     assert "scram-sha-256" in hba and "trust" not in hba.replace("# ", "").split("TYPE")[-1]
 
 
@@ -129,24 +117,24 @@ async def test_initdb_refuses_a_folder_that_is_not_empty(servers: Servers) -> No
         )
 
 
-def test_controldata_of_what_is_no_data_directory(each: Servers) -> None:
+def test_controldata_of_what_is_no_data_directory(servers: Servers) -> None:
     with pytest.raises(Refused, match="is it a data directory"):
-        wal.controldata(each.bin_dir, each.root)
-    broken = each.root / "broken"
+        wal.controldata(servers.bin_dir, servers.root)
+    broken = servers.root / "broken"
     (broken / "global").mkdir(parents=True)
-    content = bytearray((each.template / "global" / "pg_control").read_bytes())
+    content = bytearray((servers.template / "global" / "pg_control").read_bytes())
     content[40] ^= 1
     (broken / "global" / "pg_control").write_bytes(content)
     with pytest.raises(Refused, match="CRC"):
-        wal.controldata(each.bin_dir, broken)
+        wal.controldata(servers.bin_dir, broken)
 
 
-async def test_basebackup_and_its_failures(each: Servers) -> None:
-    primary = await each.primary("a", cluster_name="it's\\a")
+async def test_basebackup_and_its_failures(servers: Servers) -> None:
+    primary = await servers.primary("a", cluster_name="it's\\a")
     assert await primary.execute("SHOW cluster_name") == [("it's\\a",)]
     lines: list[str] = []
-    clone, source = each.root / "clone", primary.upstream(primary)
-    owner, bin_dir = each.owner, each.bin_dir
+    clone, source = servers.root / "clone", primary.upstream(primary)
+    owner, bin_dir = servers.owner, servers.bin_dir
     await tools.basebackup(bin_dir, clone, source, owner=owner, on_line=lines.append)
     assert any("100%" in line for line in lines)
     assert wal.controldata(bin_dir, clone).system_identifier == (
@@ -155,7 +143,7 @@ async def test_basebackup_and_its_failures(each: Servers) -> None:
     with pytest.raises(Unavailable, match="not empty"):
         await tools.basebackup(bin_dir, clone, source, owner=owner)
     shutil.rmtree(clone)
-    wrong = each.root / "wrong.pgpass"
+    wrong = servers.root / "wrong.pgpass"
     render.write_file(wrong, "*:*:*:*:wrong\n", owner)
     stranger = render.Upstream("127.0.0.1", primary.port, fixture.SUPERUSER, wrong, "x")
     with pytest.raises(Unavailable, match="password authentication failed") as caught:
@@ -248,21 +236,23 @@ async def checkpointer(pg: Pg) -> int:
 
 
 @pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGKILL])
-async def test_rewind_of_a_diverged_primary(each: Servers, ending: int) -> None:
-    old, new = await diverged(each)
+async def test_rewind_of_a_diverged_primary(servers: Servers, ending: int) -> None:
+    old, new = await diverged(servers)
     old.stop(ending)
 
     async def rewind() -> tools.RewindOutcome:
-        return await tools.rewind(each.bin_dir, old.data_dir, old.upstream(new), owner=each.owner)
+        return await tools.rewind(
+            servers.bin_dir, old.data_dir, old.upstream(new), owner=servers.owner
+        )
 
-    if installation.postgres_version(each.bin_dir).major < 16:
+    if installation.postgres_version(servers.bin_dir).major < 16:
         # It looks at the source's control file, which a checkpoint has yet to update.
         assert await rewind() == tools.NotRequired()
     os.kill(await checkpointer(new), signal.SIGCONT)
     async with new.session() as conn:
         await sql.checkpoint(conn, timeout=10)
     assert await rewind() == tools.Rewound()
-    await each.start_standby(old, new)
+    await servers.start_standby(old, new)
     assert await old.execute("SELECT who FROM t") == [("new",)]
     old.stop()
     assert await rewind() == tools.NotRequired()

@@ -1,6 +1,7 @@
 """A standby that an earlier agent started is promoted by the present one."""
 
 from dataclasses import replace
+from pathlib import Path
 
 from pgregent.adapters.postgres import render
 from pgregent.adapters.postgres.server import LocalServer
@@ -8,8 +9,8 @@ from pgregent.core.durability import standby_names
 from tests.conformance.trio import real_standbys, real_trio
 
 
-async def test_a_reload_writes_its_pg_hba() -> None:
-    async with real_trio() as trio:
+async def test_a_reload_writes_its_pg_hba(bin_dir: Path) -> None:
+    async with real_trio(bin_dir) as trio:
         n1, n2, _ = await real_standbys(trio)
         await n1.stop(False)
         await n2.close()

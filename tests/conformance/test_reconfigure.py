@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -11,9 +12,7 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Unavailable
 from tests.conformance import pg
 from tests.conformance.test_settings import SMALL, Members, shown
-from tests.conformance.trio import _end as end
-
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
+from tests.conformance.trio import end
 
 CLIENT = sql.Credentials("client", "c")
 HBA = ("host all all 127.0.0.1/32 scram-sha-256", "host replication all all scram-sha-256")
@@ -21,10 +20,10 @@ OTHER_HBA = (*HBA, "host all all ::1/128 scram-sha-256")
 
 
 @pytest.fixture
-async def members() -> AsyncIterator[Members]:
-    owner = (await asyncio.to_thread(pg.template_of, pg.installations()[0]))[2]
+async def members(bin_dir: Path) -> AsyncIterator[Members]:
+    owner = (await asyncio.to_thread(pg.template_of, bin_dir))[2]
     with pg.folder(owner) as root:
-        made = Members(root)
+        made = Members(root, bin_dir)
         try:
             yield made
         finally:

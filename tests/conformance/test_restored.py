@@ -5,8 +5,6 @@ import os
 from pathlib import Path
 from typing import LiteralString
 
-import pytest
-
 from pgregent.adapters.postgres import render, sql, tools
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.types import Position
@@ -20,8 +18,6 @@ from tests.conformance.test_settings import (
     upstream,
 )
 from tests.conformance.trio import any_of, label
-
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
 
 __all__ = ["members"]
 

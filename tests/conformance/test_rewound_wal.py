@@ -10,6 +10,7 @@ import pwd
 import signal
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 
 import pytest
 
@@ -18,15 +19,18 @@ from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg as fixture
-from tests.conformance.pg import Pg, Servers, eventually, installations, servers_of, streams
+from tests.conformance.pg import Pg, Servers, eventually, servers_of, streams
+from tests.conformance.trio import end
+
+pytestmark = pytest.mark.postgresql(15, 18)
 
 MESSAGE = 0x20000
 """Bytes: a walsender sends no more at once, and a walreceiver may be stopped after each."""
 
 
-@pytest.fixture(params=installations(), ids=lambda p: f"pg{p.parent.name}")
-def servers(request: pytest.FixtureRequest) -> Iterator[Servers]:
-    with servers_of(request.param) as servers:
+@pytest.fixture
+def servers(bin_dir: Path) -> Iterator[Servers]:
+    with servers_of(bin_dir) as servers:
         yield servers
 
 
@@ -65,7 +69,7 @@ class Pair:
         try:
             await server.rewind(Upstream("b", "127.0.0.1", self.primary.port))
         finally:
-            await server.close()
+            await end(server)
 
     async def rewind_alone(self) -> tools.RewindOutcome:
         """Without a look at the source's timeline first."""

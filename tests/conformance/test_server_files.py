@@ -37,8 +37,6 @@ from tests.conformance.test_settings import (
 from tests.conformance.trio import label
 from tests.ports import free_port
 
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
-
 __all__ = ["members"]
 
 HBA = ["host all all 127.0.0.1/32 scram-sha-256", "host replication all all scram-sha-256"]
@@ -405,6 +403,7 @@ class Tls:
         return await self._members.add(name, postgresql=section)
 
 
+@pytest.mark.needs("openssl")
 async def test_each_role_connects_as_it_is_told(members: Members) -> None:
     """The agent, pg_basebackup, the standby and pg_rewind, each with its own certificate."""
     tls = Tls(members)
@@ -424,6 +423,7 @@ def logged(server: LocalServer) -> str:
     return re.sub(" +", " ", server.config.log_file.read_text())
 
 
+@pytest.mark.needs("openssl")
 async def test_what_a_connection_is_told_counts(members: Members) -> None:
     tls = Tls(members)
     server = await tls.add("n1")

@@ -24,11 +24,8 @@ from pgregent.core.errors import Unavailable
 from pgregent.core.types import PgState
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
-from tests.conformance.trio import SERVERS_END_AFTER, label
-from tests.conformance.trio import _end as end
+from tests.conformance.trio import SERVERS_END_AFTER, end, label
 from tests.ports import free_port
-
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
 
 NOBODY = standby_names()
 SMALL = {
@@ -42,8 +39,8 @@ SMALL = {
 class Members:
     """Servers as the agents of a cluster would run them; nothing runs at first."""
 
-    def __init__(self, root: Path) -> None:
-        self.bin_dir, self.template, self.owner = pg.template_of(pg.installations()[0])
+    def __init__(self, root: Path, bin_dir: Path) -> None:
+        self.bin_dir, self.template, self.owner = pg.template_of(bin_dir)
         self.root = root
         self.made: list[LocalServer] = []
         self.configs: dict[str, AgentConfig] = {}
@@ -152,10 +149,10 @@ async def shown(server: LocalServer, query: LiteralString) -> list[tuple[object,
 
 
 @pytest.fixture
-async def members() -> AsyncIterator[Members]:
-    owner = (await asyncio.to_thread(pg.template_of, pg.installations()[0]))[2]
+async def members(bin_dir: Path) -> AsyncIterator[Members]:
+    owner = (await asyncio.to_thread(pg.template_of, bin_dir))[2]
     with pg.folder(owner) as root:
-        made = Members(root)
+        made = Members(root, bin_dir)
         try:
             yield made
         finally:
@@ -385,6 +382,7 @@ async def test_a_superuser_without_a_password_logs_in_only_on_its_own_host(
     await standby.rewind(upstream(primary))
 
 
+@pytest.mark.needs("root")  # For Debian's socket directory.
 async def test_sockets_and_modes_are_as_postgresql_has_them(members: Members) -> None:
     """Without a word on them, clients on the host find the server where they look for it."""
     plain: dict[str, object] = {"parameters": {"fsync": "off", "shared_buffers": "16MB"}}

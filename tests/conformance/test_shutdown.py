@@ -17,12 +17,10 @@ from tests.conformance import pg
 from tests.conformance.test_copies import NOBODY, directory, follow, give, member, session
 from tests.conformance.trio import RealTrio, real_trio
 
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
-
 
 @pytest.fixture
-async def trio() -> AsyncGenerator[RealTrio]:
-    async with real_trio() as made:
+async def trio(bin_dir: Path) -> AsyncGenerator[RealTrio]:
+    async with real_trio(bin_dir) as made:
         assert isinstance(made, RealTrio)
         yield made
 

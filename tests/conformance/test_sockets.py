@@ -9,15 +9,13 @@ from pgregent.adapters.postgres import sockets
 from pgregent.adapters.postgres.layout import ServerConfig
 from tests.conformance import pg
 
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
-
 
 @pytest.fixture
-def config(tmp_path: Path) -> ServerConfig:
+def config(bin_dir: Path, tmp_path: Path) -> ServerConfig:
     return ServerConfig(
         name="n1",
         data_dir=tmp_path / "data",
-        bin_dir=pg.installations()[0],
+        bin_dir=bin_dir,
         log_file=tmp_path / "log",
         listen_host="127.0.0.1",
         port=5432,

@@ -3,6 +3,7 @@
 import asyncio
 import signal
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -13,17 +14,15 @@ from tests.conformance.test_agent_post_bootstrap import agents, serves
 from tests.conformance.test_agent_settings import Agents, _run
 from tests.conformance.test_from_backup import LIMIT, ROOT, ROWS, ask, fail_over, start
 
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
-
 __all__ = ["agents"]
 
 CLIENT = sql.Credentials("client", "c")
 
 
 @pytest.fixture
-def alone(agents: Agents) -> Iterator[pg.Pg]:
+def alone(bin_dir: Path, agents: Agents) -> Iterator[pg.Pg]:
     """A server as somebody installed it, which nobody has started yet."""
-    bin_dir, template, owner = pg.template_of(pg.installations()[0])
+    bin_dir, template, owner = pg.template_of(bin_dir)
     made = pg.Pg("alone", bin_dir, agents.root / "alone", owner)
     pg.copy_tree(template, made.data_dir)
     with (made.data_dir / "postgresql.conf").open("a") as file:

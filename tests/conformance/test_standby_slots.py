@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncGenerator, Mapping
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -13,13 +14,12 @@ from tests.conformance import pg
 from tests.conformance.test_copies import NOBODY, follow, member, session
 from tests.conformance.trio import RealTrio, label, real_trio
 
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
 CDC = {"cdc": DecodingSlot("postgres", "pgoutput")}
 
 
 @pytest.fixture
-async def trio() -> AsyncGenerator[RealTrio]:
-    async with real_trio() as made:
+async def trio(bin_dir: Path) -> AsyncGenerator[RealTrio]:
+    async with real_trio(bin_dir) as made:
         assert isinstance(made, RealTrio)
         yield made
 

@@ -20,7 +20,6 @@ from pgregent.core.types import Durable, Incarnation, Settings
 from tests.conformance import pg
 from tests.conformance.test_settings import Members, members
 
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
 __all__ = ["members"]
 
 
@@ -113,7 +112,7 @@ def test_such_a_start_does_not_count_against_the_data() -> None:
     assert (state.start_failures, state.start_complaint) == (1, "")
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="gives files to another user")
+@pytest.mark.needs("root")
 async def test_what_root_has_put_into_a_data_directory_is_no_fault(members: Members) -> None:
     server = await members.add("n1")
     data = server.config.data_dir
@@ -124,7 +123,7 @@ async def test_what_root_has_put_into_a_data_directory_is_no_fault(members: Memb
     assert await start_fault.find(server.config) == ""
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="mounts a small disk")
+@pytest.mark.needs("root")
 async def test_a_full_disk_of_the_wal_is_no_fault_of_the_data(members: Members) -> None:
     server = await members.add("n1")
     data = server.config.data_dir

@@ -5,8 +5,7 @@ import contextlib
 import os
 import signal
 from collections.abc import AsyncGenerator
-
-import pytest
+from pathlib import Path
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.server import LocalServer
@@ -14,8 +13,6 @@ from pgregent.core.durability import standby_names
 from pgregent.core.types import PgState, Position
 from tests.conformance import pg
 from tests.conformance.trio import Trio, label, real_standbys, real_trio
-
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
 
 NOBODY = standby_names()
 
@@ -49,8 +46,10 @@ async def _end(server: LocalServer) -> Position:
     return position
 
 
-async def test_a_former_primary_tells_its_end_and_starts_again_as_the_primary() -> None:
-    async with real_trio() as trio:
+async def test_a_former_primary_tells_its_end_and_starts_again_as_the_primary(
+    bin_dir: Path,
+) -> None:
+    async with real_trio(bin_dir) as trio:
         await trio.make_primary("n1")
         n1 = trio.servers["n1"]
         assert isinstance(n1, LocalServer)
@@ -73,9 +72,11 @@ async def _freeze(server: LocalServer, *kinds: str) -> None:
     await sql.close(conn)
 
 
-async def test_a_primary_that_dies_before_its_first_checkpoint_tells_its_whole_log() -> None:
+async def test_a_primary_that_dies_before_its_first_checkpoint_tells_its_whole_log(
+    bin_dir: Path,
+) -> None:
     """PostgreSQL's control file names the end of its promotion until then."""
-    async with real_trio() as trio:
+    async with real_trio(bin_dir) as trio:
         n1, n2, _ = await real_standbys(trio)
         async with many_subtransactions(n1):
             await trio.eventually("n2 has it all", lambda: _has(n2, n1))
@@ -97,8 +98,8 @@ async def _has(standby: LocalServer, primary: LocalServer) -> bool:
     return (await standby.observe()).replay_lsn >= (await _end(primary)).lsn
 
 
-async def test_a_standby_that_missed_a_failover_follows_also_by_a_new_agent() -> None:
-    async with real_trio() as trio:
+async def test_a_standby_that_missed_a_failover_follows_also_by_a_new_agent(bin_dir: Path) -> None:
+    async with real_trio(bin_dir) as trio:
         n1, n2, n3 = await real_standbys(trio)
         async with many_subtransactions(n1):
             await trio.eventually("n3 has it all", lambda: _has(n3, n1))

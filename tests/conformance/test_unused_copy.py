@@ -1,5 +1,7 @@
 """A copy that is not needed any more does not hold the primary's WAL for good."""
 
+from pathlib import Path
+
 import pytest
 
 from pgregent.adapters.postgres import replacement, sql
@@ -7,11 +9,12 @@ from tests.conformance.trio import real_standbys, real_trio
 
 
 async def test_a_copy_that_is_not_needed_any_more_holds_no_wal(
+    bin_dir: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """n2 was stuck, so it began to copy n1. Then it streams again, and nobody uses the copy."""
     monkeypatch.setattr(replacement, "UNUSED_AFTER", 0.5)
-    async with real_trio() as trio:
+    async with real_trio(bin_dir) as trio:
         n1, n2, _ = await real_standbys(trio)
 
         async def keeps_wal() -> bool:

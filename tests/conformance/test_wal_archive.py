@@ -15,7 +15,7 @@ import click
 import pytest
 
 import pgregent
-from pgregent.adapters.postgres import installation, render, sql, tools, wal
+from pgregent.adapters.postgres import render, sql, tools, wal
 from tests.conformance.pg import Pg, Servers, copy_tree, eventually, servers_of, streams
 
 MB16 = wal.SEGMENT_SIZE
@@ -118,9 +118,11 @@ class Archive:
 def write_program(servers: Servers) -> Path:
     """A `pgregent` that PostgreSQL's user can run, though it may not reach this interpreter."""
     owner, program = servers.owner, servers.root / "pgregent"
-    packages = [str(Path(module.__path__[0]).parent) for module in (pgregent, click)]
+    packages = servers.root / "packages"
+    for module in (pgregent, click):
+        shutil.copytree(module.__path__[0], packages / module.__name__, dirs_exist_ok=True)
     for python in (sys.executable, "/usr/bin/python3"):
-        words = ["env", f"PYTHONPATH={':'.join(packages)}", python, "-P", "-B", "-c", CODE]
+        words = ["env", f"PYTHONPATH={packages}", python, "-P", "-B", "-c", CODE]
         program.write_text(f'#!/bin/sh\nexec {shlex.join(words)} "$@"\n')
         program.chmod(0o755)
         tried = subprocess.run(
@@ -134,12 +136,12 @@ def write_program(servers: Servers) -> Path:
         )
         if tried.returncode == 0:
             return program
-    pytest.skip(f"no Python that PostgreSQL's user can run: {tried.stderr.decode()[-200:]}")
+    pytest.fail(f"no Python that PostgreSQL's user can run: {tried.stderr.decode()[-200:]}")
 
 
 @pytest.fixture(scope="module")
-def module_servers() -> Iterator[Servers]:
-    with servers_of(installation.find_bin_dir()) as servers:
+def module_servers(bin_dir: Path) -> Iterator[Servers]:
+    with servers_of(bin_dir) as servers:
         yield servers
 
 

@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import pytest
 
@@ -83,8 +84,8 @@ class Halfway:
 
 
 @pytest.fixture
-async def halfway() -> AsyncGenerator[Halfway]:
-    async with real_trio() as trio:
+async def halfway(bin_dir: Path) -> AsyncGenerator[Halfway]:
+    async with real_trio(bin_dir) as trio:
         n1, n2, n3 = await real_standbys(trio)
         await n1.apply_names(any_of("n2", "n3").replace("ANY 1", "ANY 2"), True)
         await _fill_segment(trio)

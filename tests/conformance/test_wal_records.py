@@ -4,6 +4,7 @@ import asyncio
 import random
 import re
 import subprocess
+from pathlib import Path
 
 from pgregent.adapters.postgres import sql, wal, wal_records
 from pgregent.core.durability import standby_names
@@ -36,9 +37,9 @@ async def _emit(trio: Trio, sizes: list[int]) -> tuple[int, int]:
         await sql.close(conn)
 
 
-async def test_records_end_where_pg_waldump_finds_the_next_ones() -> None:
+async def test_records_end_where_pg_waldump_finds_the_next_ones(bin_dir: Path) -> None:
     chance = random.Random(1)
-    async with real_trio() as trio:
+    async with real_trio(bin_dir) as trio:
         await trio.make_primary("n1")
         sizes = [chance.choice((1, 100, 8_000, 100_000, 500_000)) for _ in range(100)]
         began, end = await _emit(trio, sizes)
@@ -56,10 +57,10 @@ async def test_records_end_where_pg_waldump_finds_the_next_ones() -> None:
             assert starts[number - 1] < found <= starts[number]
 
 
-async def test_the_beginning_of_a_record_is_not_in_a_vote() -> None:
+async def test_the_beginning_of_a_record_is_not_in_a_vote(bin_dir: Path) -> None:
     """The old primary died while it sent the record. The other standbys have more of it, or less.
     Since the next timeline begins before it, no standby has to be rewound."""
-    async with real_trio() as trio:
+    async with real_trio(bin_dir) as trio:
         _, _, n3 = await real_standbys(trio)
         async with cable(trio.upstream("n1").port, 1 << 40) as (port, network):
             await n3.follow(label("n3"), standby_names(), Upstream("n1", "127.0.0.1", port))

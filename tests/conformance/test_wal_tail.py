@@ -5,6 +5,7 @@ the end of a segment or behind it. The new primary's timeline forks before that 
 """
 
 from dataclasses import replace
+from pathlib import Path
 
 from pgregent.adapters.postgres import sql, wal, wal_tail
 from pgregent.adapters.postgres.server import LocalServer
@@ -92,8 +93,8 @@ async def _confirms_what_it_has(trio: Trio, primary: str, standby: str) -> None:
     assert await trio.held(standby) >= {write.number for write in writes}
 
 
-async def test_a_standby_that_voted() -> None:
-    async with real_trio() as trio:
+async def test_a_standby_that_voted(bin_dir: Path) -> None:
+    async with real_trio(bin_dir) as trio:
         border, _, n2, n3 = await _load_and_die(trio)
         assert (await n3.seal(2, NOBODY)).position.lsn < border
         await _promote(n2, 2, border)
@@ -101,8 +102,8 @@ async def test_a_standby_that_voted() -> None:
         await _confirms_what_it_has(trio, "n2", "n3")
 
 
-async def test_a_standby_that_did_not_vote() -> None:
-    async with real_trio() as trio:
+async def test_a_standby_that_did_not_vote(bin_dir: Path) -> None:
+    async with real_trio(bin_dir) as trio:
         border, _, n2, n3 = await _load_and_die(trio)
         await _promote(n2, 2, border)
         await n3.follow(label("n3"), NOBODY, trio.upstream("n2"))
@@ -121,9 +122,9 @@ def _lose(server: LocalServer, border: int, kept: int) -> None:
                 segment.write(bytes(wal.SEGMENT_SIZE - kept))
 
 
-async def test_the_old_primary() -> None:
+async def test_the_old_primary(bin_dir: Path) -> None:
     """It comes back as a standby of the new one."""
-    async with real_trio() as trio:
+    async with real_trio(bin_dir) as trio:
         border, n1, n2, _ = await _load_and_die(trio)
         await _promote(n2, 2, border)
         _lose(n1, border, 0)
@@ -131,8 +132,8 @@ async def test_the_old_primary() -> None:
         await _confirms_what_it_has(trio, "n2", "n1")
 
 
-async def test_the_beginning_is_found_wherever_the_wal_ends() -> None:
-    async with real_trio() as trio:
+async def test_the_beginning_is_found_wherever_the_wal_ends(bin_dir: Path) -> None:
+    async with real_trio(bin_dir) as trio:
         border, n1, _, _ = await _load_and_die(trio)
         data_dir = n1.config.data_dir
         known = wal.controldata(n1.config.bin_dir, data_dir).redo_lsn
@@ -145,9 +146,9 @@ async def test_the_beginning_is_found_wherever_the_wal_ends() -> None:
             path.write_bytes(whole)
 
 
-async def test_a_standby_that_came_back_to_its_primary_by_itself() -> None:
+async def test_a_standby_that_came_back_to_its_primary_by_itself(bin_dir: Path) -> None:
     """n1 is promoted again at its old address, while n3 has no agent."""
-    async with real_trio() as trio:
+    async with real_trio(bin_dir) as trio:
         border, n1, _, n3 = await _load_and_die(trio)
         _lose(n1, border, 0)
         await n1.start(label("n1"), NOBODY, None, True, trio.deadline)

@@ -220,12 +220,12 @@ class RealTrio(Trio):
 
     async def close(self) -> None:
         """End the guards and all that runs below them."""
-        await asyncio.gather(*(_end(server) for server in self._real.values()))
+        await asyncio.gather(*(end(server) for server in self._real.values()))
         if self._clients:
             await asyncio.wait(self._clients, timeout=5)
 
 
-async def _end(server: LocalServer) -> None:
+async def end(server: LocalServer) -> None:
     pids = [pid for pid in server.processes() if pid is not None]
     try:
         async with asyncio.timeout(10):
@@ -260,9 +260,9 @@ def _kill(pids: list[int]) -> None:
 
 
 @asynccontextmanager
-async def real_trio() -> AsyncGenerator[Trio]:
+async def real_trio(bin_dir: Path) -> AsyncGenerator[Trio]:
     """Real servers in a folder of their own; all gone at the end."""
-    bin_dir, template, owner = await asyncio.to_thread(pg.template_of, pg.installations()[0])
+    bin_dir, template, owner = await asyncio.to_thread(pg.template_of, bin_dir)
     with pg.folder(owner) as root:
         trio = RealTrio(root, bin_dir, template)
         try:

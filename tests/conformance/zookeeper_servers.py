@@ -1,7 +1,6 @@
 """Throw-away ZooKeeper servers: real ones, each in a folder of its own, stopped by process id."""
 
 import asyncio
-import atexit
 import ctypes
 import shutil
 import signal
@@ -11,14 +10,13 @@ import tempfile
 import time
 from collections.abc import AsyncGenerator, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager, suppress
-from functools import cache
 from pathlib import Path
 
-import pytest
 from kazoo.client import KazooClient
 
-from tests.places import memory
+from tests.places import fast_parent
 from tests.ports import free_port
+from tests.suites import per_file
 
 JARS = Path("/usr/share/java")
 JAR = JARS / "zookeeper.jar"
@@ -32,14 +30,6 @@ JAVA_OPTIONS = (
 START_S = 30.0
 PR_SET_PDEATHSIG = 1
 _libc = ctypes.CDLL(None)
-
-
-def skip_if_missing() -> None:
-    """Skip the test where ZooKeeper cannot run."""
-    if shutil.which("java") is None:
-        pytest.skip("java is not installed: apt-get install zookeeper")
-    if not JAR.exists():
-        pytest.skip(f"ZooKeeper is not installed ({JAR} is missing): apt-get install zookeeper")
 
 
 class ZookeeperServer:
@@ -141,8 +131,7 @@ def running(
     *, config: Mapping[str, object] | None = None, java: tuple[str, ...] = (), wait: bool = True
 ) -> Iterator[ZookeeperServer]:
     """A server of its own, in a temporary folder."""
-    skip_if_missing()
-    with tempfile.TemporaryDirectory(prefix="pgregent-zookeeper-", dir=memory()) as folder:
+    with tempfile.TemporaryDirectory(prefix="pgregent-zookeeper-", dir=fast_parent()) as folder:
         server = ZookeeperServer(Path(folder) / "1", config or {}, java)
         try:
             server.start()
@@ -156,12 +145,11 @@ def running(
 @contextmanager
 def ensemble(count: int = 3) -> Iterator[list[ZookeeperServer]]:
     """Servers that form one ensemble, with a leader."""
-    skip_if_missing()
     ports = {i: (free_port(), free_port()) for i in range(1, count + 1)}
     config: dict[str, object] = {
         f"server.{i}": f"127.0.0.1:{peer}:{election}" for i, (peer, election) in ports.items()
     } | {"initLimit": 5, "syncLimit": 2, "tickTime": 500, "minSessionTimeout": 4000}
-    with tempfile.TemporaryDirectory(prefix="pgregent-zookeeper-", dir=memory()) as folder:
+    with tempfile.TemporaryDirectory(prefix="pgregent-zookeeper-", dir=fast_parent()) as folder:
         servers = [ZookeeperServer(Path(folder) / str(i), config, myid=i) for i in ports]
         try:
             for server in servers:
@@ -195,18 +183,9 @@ def running_with_sasl(
         yield server
 
 
-@cache
-def _shared() -> ZookeeperServer:
-    manager = running()
-    server = manager.__enter__()
-    atexit.register(manager.__exit__, None, None, None)
-    return server
-
-
 def shared() -> ZookeeperServer:
-    """One server as in the seed for all tests of this run, emptied."""
-    skip_if_missing()
-    server = _shared()
+    """One server as in the seed for all tests of a file, emptied."""
+    server = per_file.get(running)
     with operator(server.host) as client:
         for name in client.get_children("/"):
             if name != "zookeeper":

@@ -1,6 +1,5 @@
 """A host that is cut off from another: in a network of its own, where 127.0.0.2 is that other."""
 
-import os
 import subprocess
 import sys
 
@@ -33,7 +32,7 @@ assert time.monotonic() - began > 3, "healed early"
 """
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="a network of its own takes root")
+@pytest.mark.needs("namespaces")
 def test_for_five_seconds() -> None:
     command = 'ip link set lo up && exec "$@"'
     python = [sys.executable, "-c", SCRIPT]

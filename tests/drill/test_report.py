@@ -40,7 +40,7 @@ def test_lost_rows_are_counted_and_named() -> None:
     ]
 
 
-@pytest.mark.skipif(CHROMIUM is None, reason="no chromium on the PATH")
+@pytest.mark.needs("chromium")
 def test_the_page_stands_alone_and_escapes_every_text(tmp_path: Path) -> None:
     file = tmp_path / "drill.html"
     played = drill(FAULTS, lose=1, trouble="freeze: </p><script>document.title = 'x'</script>")

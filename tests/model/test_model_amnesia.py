@@ -1,6 +1,5 @@
 """A DCS that forgets: nothing is lost within the bounds, and each planted mistake is found."""
 
-import os
 from typing import Any
 
 import pytest
@@ -8,6 +7,8 @@ from amnesia import Amnesia
 from amnesia_nodes import Mistake
 from amnesia_state import broken
 from bfs import search
+
+pytestmark = pytest.mark.slow
 
 # Every one with any number of crashes, restarts, elections and cancellations, and with members
 # that are away for as long as they like.
@@ -30,7 +31,6 @@ WIDER: list[dict[str, Any]] = [
     {"nodes": 2, "terms": 3, "losses": 2, "handovers": True, "writes": 1, "lost_replies": True},
     {"backups": True},
 ]
-wider = pytest.mark.skipif("MODEL_WIDER" not in os.environ, reason="minutes; MODEL_WIDER=1 runs it")
 
 LOST = {"lost_replies": True}
 MISTAKES: dict[Mistake, dict[str, Any]] = {
@@ -52,7 +52,7 @@ HARMLESS = {Mistake.SAME_SEQ_AGREES}
 
 
 @pytest.mark.parametrize(
-    "bounds", [*BOUNDS, *(pytest.param(b, marks=wider) for b in WIDER)], ids=str
+    "bounds", [*BOUNDS, *(pytest.param(b, marks=pytest.mark.exhaustive) for b in WIDER)], ids=str
 )
 def test_the_protocol_holds(bounds: dict[str, Any]) -> None:
     model = Amnesia(**bounds)

@@ -1,11 +1,12 @@
 """Authority: nobody serves for longer than the lease after its successor opened."""
 
-import os
 from typing import Any
 
 import pytest
 from authority import Authority, Mistake, Rule
 from bfs import search
+
+pytestmark = pytest.mark.slow
 
 ALONE, ONLY_B, ONLY_C = Rule(0), Rule(1, (0,)), Rule(1, (1,))
 FREE, FREE_B, FREE_C = Rule(0, (0, 1), 2), Rule(0, (0,), 2), Rule(0, (1,), 2)
@@ -38,7 +39,6 @@ WIDER: list[dict[str, Any]] = [
     {"rules": (FREE_B, FREE_C), "changes": 1},
     {"rules": (FREE_B, FREE_B_LONGER), "changes": 2, "suspends": True},
 ]
-wider = pytest.mark.skipif("MODEL_WIDER" not in os.environ, reason="minutes; MODEL_WIDER=1 runs it")
 
 SUSPENDS = {"rules": (ONLY_B,), "suspends": True}
 MISTAKES: dict[Mistake, dict[str, Any]] = {
@@ -61,7 +61,7 @@ MISTAKES: dict[Mistake, dict[str, Any]] = {
 
 
 @pytest.mark.parametrize(
-    "bounds", [*BOUNDS, *(pytest.param(b, marks=wider) for b in WIDER)], ids=str
+    "bounds", [*BOUNDS, *(pytest.param(b, marks=pytest.mark.exhaustive) for b in WIDER)], ids=str
 )
 def test_the_protocol_holds(bounds: dict[str, Any]) -> None:
     model = Authority(**bounds)

@@ -1,6 +1,5 @@
 """The election: nothing is lost within the bounds, and each planted mistake loses something."""
 
-import os
 from typing import Any
 
 import pytest
@@ -8,6 +7,8 @@ from bfs import search
 from election import Election
 from election_nodes import Mistake
 from election_state import broken
+
+pytestmark = pytest.mark.slow
 
 # Every one with any number of crashes, restarts, elections and cancellations; terms <= 3.
 BOUNDS: list[dict[str, Any]] = [
@@ -27,7 +28,6 @@ WIDER: list[dict[str, Any]] = [
     {"recreations": 1, "changes": 1, "writes": 0},
     {"handovers": True, "ineligible": (1,)},
 ]
-wider = pytest.mark.skipif("MODEL_WIDER" not in os.environ, reason="minutes; MODEL_WIDER=1 runs it")
 
 MISTAKES: dict[Mistake, dict[str, Any]] = {
     Mistake.SEAL_NOT_FSYNCED: {},
@@ -49,7 +49,7 @@ HARMLESS = {Mistake.START_WITHOUT_CAS}
 
 
 @pytest.mark.parametrize(
-    "bounds", [*BOUNDS, *(pytest.param(b, marks=wider) for b in WIDER)], ids=str
+    "bounds", [*BOUNDS, *(pytest.param(b, marks=pytest.mark.exhaustive) for b in WIDER)], ids=str
 )
 def test_the_protocol_holds(bounds: dict[str, Any]) -> None:
     model = Election(**bounds)

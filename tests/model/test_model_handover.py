@@ -1,12 +1,13 @@
 """A handover by the primary: nothing is lost within the bounds; each planted mistake loses some."""
 
-import os
 from typing import Any
 
 import pytest
 from bfs import search
 from handover import Handover, Mistake
 from quorum_state import broken
+
+pytestmark = pytest.mark.slow
 
 TWO: dict[str, Any] = {"nodes": 2, "k": 1, "members": 1, "changes": 0}
 THREE: dict[str, Any] = {"nodes": 3, "k": 1, "members": 2, "changes": 0}
@@ -23,11 +24,10 @@ WIDER: list[dict[str, Any]] = [
     {**THREE, "terms": 3, "changes": 1, "writes": 0},
     {**THREE, "nodes": 4, "members": 3, "k": 2, "terms": 3, "writes": 0},
 ]
-wider = pytest.mark.skipif("MODEL_WIDER" not in os.environ, reason="minutes; MODEL_WIDER=1 runs it")
 
 
 @pytest.mark.parametrize(
-    "bounds", [*BOUNDS, *(pytest.param(b, marks=wider) for b in WIDER)], ids=str
+    "bounds", [*BOUNDS, *(pytest.param(b, marks=pytest.mark.exhaustive) for b in WIDER)], ids=str
 )
 def test_the_protocol_holds(bounds: dict[str, Any]) -> None:
     model = Handover(**bounds)

@@ -1,12 +1,13 @@
 """`ANY 2` among five: nothing is lost within the bounds, and each planted mistake loses some."""
 
-import os
 from typing import Any
 
 import pytest
 from bfs import search
 from quorum import Mistake, Quorum
 from quorum_state import broken
+
+pytestmark = pytest.mark.slow
 
 # Every one with any number of crashes and restarts, and with everybody as slow as they like.
 BOUNDS: list[dict[str, Any]] = [
@@ -24,7 +25,6 @@ WIDER: list[dict[str, Any]] = [
     {"nodes": 4, "members": 2, "changes": 3},
     {"nodes": 4, "members": 3, "changes": 2, "writes": 2},
 ]
-wider = pytest.mark.skipif("MODEL_WIDER" not in os.environ, reason="minutes; MODEL_WIDER=1 runs it")
 
 THREE = {"nodes": 3, "members": 2}
 MISTAKES: dict[Mistake, dict[str, Any]] = {
@@ -42,7 +42,7 @@ MISTAKES: dict[Mistake, dict[str, Any]] = {
 
 
 @pytest.mark.parametrize(
-    "bounds", [*BOUNDS, *(pytest.param(b, marks=wider) for b in WIDER)], ids=str
+    "bounds", [*BOUNDS, *(pytest.param(b, marks=pytest.mark.exhaustive) for b in WIDER)], ids=str
 )
 def test_the_protocol_holds(bounds: dict[str, Any]) -> None:
     model = Quorum(**bounds)

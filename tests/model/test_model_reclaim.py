@@ -4,6 +4,8 @@ import pytest
 from bfs import search
 from reclaim import Mistake, Reclaim, broken
 
+pytestmark = pytest.mark.slow
+
 
 def test_the_protocol_holds() -> None:
     model = Reclaim()

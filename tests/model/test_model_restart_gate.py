@@ -6,6 +6,8 @@ import pytest
 from bfs import search
 from restart_gate import Mistake, RestartGate
 
+pytestmark = pytest.mark.slow
+
 # Every one with any number of crashes and restarts.
 BOUNDS: list[dict[str, Any]] = [
     {"n": 1, "k": 1, "writes": 3, "lsns": 8},

@@ -1,12 +1,13 @@
 """The joint rule change: nothing is lost within the bounds, and each planted mistake loses some."""
 
-import os
 from typing import Any
 
 import pytest
 from bfs import search
 from rule_change import Mistake, RuleChange
 from rule_change_state import ANY_1, ANY_2, THREE, broken, show
+
+pytestmark = pytest.mark.slow
 
 EMPTY, ONLY_B, ONLY_C = ANY_1[:3]
 
@@ -23,7 +24,6 @@ WIDER: list[dict[str, Any]] = [
     {"rules": THREE, "changes": 2, "writes": 1, "barriers": 1},
     {"rules": ANY_2, "changes": 2, "writes": 1, "barriers": 2},
 ]
-wider = pytest.mark.skipif("MODEL_WIDER" not in os.environ, reason="minutes; MODEL_WIDER=1 runs it")
 
 MISTAKES: dict[Mistake, dict[str, Any]] = {
     Mistake.NAMES_BEFORE_CAS: {},
@@ -52,7 +52,7 @@ def title(bounds: dict[str, Any]) -> str:
 
 
 @pytest.mark.parametrize(
-    "bounds", [*BOUNDS, *(pytest.param(b, marks=wider) for b in WIDER)], ids=title
+    "bounds", [*BOUNDS, *(pytest.param(b, marks=pytest.mark.exhaustive) for b in WIDER)], ids=title
 )
 def test_the_protocol_holds(bounds: dict[str, Any]) -> None:
     model = RuleChange(**bounds)

@@ -1,6 +1,5 @@
 """The alerts of deploy/monitoring/alerts.yml, evaluated by Prometheus' own promtool."""
 
-import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -135,7 +134,7 @@ def rules() -> list[dict[str, Any]]:
     return group["rules"]
 
 
-@pytest.mark.skipif(shutil.which("promtool") is None, reason="no promtool")
+@pytest.mark.needs("prometheus")
 def test_each_fires_when_it_should_and_only_then(tmp_path: Path) -> None:
     tests = {
         "rule_files": [str(ALERTS)],

@@ -1,7 +1,6 @@
 """A Prometheus that scrapes a real cluster answers the dashboard's queries and knows the alerts."""
 
 import json
-import shutil
 import subprocess
 import time
 import urllib.parse
@@ -14,21 +13,16 @@ import psycopg
 import pytest
 import yaml
 
-from tests.cluster import servers
 from tests.cluster.cluster import Cluster
 from tests.ports import free_port
 
 DEPLOY = Path(__file__).parents[2] / "deploy/monitoring"
 DASHBOARD = json.loads((DEPLOY / "grafana-dashboard.json").read_text())
-pytestmark = pytest.mark.skipif(shutil.which("prometheus") is None, reason="no prometheus")
+pytestmark = pytest.mark.needs("prometheus")
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    try:
-        bin_dir = servers.full()[1]
-    except LookupError as error:
-        pytest.skip(str(error))
+def cluster(bin_dir: Path) -> Iterator[Cluster]:
     with Cluster(bin_dir) as found:
         found.wait_healthy()
         yield found

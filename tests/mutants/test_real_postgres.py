@@ -5,6 +5,7 @@ import os
 import signal
 from collections.abc import AsyncGenerator
 from contextlib import suppress
+from pathlib import Path
 
 import pytest
 
@@ -18,12 +19,11 @@ from tests.conformance import pg
 from tests.conformance.trio import Trio, any_of, label, real_trio
 
 NOBODY = standby_names()
-pytestmark = pytest.mark.skipif(not pg.installations(), reason="no PostgreSQL")
 
 
 @pytest.fixture
-async def trio() -> AsyncGenerator[Trio]:
-    async with real_trio() as made:
+async def trio(bin_dir: Path) -> AsyncGenerator[Trio]:
+    async with real_trio(bin_dir) as made:
         yield made
 
 

@@ -6,18 +6,17 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.needs("systemd")
+
 UNITS = Path(__file__).resolve().parents[2] / "deploy" / "systemd"
 COMMAND = "/opt/pgregent/bin/pgregent"
 
 
 def verify(unit: Path) -> str:
     """What systemd says of a unit; "" where nothing is wrong with it."""
-    tool = shutil.which("systemd-analyze")
-    if tool is None:
-        pytest.skip("systemd-analyze is not installed: apt-get install systemd")
     done = subprocess.run(
         # A unit that is named in After= need not be installed, and no manual page either.
-        [tool, "verify", "--man=no", "--recursive-errors=no", str(unit)],
+        ["systemd-analyze", "verify", "--man=no", "--recursive-errors=no", str(unit)],
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,

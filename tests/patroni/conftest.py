@@ -1,6 +1,5 @@
-"""The fixtures of the cluster tests, for those with Patroni itself: how long it takes is not
-measured there, so they run beside others."""
+"""The ends of the logs in the report of a failure, as for the cluster tests."""
 
-from tests.cluster.conftest import bin_dir, pytest_runtest_makereport
+from tests.cluster.conftest import pytest_runtest_makereport
 
-__all__ = ["bin_dir", "pytest_runtest_makereport"]
+__all__ = ["pytest_runtest_makereport"]

@@ -17,7 +17,6 @@ from pgregent.drill.writers import ENTRY, Pace
 from tests.cluster.faults import kill_node
 from tests.cluster.processes import wait_for
 from tests.cluster.writers import CREATE, TABLE, Writers
-from tests.conformance import etcd_servers, zookeeper_servers
 from tests.patroni.patroni_pair import PatroniPair
 
 SLOTS = "SELECT slot_name::text FROM pg_replication_slots WHERE active ORDER BY 1"
@@ -28,14 +27,12 @@ SOON_S = 30.0
 
 @pytest.fixture
 def pair(bin_dir: Path) -> Iterator[PatroniPair]:
-    zookeeper_servers.skip_if_missing()
     with PatroniPair(bin_dir) as made:
         yield made
 
 
 @pytest.fixture
 def etcd_pair(bin_dir: Path) -> Iterator[PatroniPair]:
-    etcd_servers.skip_if_missing()
     with PatroniPair(bin_dir, etcd=True) as made:
         yield made
 
@@ -146,6 +143,7 @@ def is_primary(url: str) -> bool:
         return False
 
 
+@pytest.mark.needs("zookeeper")
 def test_over_and_back(pair: PatroniPair) -> None:
     primary, standby = pair.members
     with psycopg.connect(pair.dsn, autocommit=True) as conn:
@@ -183,6 +181,7 @@ def test_over_and_back(pair: PatroniPair) -> None:
     assert sorted(pair.query(standby, f"SELECT key FROM {TABLE}")) == sorted(rows)
 
 
+@pytest.mark.needs("etcd")
 def test_over_on_etcd(etcd_pair: PatroniPair) -> None:
     """One host after the other, the primary's first. Patroni's keys are still there."""
     pair = etcd_pair

@@ -2,10 +2,14 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.cluster.processes import wait_for
 from tests.cluster.site import Site
 from tests.conformance import etcd_servers
 from tests.conformance.etcd_servers import EtcdServer
+
+pytestmark = pytest.mark.needs("etcd")
 
 HOSTS = ("b1", "b2", "b3")
 
@@ -42,7 +46,6 @@ def beside_a_patroni(site: Site, etcd: EtcdServer, primary: str) -> str:
 
 
 def test_over_and_back(bin_dir: Path, tmp_path: Path) -> None:
-    etcd_servers.skip_if_missing()
     etcd = EtcdServer(tmp_path / "etcd")
     with Site(bin_dir, HOSTS, {"ttl": 20, "loop_wait": 1}) as site:
         etcd.start()

@@ -19,6 +19,9 @@ from tests.conformance import etcd_servers, zookeeper_servers
 from tests.patroni import tools_view
 from tests.patroni.test_adopt_asynchronous import done
 from tests.ports import free_port
+from tests.suites.stores import each_store
+
+pytestmark = pytest.mark.needs("haproxy")
 
 NAMES = ("pg-1", "pg-2", "pg-3", "pg-4", "pg-5")
 TAGS = {
@@ -47,14 +50,12 @@ FROM pg_logical_slot_peek_changes('cdc', NULL, NULL) WHERE data LIKE '%INSERT%'"
 SEED = Path(__file__).parents[1] / "seed" / "haproxy.cfg"
 
 
-@pytest.fixture(params=["zookeeper", "etcd3"])
+@pytest.fixture(params=each_store(["zookeeper", "etcd3"]))
 def site(request: pytest.FixtureRequest, bin_dir: Path, tmp_path: Path) -> Iterator[Site]:
     """The cluster under Patroni."""
     if request.param == "etcd3":
-        etcd_servers.skip_if_missing()
         dcs = etcd_servers.EtcdServer(tmp_path / "dcs")
     else:
-        zookeeper_servers.skip_if_missing()
         dcs = zookeeper_servers.ZookeeperServer(tmp_path / "dcs", {})
     dcs.start()
     try:

@@ -5,10 +5,13 @@ from base64 import b64decode
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.cluster.processes import wait_for
 from tests.cluster.site import HOST, Site
-from tests.conformance import etcd_servers
 from tests.conformance.etcd_servers import EtcdServer, text
+
+pytestmark = pytest.mark.needs("etcd")
 
 SOON_S = 30.0
 
@@ -39,7 +42,6 @@ def done(second: Site, command: str, name: str) -> str:
 
 def test_patroni_promoted_it_meanwhile(bin_dir: Path, tmp_path: Path) -> None:
     """Its agents do not start again: only the new primary has its commits."""
-    etcd_servers.skip_if_missing()
     etcd = EtcdServer(tmp_path / "etcd")
     with Site(bin_dir, ("a1",)) as first, Site(bin_dir, ("b1", "b2")) as second:
         etcd.start()
@@ -68,7 +70,6 @@ def test_patroni_promoted_it_meanwhile(bin_dir: Path, tmp_path: Path) -> None:
 
 
 def test_over_and_back(bin_dir: Path, tmp_path: Path) -> None:
-    etcd_servers.skip_if_missing()
     etcd = EtcdServer(tmp_path / "etcd")
     with Site(bin_dir, ("a1",)) as first, Site(bin_dir, ("b1", "b2")) as second:
         etcd.start()

@@ -7,14 +7,14 @@ import psycopg
 import pytest
 
 from tests.cluster.processes import wait_for
-from tests.conformance import etcd_servers
 from tests.patroni.patroni_pair import PatroniPair
 from tests.patroni.test_adopt import SOON_S, done, start_agents, take_over
+
+pytestmark = pytest.mark.needs("etcd")
 
 
 @pytest.fixture
 def pair(bin_dir: Path) -> Iterator[PatroniPair]:
-    etcd_servers.skip_if_missing()
     with PatroniPair(bin_dir, etcd=True) as made:
         yield made
 

@@ -14,6 +14,8 @@ SECONDS = float(os.environ.get("SIM_SECONDS", "150"))
 LAST = int(os.environ.get("SIM_LAST", "2500"))
 
 
+@pytest.mark.slow
+@pytest.mark.timeout(SECONDS + 150)
 def test_nothing_is_lost_and_everything_heals(capsys: pytest.CaptureFixture[str]) -> None:
     tally = Tally()
     for _, part in play_on_all_cores(1, LAST, jobs=cores(), seconds=SECONDS):

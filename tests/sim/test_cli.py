@@ -28,6 +28,7 @@ def _in_this_process(
     yield seeds, play_all(seeds, theme)
 
 
+@pytest.mark.slow
 def test_a_failure_is_told_and_cut_down(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     mutants.no_barrier(monkeypatch)
     monkeypatch.setattr(cli, "play_on_all_cores", _in_this_process)

@@ -69,6 +69,7 @@ def _size(tape: Tape) -> int:
     return len(tape.strikes or ()) + len(tape.choices)
 
 
+@pytest.mark.slow
 def test_a_planted_mistake_leaves_a_short_tape(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

@@ -11,7 +11,6 @@ from playwright.sync_api import Page, expect, sync_playwright
 
 from pgregent.adapters.faults import frozen
 from pgregent.agent.outage import PARTS
-from tests.cluster import servers
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import kill_postgres, some
 
@@ -25,15 +24,11 @@ QUIET = (
     "--no-first-run",
 )
 WITHIN_MS = 15_000
-pytestmark = pytest.mark.skipif(CHROMIUM is None, reason="no chromium on the PATH")
+pytestmark = pytest.mark.needs("chromium")
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    try:
-        bin_dir: Path = servers.full()[1]
-    except LookupError as error:
-        pytest.skip(str(error))
+def cluster(bin_dir: Path) -> Iterator[Cluster]:
     with Cluster(bin_dir) as found:
         yield found
 

@@ -94,7 +94,7 @@ def main() -> int:
         record=(lambda _: None) if found.no_tally or found.asynchronous else recorder(),
     )
     try:
-        asyncio.run(_interruptible(run, found.bin_dir or servers.full()[1]))
+        asyncio.run(_interruptible(run, found.bin_dir or servers.preferred()))
     except asyncio.CancelledError:
         say("interrupted")
         return 130

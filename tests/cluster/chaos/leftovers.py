@@ -1,7 +1,6 @@
 """What a run that was killed left behind; and what this machine lacks for a run."""
 
 import os
-import shutil
 import subprocess
 import tempfile
 from pathlib import Path
@@ -9,32 +8,17 @@ from pathlib import Path
 from tests.cluster.chaos.disks import remove_base, thaw_below
 from tests.cluster.chaos.net import NETNS, PREFIX, remove_namespaces
 from tests.cluster.processes import command_line
-from tests.conformance.zookeeper_servers import JAR
+from tests.suites.needs import why_unmet
 
-TOOLS = {
-    "ip": "iproute2",
-    "nft": "nftables",
-    "nsenter": "util-linux",
-    "fsfreeze": "util-linux",
-    "mkfs.ext4": "e2fsprogs",
-    "mount": "mount",
-    "sysctl": "procps",
-    "haproxy": "haproxy",
-    "java": "zookeeper",
-    "etcd": "etcd-server",
-}
-"""What a run needs, and Debian's package of it."""
+NEEDS = ("namespaces", "etcd", "haproxy", "zookeeper")
+"""What a run needs, by the names of tests/suites/needs.py."""
 
 
 def what_is_missing() -> str:
     """Return why no run is possible on this machine, or ""."""
-    if os.geteuid() != 0:
-        return "network namespaces need root"
-    path = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
-    packages = {package for tool, package in TOOLS.items() if not shutil.which(tool, path=path)}
-    packages |= set() if JAR.exists() else {"zookeeper"}
-    if packages:
-        return f"apt-get install {' '.join(sorted(packages))}"
+    for name in NEEDS:
+        if why := why_unmet(name):
+            return f"it needs {name}: {why}"
     return _not_allowed("ip", "netns", "add") or _not_allowed("losetup", "--find")
 
 

@@ -15,7 +15,6 @@ from tests.cluster.chaos.disks import make_base, remove_base
 from tests.cluster.processes import alive, wait_for
 from tests.cluster.production.disk import (
     CHECKOUT,
-    PYTHON,
     ROOT,
     install,
     make_disk,
@@ -25,33 +24,14 @@ from tests.cluster.production.disk import (
 CLIENT = "client"
 _SCRIPT = Path(__file__).with_name("host.sh")
 _SYSTEMD = Path("/lib/systemd/systemd")
-# What apt-get installs on the page, and what makes a host.
-_NEEDED = {
-    "/usr/lib/postgresql/15/bin/postgres": "postgresql-15",
-    "/usr/share/java/zookeeper.jar": "zookeeper",
-    "/usr/bin/java": "zookeeper",
-    "/usr/sbin/haproxy": "haproxy",
-    "/usr/bin/curl": "curl",
-    "/usr/bin/etcd": "etcd-server",
-    "/usr/sbin/nft": "nftables",
-    "/usr/bin/nc": "netcat-openbsd",
-    "/usr/bin/hostname": "hostname",
-    str(PYTHON): "python3-venv",
-    str(_SYSTEMD): "systemd",
-    "/usr/sbin/ip": "iproute2",
-    "/usr/bin/unshare": "util-linux",
-}
+NEEDS = ("curl", "etcd", "haproxy", "namespaces", "postgresql-15", "systemd", "zookeeper")
+"""What apt-get installs on the page, and what makes a host."""
 _NAMESPACES = ("unshare", "-C", "-m", "-p", "-u", "-i", "-f", "--mount-proc")
 _ENVIRONMENT = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C.UTF-8"}
 
 
 def what_is_missing() -> str:
-    """Return why no such host is possible on this machine, or ""."""
-    if os.geteuid() != 0:
-        return "hosts in namespaces need root"
-    packages = {package for file, package in _NEEDED.items() if not Path(file).exists()}
-    if packages:
-        return f"apt-get install {' '.join(sorted(packages))}"
+    """Return why no such host is possible on a machine that meets NEEDS, or ""."""
     if _cgroups() is None:
         return "no cgroup v2 hierarchy is mounted"
     return why_not_installable() or _not_allowed()

@@ -5,21 +5,16 @@ from functools import partial
 
 import pytest
 
-from tests.conformance import pg
+from tests.cluster.servers import bin_dir_of
 from tests.conformance.fakes.lab import Lab, LabMaker
 from tests.conformance.fakes.lab_real import real_lab
 from tests.conformance.fakes.lab_simulated import simulated_lab
+from tests.suites.postgresql import on
 
 SEEDS = range(4)
 SEEDS_OF_WHAT_CAN_HAPPEN = range(100)
 FAKES: list[LabMaker] = [partial(simulated_lab, seed) for seed in SEEDS]
-FOUND = {"PostgreSQL 15": pg.system_bin_dir(), "the wheel's PostgreSQL": pg.wheel_bin_dir()}
-REAL = [
-    pytest.param(partial(real_lab, path), id=f"real-{path.parent.name}")
-    if path is not None
-    else pytest.param(None, marks=pytest.mark.skip(reason=f"{what} is not installed"))
-    for what, path in FOUND.items()
-]
+REAL = [on(version, partial(real_lab, bin_dir_of(version)), "real-") for version in (15, 18)]
 LABS = [*(pytest.param(make, id=f"fake{seed}") for seed, make in zip(SEEDS, FAKES, strict=True))]
 
 

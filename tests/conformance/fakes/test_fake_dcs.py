@@ -20,6 +20,7 @@ from tests.conformance.fakes.stores import (
     memory_store,
     zookeeper_store,
 )
+from tests.suites.stores import each_store
 
 SEEDS = range(4)
 SEEDS_OF_WHAT_CAN_HAPPEN = range(60)
@@ -41,7 +42,7 @@ LOSING = {
 
 
 def _of(*names: str) -> pytest.MarkDecorator:
-    return pytest.mark.parametrize("store", names, indirect=True)
+    return pytest.mark.parametrize("store", each_store(names), indirect=True)
 
 
 # The local one is a file: it is away where its disk is, and loses no reply on command.
@@ -175,9 +176,9 @@ async def can_happen(
 
 
 @pytest.mark.parametrize("fate", list(Fate))
-@pytest.mark.parametrize("makers", LOSING.values(), ids=LOSING)
+@pytest.mark.parametrize("kind", each_store(LOSING))
 async def test_a_lost_cas_can_land_at_once_or_later_or_never(
-    makers: list[Maker], tmp_path: Path, fate: Fate
+    kind: str, tmp_path: Path, fate: Fate
 ) -> None:
     async def scenario(store: Store) -> bool:
         one, two = await store.client("n1"), await store.client("n2")
@@ -193,7 +194,7 @@ async def test_a_lost_cas_can_land_at_once_or_later_or_never(
             Fate.NEVER: (1, 1),
         }[fate]
 
-    assert await can_happen(makers, tmp_path, scenario)
+    assert await can_happen(LOSING[kind], tmp_path, scenario)
 
 
 @with_a_network

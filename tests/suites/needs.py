@@ -1,0 +1,107 @@
+"""What a test can need beyond what `make up` needs. Each entry is a suite that `make test` leaves
+out; a test joins it with `@pytest.mark.needs(NAME)`."""
+
+import os
+import shutil
+import subprocess
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from functools import cache
+from pathlib import Path
+
+from tests import releases
+from tests.cluster import servers
+
+BASIC_PROGRAMS = frozenset(
+    {"bash", "make", "sh"}
+    | {"cat", "chmod", "chown", "cp", "env", "false", "head", "ls", "sleep", "tail", "true"}
+    | {"find", "grep", "install", "sed", "setpriv", "tar"}
+)
+"""What a test may start without a need, besides Python: every Linux distribution has these."""
+
+
+@dataclass(frozen=True, slots=True)
+class Need:
+    files: Mapping[str, str] = field(default_factory=dict[str, str])
+    """Programs by name, and other files by absolute path, each with its Debian package."""
+    root: bool = False
+    problem: Callable[[], str] = str
+    """Returns what else is wrong, or ""."""
+
+
+def _engine_problem() -> str:
+    asked = subprocess.run(
+        ["docker", "info"], check=False, capture_output=True, text=True, timeout=30
+    )
+    return f"no container engine runs: {asked.stderr.strip()}" if asked.returncode else ""
+
+
+NEEDS: Mapping[str, Need] = {
+    "chromium": Need({"chromium": "chromium"}),
+    "containers": Need(
+        {"docker": "docker.io", "docker-compose": "docker-compose"}, problem=_engine_problem
+    ),
+    "curl": Need({"curl": "curl"}),
+    "etcd": Need({"etcd": "etcd-server"}),
+    "git": Need({"git": "git"}, problem=releases.history_problem),
+    "haproxy": Need({"haproxy": "haproxy"}),
+    "namespaces": Need(
+        {
+            "fsfreeze": "util-linux",
+            "hostname": "hostname",
+            "ip": "iproute2",
+            "losetup": "mount",
+            "mkfs.ext4": "e2fsprogs",
+            "mount": "mount",
+            "nc": "netcat-openbsd",
+            "nft": "nftables",
+            "nsenter": "util-linux",
+            "sysctl": "procps",
+            "umount": "mount",
+            "unshare": "util-linux",
+        },
+        root=True,
+    ),
+    "openssl": Need({"openssl": "openssl"}),
+    "pgbackrest": Need({"pgbackrest": "pgbackrest"}),
+    "postgresql-15": Need({str(servers.bin_dir_of(servers.DEBIAN) / "postgres"): "postgresql-15"}),
+    "prometheus": Need({"prometheus": "prometheus", "promtool": "prometheus"}),
+    "root": Need({"mount": "mount", "umount": "mount"}, root=True),
+    "systemd": Need(
+        {
+            "systemd-analyze": "systemd",
+            "/lib/systemd/systemd": "systemd",
+            "/usr/share/doc/python3-venv": "python3-venv",
+        }
+    ),
+    "vip-manager": Need({"vip-manager": "vip-manager"}),
+    "zookeeper": Need({"java": "zookeeper", "/usr/share/java/zookeeper.jar": "zookeeper"}),
+}
+
+
+def missing_packages(names: Iterable[str]) -> list[str]:
+    """Return the Debian packages that these needs lack on this machine."""
+    path = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
+    return sorted(
+        {
+            package
+            for name in names
+            for file, package in NEEDS[name].files.items()
+            if not (Path(file).exists() if file.startswith("/") else shutil.which(file, path=path))
+        }
+    )
+
+
+@cache
+def why_unmet(name: str) -> str:
+    """Return why this machine does not meet a need, or ""."""
+    if NEEDS[name].root and os.geteuid() != 0:
+        return "not running as root"
+    if packages := missing_packages([name]):
+        return f"not installed: apt-get install {' '.join(packages)}"
+    return NEEDS[name].problem()
+
+
+def providers_of(program: str) -> list[str]:
+    """Return the needs that come with a program, which is given by name or path."""
+    return [name for name, need in NEEDS.items() if Path(program).name in need.files]

@@ -1,0 +1,22 @@
+"""Servers that the tests of one file share without a fixture. They end with that file, or with a
+test that fails."""
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager, ExitStack
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+_running: dict[object, Any] = {}
+_stack = ExitStack()
+
+
+def get(start: Callable[[], AbstractContextManager[T]]) -> T:
+    """Return the server that `start` makes, which is started at the first call."""
+    if start not in _running:
+        _running[start] = _stack.enter_context(start())
+    return _running[start]
+
+
+def close_all() -> None:
+    _running.clear()
+    _stack.close()

@@ -1,0 +1,48 @@
+"""A pytest plugin: the fixture `bin_dir`, and the versions of PostgreSQL on which a test runs.
+
+`@pytest.mark.postgresql(15, 18)` runs a test once for each version. A run on the embedded 16 or 18
+can be a basic test. One on Debian's 15 is extended without a further mark.
+"""
+
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pgregent.adapters.postgres import installation
+from tests import places
+from tests.cluster import servers
+
+_UNMARKED = (servers.DEBIAN,)
+
+
+def on(version: int, value: object, name: str = "") -> Any:
+    """Return a parameter for a test that uses this version."""
+    marks = [pytest.mark.needs("postgresql-15")] if version == servers.DEBIAN else []
+    return pytest.param(value, id=f"{name}pg{version}", marks=marks)
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "postgresql(*versions): those of `bin_dir`; default: 15")
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    if "bin_dir" in metafunc.fixturenames:
+        mark = metafunc.definition.get_closest_marker("postgresql")
+        versions = [on(version, version) for version in (mark.args if mark else _UNMARKED)]
+        metafunc.parametrize("bin_dir", versions, indirect=True, scope="module")
+
+
+@cache
+def reachable(version: int) -> Path:
+    """Return the programs of that version. If the servers' user cannot enter the checkout, these
+    are a copy."""
+    place = places.make_directory(places.KEPT)
+    owner = installation.service_owner()
+    return installation.reachable_bin_dir(servers.bin_dir_of(version), owner, place)
+
+
+@pytest.fixture(scope="module")
+def bin_dir(request: pytest.FixtureRequest) -> Path:
+    return reachable(request.param)

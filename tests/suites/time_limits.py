@@ -1,0 +1,64 @@
+"""A pytest plugin: the time limit of each test, which pytest-timeout enforces.
+
+pytest-timeout alone interrupts a test once, and stops its timer at the first failure. A test could
+then still hang in a `finally`, in the end of `with Popen(...)`, or in a fixture's teardown.
+"""
+
+import signal
+from collections.abc import Generator
+
+import pytest
+from pytest_timeout import Settings
+
+from tests.suites.selection import suites_of
+
+BASIC_S = 90.0
+EXTENDED_S = 300.0
+EXHAUSTIVE_S = 3600.0
+"""With the set-up. `pytest.mark.timeout` can give an extended test a longer limit."""
+_AGAIN_S = 20.0
+_SETTINGS = pytest.StashKey[Settings]()
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    # `--timeout` is for whoever debugs.
+    if config.getoption("timeout") is None:
+        for item in items:
+            if item.get_closest_marker("timeout") is None:
+                item.add_marker(pytest.mark.timeout(_default_limit(suites_of(item))))
+
+
+def _default_limit(suites: set[str]) -> float:
+    if "exhaustive" in suites:
+        return EXHAUSTIVE_S
+    return EXTENDED_S if suites else BASIC_S
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    mark = item.get_closest_marker("timeout")
+    if mark is None:
+        return
+    seconds = mark.args[0] if mark.args else mark.kwargs["timeout"]
+    if not seconds:
+        pytest.fail("a test needs a time limit above 0", pytrace=False)
+    if seconds > BASIC_S and not suites_of(item):
+        pytest.fail(f"a test of over {BASIC_S:g} s needs @pytest.mark.slow", pytrace=False)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_timeout_set_timer(item: pytest.Item, settings: Settings) -> Generator[None, bool, bool]:
+    """Interrupt the test again and again until it has ended."""
+    result = yield
+    item.stash[_SETTINGS] = settings
+    if settings.method == "signal":
+        signal.setitimer(signal.ITIMER_REAL, settings.timeout, min(settings.timeout, _AGAIN_S))
+    return result
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, None, None]:
+    """The teardown has the same limit anew."""
+    if settings := item.stash.get(_SETTINGS, None):
+        item.config.hook.pytest_timeout_cancel_timer(item=item)
+        item.config.hook.pytest_timeout_set_timer(item=item, settings=settings)
+    yield
