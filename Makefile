@@ -2,13 +2,13 @@ VENV = .venv
 BIN = $(VENV)/bin
 
 .PHONY: help install dev up check bench race chaos sim sim-nightly mutants
-.PHONY: test test-sim test-pure test-parts test-cluster test-compose
+.PHONY: test test-all test-sim test-pure test-parts test-cluster test-compose
 .NOTPARALLEL:
 
 help:
 	@echo "make up             run a cluster of three nodes here (Ctrl-C stops it)"
-	@echo "make test           run the tests"
-	@echo "make test-compose   run the tests of deploy/compose (needs a container engine)"
+	@echo "make test           run the tests that need no more than make up does"
+	@echo "make test-all       install Debian's packages for the other tests, and run all (as root or by sudo)"
 	@echo "make check          lint, types, import rules, links and commands in the manual"
 	@echo "make bench          measure failover times"
 	@echo "make race           the same beside Patroni, pg_auto_failover and repmgr, as root (ROUNDS=3)"
@@ -38,9 +38,16 @@ $(BIN)/pgregent-sim: $(VENV)/.installed-dev
 up: install
 	@exec $(BIN)/pgregent up
 
-# What fails does not keep the others from being run. Compose needs an engine: it is not in here.
+# Two files at a time; the tests of one share servers. tests/conftest.py says which files begin.
+BY_FILE = -n 2 --dist loadfile --no-loadscope-reorder
+
 test: dev
-	@$(MAKE) --no-print-directory --keep-going test-sim test-pure test-parts test-cluster
+	@$(BIN)/pytest $(BY_FILE) --half basic $(PYTEST)
+
+test-all: dev
+	@.ci/test-all $(PYTEST)
+
+# The following run some folders each, and install no packages.
 
 # It uses all cores by itself.
 SCHEDULES_OF_TESTS = tests/sim/test_budget.py
@@ -50,10 +57,7 @@ test-sim: dev
 # Nothing but computing: a process for each core.
 PURE = tests/config tests/docs tests/model tests/sim tests/stories
 test-pure: dev
-	$(BIN)/pytest -n auto --dist worksteal $(PURE) --ignore=$(SCHEDULES_OF_TESTS)
-
-# Tests that share servers are in one file. Which files begin first, tests/conftest.py says.
-BY_FILE = -n 2 --dist loadfile --no-loadscope-reorder
+	$(BIN)/pytest -n auto --dist worksteal $(PURE) --ignore=$(SCHEDULES_OF_TESTS) --without exhaustive
 
 # Each with servers of its own, for which it waits most of the time.
 test-parts: dev
