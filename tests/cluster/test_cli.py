@@ -417,6 +417,7 @@ def test_restart_keeps_the_primary_and_tells_its_steps(cluster: Cluster) -> None
     assert not [e for e in cluster.events.since(mark) if e.name in ("election", "suspect")]
 
 
+@pytest.mark.postgresql(15)  # Too long for `make test`.
 def test_a_restart_and_a_switchover_are_scheduled(cluster: Cluster) -> None:
     primary, (name, _) = cluster.primary(), cluster.standbys()
     before = started(cluster)
@@ -458,6 +459,7 @@ def restarted(cluster: Cluster, before: dict[str, str]) -> set[str]:
         return set()
 
 
+@pytest.mark.postgresql(15)  # Too long for `make test`.
 def test_restart_is_of_those_where_parameters_wait_for_it(cluster: Cluster) -> None:
     before = started(cluster)
     name = cluster.standbys()[0]
@@ -493,6 +495,7 @@ def test_reinit_makes_a_standby_anew(cluster: Cluster) -> None:
     assert cluster.wait_healthy() == primary
 
 
+@pytest.mark.postgresql(15)  # Too long for `make test`.
 def test_pause_and_resume(cluster: Cluster) -> None:
     """A primary that crashes meanwhile is started in its place; one that is shut down stays down,
     and nobody succeeds it until the end of the pause."""

@@ -167,6 +167,7 @@ def test_a_diverged_primary_is_rewound(trials: Trials) -> None:
 
 
 @pytest.mark.parametrize("lost", ["WAL since the common checkpoint", "all of its WAL"])
+@pytest.mark.postgresql(15)  # Too long for `make test`.
 def test_a_primary_that_cannot_be_rewound_is_cloned(trials: Trials, lost: str) -> None:
     recoverable = lost != "all of its WAL"
     with trials.trial() as trial:

@@ -19,6 +19,7 @@ from tests.sim.schedule import play
         (mutants.stale_grants, "false alarms", 4),
     ],
 )
+@pytest.mark.slow
 def test_schedules_find(
     mutant: Callable[[pytest.MonkeyPatch], None],
     theme: str,
