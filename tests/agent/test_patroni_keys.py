@@ -297,6 +297,39 @@ async def test_who_leaves_takes_its_keys_along(world: World) -> None:
     assert set(await world.seen()) == {"initialize", "sync", "status", "history"}
 
 
+async def test_a_write_under_way_does_not_outlive_the_agent(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A request that has been sent takes effect even if its sender is cancelled."""
+    monkeypatch.setattr(patroni_keys, "LEAVE_S", 10.0)
+    # In ZooKeeper, the very first write only creates the parent nodes.
+    async with world.member(primary()) as earlier:
+        await world.until("all keys", complete)
+    await earlier.leave()
+    dcs = await world.connect()
+    keys = dcs.patroni_keys(10)
+    put, sent = keys.put, asyncio.Queue[asyncio.Task[bool]]()
+
+    async def arrives_late(*arguments: Any, **options: Any) -> bool:
+        await asyncio.sleep(0.3)  # The network's delay.
+        return await put(*arguments, **options)
+
+    async def send(*arguments: Any, **options: Any) -> bool:
+        request = asyncio.create_task(arrives_late(*arguments, **options))
+        sent.put_nowait(request)
+        return await asyncio.shield(request)
+
+    monkeypatch.setattr(keys, "put", send)
+    keeper = patroni_keys.PatroniKeeper(keys, dcs, PLACE, node(primary()))
+    running = asyncio.create_task(keeper.run())
+    request = await sent.get()
+    running.cancel()
+    await asyncio.wait([running])
+    await keeper.leave()
+    assert await request
+    assert "members/n1" not in await world.seen()
+
+
 async def test_a_dcs_without_patronis_tools(tmp_path: Path) -> None:
     dcs = await LocalDcs.open(tmp_path / "dcs.sqlite")
     keeper = patroni_keeper(dcs, PLACE, node(primary()))

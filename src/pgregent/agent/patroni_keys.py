@@ -8,7 +8,7 @@ import asyncio
 import logging
 import math
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -70,6 +70,7 @@ class PatroniKeeper:
         self._all = (self._member, *self._documents)
         self._written: dict[str, _Written] = {}
         self._fails = False
+        self._last_write: asyncio.Task[bool] | None = None
 
     async def run(self) -> None:
         """Keep the keys up to date until cancelled. An unreachable DCS is logged once."""
@@ -93,6 +94,8 @@ class PatroniKeeper:
         take PostgreSQL over before the guard's deadline."""
         with suppress(Unavailable, TimeoutError):
             async with asyncio.timeout(LEAVE_S):
+                if self._last_write is not None:
+                    await asyncio.gather(self._last_write, return_exceptions=True)
                 found = await self._keys.read(self._all)
                 if self._is_patronis(found):
                     return
@@ -160,7 +163,7 @@ class PatroniKeeper:
         if not self._is_due(self._member, document, old, True):
             return True
         value = documents.text(document).encode()
-        done = await self._keys.put(self._member, value, old, ephemeral=True)
+        done = await self._write(self._keys.put(self._member, value, old, ephemeral=True))
         return self._noted(self._member, document, done)
 
     async def _keep_primarys(self, found: Mapping[str, Found]) -> bool:
@@ -174,12 +177,17 @@ class PatroniKeeper:
             if guard is None or not (self._node.serving or self._node.leads):
                 return False
             value, ephemeral = documents.text(document).encode(), key == self._leader
-            done = await self._keys.put(
-                key, value, found.get(key), ephemeral=ephemeral, guard=guard
+            done = await self._write(
+                self._keys.put(key, value, found.get(key), ephemeral=ephemeral, guard=guard)
             )
             if not self._noted(key, document, done):
                 return False
         return True
+
+    async def _write(self, put: Coroutine[Any, Any, bool]) -> bool:
+        """Cancelling a request that was sent does not undo it: `leave` waits for its answer."""
+        self._last_write = asyncio.create_task(put)
+        return await asyncio.shield(self._last_write)
 
     def _is_due(self, key: str, document: Any, found: Found | None, ephemeral: bool) -> bool:
         """Whether the document has to be stored under the key now."""
