@@ -35,7 +35,6 @@ WIDER: list[dict[str, Any]] = [
     {"rules": (ANY_1, ANY_2, ONLY_C), "changes": 1},
     {"rules": (ALONE, ONLY_B, ONLY_C), "changes": 2},
     {"rules": (FREE,), "suspends": True, "lease": 3},
-    {"rules": (FREE, ANY_1, ALONE), "changes": 2},
     {"rules": (FREE_B, FREE_C), "changes": 1},
     {"rules": (FREE_B, FREE_B_LONGER), "changes": 2, "suspends": True},
 ]
@@ -65,10 +64,20 @@ MISTAKES: dict[Mistake, dict[str, Any]] = {
 )
 def test_the_protocol_holds(bounds: dict[str, Any]) -> None:
     model = Authority(**bounds)
-    result = search([model.initial], model.actions, model.broken, max_states=4_000_000)
+    result = search([model.initial], model.actions, model.broken, max_states=12_000_000)
     print(bounds, result)
     assert result.complete, result
     assert result.broken is None, result
+
+
+def test_known_limit_two_primaries_overlap_while_synchronous_mode_is_switched_on() -> None:
+    """A fault of the protocol, which docs/safety.md names. While both rules are listed, one grant
+    renews the primary's lease, but an election counts that lease from the first seal. Once this is
+    fixed, these bounds belong into WIDER."""
+    model = Authority(rules=(FREE, ANY_1, ALONE), changes=2)
+    result = search([model.initial], model.actions, model.broken)
+    assert result.broken == "acknowledges commits that its successor lacks", result
+    assert result.path[0] == "appends ANY 1 (b, c)", result
 
 
 @pytest.mark.parametrize("mistake", MISTAKES, ids=lambda m: m.name)
