@@ -167,8 +167,8 @@ class Executor:
         """Make sure that the log grows no more, and tell where it ends."""
         server, names = self._server, standby_names()
         match effect:
-            case Seal(round_):
-                return await server.seal(round_, names)
+            case Seal(round_, read_archive):
+                return await server.seal(round_, names, read_archive)
             case ReadLog(round_):
                 return await server.read_log(round_)
             case CatchUp(round_, source, until):

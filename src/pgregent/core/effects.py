@@ -55,6 +55,9 @@ class Seal:
     only when the walreceiver is gone and local WAL is known to its end."""
 
     round: int
+    read_archive: bool = False
+    """First take all WAL that the other cluster has archived: a standby cluster is about to be
+    promoted. The answer's `newest_history` then also counts the archive's timelines."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +97,9 @@ class Promote:
 
     term: int
     standbys: tuple[str, ...]
+    sent: int = field(default=0, compare=False)
+    """The furthest LSN that an earlier primary has reported. Logical consumers may have received
+    WAL up to there."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -86,6 +86,8 @@ def record_of(state: State) -> Record:
         clone_source=settings.clone_source,
         nostream=settings.nostream,
         plain_names=not settings.synchronous,
+        logical_slots=postgres.logical_slots,
+        problems=postgres.problems,
     )
 
 

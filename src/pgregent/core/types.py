@@ -238,6 +238,29 @@ class Walsender:
 
 
 @dataclass(frozen=True, slots=True)
+class Problem:
+    """Something that endangers backups, consumers or a failover while the cluster serves. `kind`
+    is one of the constants below, or a newer release's; `text` names cause and remedy."""
+
+    kind: str
+    text: str
+
+
+ARCHIVE_FAILING = "archive_failing"
+"""WAL waits for the archive, and archiving it fails."""
+ARCHIVE_GAP = "archive_gap"
+"""The archive may lack WAL that no member can archive any more."""
+SLOT_MISSING = "slot_missing"
+"""This standby has no usable copy of a logical slot."""
+SLOT_LOST = "slot_lost"
+"""The consumer of a logical slot has missed changes, or received some that were discarded."""
+SLOT_UNPROTECTED = "slot_unprotected"
+"""The consumer of a logical slot can receive commits that no standby has yet."""
+FAILOVER_LAG = "failover_lag"
+"""All standbys lag by more than maximum_lag_on_failover, so none would take over."""
+
+
+@dataclass(frozen=True, slots=True)
 class Postgres:
     """The latest observation of the local server."""
 
@@ -276,7 +299,11 @@ class Postgres:
     restores: bool = False
     """Whether this is a standby with a restore_command."""
     lacks_slots: bool = False
-    """Whether this standby has no copies yet of the primary's logical slots."""
+    """Whether this standby lacks a copy of a logical slot that the primary is known to have."""
+    logical_slots: tuple[str, ...] = ()
+    """On a primary, also a stopped one, the logical slots that have to follow it. On a standby,
+    those of which it has a usable copy."""
+    problems: tuple[Problem, ...] = ()
     left_at: int = 0
     """In a standby cluster, the LSN from which on this standby's log is not the other cluster's; 0
     if all of it is, as far as is known; -1 if the other cluster lacks the WAL that comes next."""
@@ -370,6 +397,9 @@ class Record:
     """See Settings."""
     sync_priority: int = 1
     """See Settings."""
+    logical_slots: tuple[str, ...] | None = None
+    """See Postgres; None: its agent is of a release that does not say."""
+    problems: tuple[Problem, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

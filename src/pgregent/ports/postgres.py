@@ -12,6 +12,9 @@ from typing import Protocol
 from pgregent.core.events import Promoted, Sealed
 from pgregent.core.types import Postgres
 
+FOLLOWED = "the other cluster"
+"""The name of the Upstream that a standby cluster follows."""
+
 
 @dataclass(frozen=True, slots=True)
 class Upstream:
@@ -25,6 +28,8 @@ class Upstream:
     """Where its agent answers."""
     slot: str | None = None
     """The slot there by which to stream; None: this member's own, "": none."""
+    any_host: bool = False
+    """Whether a standby among several hosts will do; else libpq looks for the primary."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,8 +121,9 @@ class PostgresServer(Protocol):
         """Make the running standby stream from `upstream`."""
         ...
 
-    async def seal(self, round_: int, names: str) -> Sealed:
-        """Take no more WAL; answer with the end of the log once nothing can arrive any more."""
+    async def seal(self, round_: int, names: str, read_archive: bool = False) -> Sealed:
+        """Take no more WAL; answer with the end of the log once nothing can arrive any more. See
+        core.effects.Seal for `read_archive`."""
         ...
 
     async def catch_up(self, round_: int, names: str, source: Upstream, until: int) -> Sealed:

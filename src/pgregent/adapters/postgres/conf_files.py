@@ -2,6 +2,7 @@
 
 import logging
 import os
+from collections.abc import Mapping
 
 from pgregent.adapters.postgres import (
     hba,
@@ -9,6 +10,7 @@ from pgregent.adapters.postgres import (
     render,
     slot_files,
     sockets,
+    sql,
     wal,
     wal_tail,
 )
@@ -177,7 +179,7 @@ def write_role(
             config.replication.user,
             config.passfile,
             label,
-            config.replication.options,
+            {**config.replication.options, **_among_hosts(upstream)},
         )
         own = config.slot_of(config.name) if slot and config.use_slots else ""
         role = render.Role(
@@ -186,3 +188,8 @@ def write_role(
             synchronous_standby_names=names,
         )
     _write(config, render.ROLE_CONF, render.role_conf(role), durably=False)
+
+
+def _among_hosts(upstream: Upstream) -> Mapping[str, str]:
+    """libpq's options that choose among the upstream's hosts."""
+    return {} if upstream.any_host else sql.Server(upstream.host, upstream.port).options

@@ -11,7 +11,7 @@ import time
 from collections.abc import Set
 
 from pgregent.adapters.postgres import slot_queries, sql
-from pgregent.adapters.postgres.layout import ServerConfig
+from pgregent.adapters.postgres.layout import ARCHIVE_SLOT, ServerConfig
 
 log = logging.getLogger("pgregent")
 
@@ -27,6 +27,7 @@ class IdleSlots:
         here. Raises Refused, Unavailable."""
         now, kept = time.monotonic(), kept | config.permanent_slots | config.ignored_slots
         idle = {slot.name for slot in await slot_queries.slots(conn) if not slot.active} - kept
+        idle.discard(ARCHIVE_SLOT)
         if "*" in config.ignored_slots:
             idle.clear()
         self._since = {name: self._since.get(name, now) for name in idle}

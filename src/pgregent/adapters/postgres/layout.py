@@ -69,6 +69,8 @@ REMOTE_HBA = (
 )
 DEFAULT_HBA = ("local all all scram-sha-256", *REMOTE_HBA)
 
+ARCHIVE_SLOT = "pgregent_archive"
+"""The physical slot by which a member keeps the WAL that is not archived yet."""
 
 _REACHED_AT = {"": "127.0.0.1", "*": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}
 """The address at which the agent reaches a server that listens on every address."""

@@ -17,6 +17,7 @@ from pgregent.adapters.postgres import (
     conf_files,
     copies,
     foreign,
+    incidents,
     lost_wal,
     missing_wal,
     post_bootstrap,
@@ -29,6 +30,7 @@ from pgregent.adapters.postgres import (
     wal,
     wal_tail,
 )
+from pgregent.adapters.postgres.archiving import Archiving
 from pgregent.adapters.postgres.guard_client import (
     DeadlinePassed,
     Emptied,
@@ -48,7 +50,7 @@ from pgregent.adapters.postgres.side_work import SideWork
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
 from pgregent.core.types import PgState, Postgres
-from pgregent.ports.postgres import Answer, KeptSlots, OnExit, Original, Upstream
+from pgregent.ports.postgres import FOLLOWED, Answer, KeptSlots, OnExit, Original, Upstream
 
 ARCHIVER_PATIENCE = 0.2
 """Seconds that a fast shutdown may take before its archiver is looked at, and between looks."""
@@ -61,9 +63,8 @@ CATCH_UP_TIMEOUT = 10.0
 CATCH_UP_NAME = "pgregent_catch_up"
 """The application_name of a standby that streams from another one in an election. It is never in
 synchronous_standby_names, so this standby confirms no commits."""
-FOLLOWED = "the other cluster"
-"""The name, for people, of the server that a standby cluster follows."""
 POLL = 0.005
+RECOVERING = (PgState.STARTING, PgState.STANDBY)
 REFUSED_TO_START = 1
 """The exit code of a postmaster that gave up its start, or whose startup process did."""
 REMEDY_PATIENCE = 1.0
@@ -125,6 +126,9 @@ class LocalServer:
         self._connecting = asyncio.Lock()
         self._replacement = Replacement(self._files, on_set_aside)
         self._side_work = SideWork(self._observer, self._files)
+        self._archiving = Archiving(self._observer, self._files)
+        self._primary: Upstream | None = None
+        """The primary, as of the last request about slots."""
         self.wants_restart: Callable[[str], None] = lambda why: None
         """Called with a reason when the running standby has to be started again."""
         self._idle_slots = IdleSlots()
@@ -233,15 +237,37 @@ class LocalServer:
                 await self._connect_guard()
         seen = await self._observer.look()
         self._side_work.begin(self.config, seen, self._role[2])
+        seen = replace(seen, left_at=self._side_work.left_at if seen.state in RECOVERING else 0)
+        in_lineage = self._side_work.in_lineage(self.config, seen)
+        self._archiving.begin(self.config, seen, self._origin(), in_lineage)
+        found = await asyncio.to_thread(incidents.current, self.config.state_dir)
+        seen = replace(seen, problems=(*self._archiving.problems, *found))
         if seen.streaming:
             await self._replacement.works(self.config)
         if seen.state is not PgState.STANDBY:
-            starts = seen.state is PgState.STARTING
-            return replace(seen, left_at=self._side_work.left_at if starts else 0)
+            return seen
+        await self._choose_hosts()
         if not seen.streaming and self._role[2] is not None:
             await self._try_other_password()
         lacks = self._standby_slots.lack(self.config)
-        return replace(seen, lacks_slots=lacks, left_at=self._side_work.left_at)
+        return replace(seen, lacks_slots=lacks)
+
+    def _origin(self) -> Upstream | None:
+        """The primary of a standby, even of a cascading one; in a standby cluster, the server that
+        it streams from."""
+        source = self._role[2]
+        return source if source is None or self.config.followed else self._primary or source
+
+    async def _choose_hosts(self) -> None:
+        """Have a standby cluster's leader stream from a standby of the other cluster only while
+        that cluster has no primary."""
+        label, names, source = self._role
+        if source is not None and source.name == FOLLOWED and self.config.followed is not None:
+            if source != (wanted := self.followed()):
+                self._role = label, names, wanted
+                with contextlib.suppress(Refused, Unavailable):
+                    await self._files(conf_files.write_role, self.config, *self._role)
+                    await (await self._connect_guard()).signal("HUP")
 
     async def probe(self, host: str, port: int) -> Answer:
         """See the port."""
@@ -269,6 +295,9 @@ class LocalServer:
         self._take_started(replace(self.config, config_dir=self._config_dir, still_at=None))
         config = self.config
         self._open_to_clients, self._role = standby, (label, names, upstream)
+        self._side_work.end()
+        self._archiving.end()
+        await self._files(self._archiving.before_start, config, upstream)
         raised = await self._files(
             conf_files.prepare_start, config, label, names, upstream, standby
         )
@@ -277,7 +306,6 @@ class LocalServer:
         # `unopened` reads the title of the startup process.
         argv = [str(config.bin_dir / "postgres"), *config.places, "--update_process_title=on"]
         env = {**wal.tool_environment(), **OOM_ADJUST, "PGDATA": str(config.data_dir)}
-        self._side_work.end_feeding()
         self._starts, self._misled, self._whole = True, False, upstream is None
         try:
             started = await guard.start(
@@ -314,7 +342,7 @@ class LocalServer:
             if self._observer.unopened is not None or self._side_work.left_at:
                 break
             self._side_work.find_end(self.config)
-            self._side_work.find_hunger(self.config, self._role[2])
+            self._side_work.check_for_removed_wal(self.config, self._role[2])
             await asyncio.sleep(0.02)
         with contextlib.suppress(OSError):
             remember_pid_file(config.data_dir, config.state_dir, started.pid)
@@ -331,6 +359,7 @@ class LocalServer:
         guard = await self._connect_guard()
         self._stopping = True
         self._side_work.end()
+        self._archiving.end()
         try:
             if immediate:
                 await guard.kill()
@@ -376,6 +405,7 @@ class LocalServer:
         """See the port."""
         self._closing = True
         self._side_work.end()
+        self._archiving.end()
         await self._observer.close()
         await self._standby_slots.close()
         await self._replacement.close()
@@ -491,9 +521,14 @@ class LocalServer:
         found = await self._files(wal_tail.cut, self.config.data_dir, known)
         self._misled, self._whole = found or self._misled, True
 
-    async def seal(self, round_: int, names: str) -> Sealed:
+    async def seal(self, round_: int, names: str, read_archive: bool = False) -> Sealed:
         """See the port."""
         await self._reconfigure("", names, None)
+        archived = 0
+        if read_archive:
+            async with self._observer.connection() as conn:
+                await self._until_sealed(conn)
+            archived = await self._side_work.read_archive(self.config)
         async with self._observer.connection() as conn:
             await self._until_sealed(conn)
             until = time.monotonic() + SEAL_TIMEOUT
@@ -502,7 +537,8 @@ class LocalServer:
                 if position is not None:
                     await self._files(wal.fill_holes, self.config.data_dir, position.lsn)
                     await self._cut(position.lsn)
-                    return Sealed(round_, position, wal.newest_history(self.config.data_dir))
+                    newest = max(archived, wal.newest_history(self.config.data_dir))
+                    return Sealed(round_, position, newest)
                 await asyncio.sleep(POLL)
         raise Unavailable("postgres", f"it still reads its WAL after {SEAL_TIMEOUT:.0f} s")
 
@@ -680,7 +716,8 @@ class LocalServer:
         """See the port."""
         if (found := self.config.followed) is None:
             raise Unavailable("postgres", "the dynamic configuration has no standby_cluster")
-        return Upstream(FOLLOWED, found.host, found.port, slot=found.slot)
+        any_host = self._side_work.no_primary
+        return Upstream(FOLLOWED, found.host, found.port, slot=found.slot, any_host=any_host)
 
     def name_slots(self, plain: bool) -> None:
         """See the port."""
@@ -694,6 +731,7 @@ class LocalServer:
         primary: Upstream | None = None,
     ) -> None:
         """See the port."""
+        self._primary = primary
         async with self._observer.connection() as conn:
             of_members = slots.OfMembers(members, fed, relayed)
             missing = await slots.keep(conn, self.config, of_members, self._files)

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import logging
 
-from pgregent.adapters.postgres import behind, other_cluster, unarchived, unopened
+from pgregent.adapters.postgres import behind, other_cluster, unopened
 from pgregent.adapters.postgres.copies import Files
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.observe import Observer
@@ -27,7 +27,6 @@ class SideWork:
     def __init__(self, observer: Observer, files: Files) -> None:
         self._observer = observer
         self._files = files
-        self._archiving: asyncio.Task[None] | None = None
         self._feeding: asyncio.Task[None] | None = None
         self._finding: asyncio.Task[None] | None = None
         self._comparing: asyncio.Task[None] | None = None
@@ -36,20 +35,25 @@ class SideWork:
         """What the last comparison found; see `left_at`."""
         self.left_at = 0
         """See core.types.Postgres."""
+        self.no_primary = False
+        """Whether none of the hosts that a standby cluster follows is a primary now."""
+
+    def in_lineage(self, config: ServerConfig, seen: Postgres) -> bool:
+        """Whether this standby's WAL is known to be a beginning of its upstream's."""
+        return seen.streaming and (config.followed is None or self._found == 0)
+
+    async def read_archive(self, config: ServerConfig) -> int:
+        """Give a sealed standby all WAL that the other cluster has archived; returns the newest
+        timeline in the archive, 0 if that is unknown."""
+        return 0
 
     def begin(self, config: ServerConfig, seen: Postgres, source: Upstream | None) -> None:
         """Begin what a server that looks like this, and streams from `source`, needs."""
-        streams = seen.streaming and (config.followed is None or self._found == 0)
-        if streams and self._archiving is None:
-            # A standby that streams has the primary's log, so nothing that diverged from that log
-            # gets into the archive.
-            work = unarchived.archive(config, self._observer.connection)
-            self._archiving = asyncio.create_task(work)
         if source is not None and source.host and seen.state is PgState.STANDBY:
             self._help_on(config, source, seen)
         if seen.state is PgState.STARTING and seen.position is None:
             self.find_end(config)
-            self.find_hunger(config, source)
+            self.check_for_removed_wal(config, source)
 
     def _help_on(self, config: ServerConfig, source: Upstream, seen: Postgres) -> None:
         """Begin what a standby needs that may not be able to stream from `source`."""
@@ -81,7 +85,7 @@ class SideWork:
         self.left_at = found if found == self._found else 0
         self._found = found
 
-    def find_hunger(self, config: ServerConfig, source: Upstream | None) -> None:
+    def check_for_removed_wal(self, config: ServerConfig, source: Upstream | None) -> None:
         """Find out whether a member of a standby cluster, which lets nobody in yet, waits for WAL
         that `source` no longer has. An archive may still have that WAL."""
         if config.followed is None or config.restore_command or source is None or not source.host:
@@ -114,10 +118,9 @@ class SideWork:
     def end(self) -> None:
         """End all work: the server stops, or its agent does."""
         self.end_feeding()
-        for task in (self._archiving, self._finding):
-            if task is not None:
-                task.cancel()
-        self._archiving = self._finding = None
+        if self._finding is not None:
+            self._finding.cancel()
+        self._finding = None
 
 
 def _has_ended(task: asyncio.Task[None] | None) -> bool:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from pgregent.adapters.postgres import slot_files, slot_queries, sql, wal
 from pgregent.adapters.postgres.copies import Files
-from pgregent.adapters.postgres.layout import DecodingSlot, ServerConfig
+from pgregent.adapters.postgres.layout import ARCHIVE_SLOT, DecodingSlot, ServerConfig
 from pgregent.adapters.postgres.wal import SEGMENT_SIZE
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import KeptSlots
@@ -67,7 +67,7 @@ async def keep(
     of_members, fed = set(map(config.slot_of, told.members)), set(map(config.slot_of, told.fed))
     have = {s.name: s for s in await slot_queries.slots(conn)}
     idle = {s.name for s in have.values() if not s.active}
-    others = set(have) - config.permanent_slots - config.ignored_slots
+    others = set(have) - config.permanent_slots - config.ignored_slots - {ARCHIVE_SLOT}
     droppable = idle & others if "*" not in config.ignored_slots else set[str]()
     status = await sql.observe(conn)
     if status.in_recovery:
@@ -77,7 +77,7 @@ async def keep(
             await slot_queries.create_slot(conn, name)
         await _advance(conn, relayed, {n: have[n].restart_lsn for n in idle & fed})
         return frozenset()
-    if not have.keys() - config.permanent_slots and status.timeline in await files(
+    if not have.keys() - config.permanent_slots - {ARCHIVE_SLOT} and status.timeline in await files(
         wal.history_files, config.data_dir
     ):
         # It may have been promoted just now, and the answer lost.

@@ -196,6 +196,30 @@ def ensure_history(
     return tuple(written)
 
 
+def ancestor_histories(history: bytes) -> dict[int, bytes]:
+    """The history files of the ancestors that `history` names. PostgreSQL begins a timeline's file
+    with its parent's, so each is a beginning of `history`. Raises Refused."""
+    found: dict[int, bytes] = {}
+    lines = history.splitlines(keepends=True)
+    for number, line in enumerate(lines):
+        before = b"".join(lines[:number]).rstrip(b"\n") + b"\n"
+        if (entries := parse_history(line)) and not is_stub(before):
+            found[entries[0].timeline] = before
+    return found
+
+
+def fill_history(data_dir: Path, timeline: int, history: bytes, owner: Owner | None = None) -> None:
+    """Give pg_wal the file `history` of `timeline`, and one for each lower number: the real one of
+    an ancestor, else a stub. Recovery stops looking for newer timelines at the first missing file.
+    Real files that are there stay. Raises Refused."""
+    have, real = history_files(data_dir), {**ancestor_histories(history), timeline: history}
+    # Downwards: recovery must not find a stub before it can find the real file above.
+    for number in range(timeline, 1, -1):
+        local = have.get(number)
+        if local is None or (number in real and is_stub(local)):
+            write_file(data_dir / "pg_wal" / history_name(number), real.get(number, STUB), owner)
+
+
 def correct_fork(data_dir: Path, timeline: int, owner: Owner | None = None) -> HistoryEntry:
     """Where `timeline`, which this server has just begun, leaves its parent.
 

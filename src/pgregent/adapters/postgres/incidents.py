@@ -1,0 +1,43 @@
+"""Remembers damage that has happened, such as a gap in the archive, so that it is reported for a
+day, also across restarts of the agent."""
+
+import json
+import logging
+import time
+from pathlib import Path
+
+from pgregent.adapters.postgres.render import write_file
+from pgregent.core.errors import Refused
+from pgregent.core.types import Problem
+
+FILE = "incidents.json"
+"""In the state directory. Removing it ends the reports."""
+REPORTED_FOR = 86400.0
+MOST = 10
+
+log = logging.getLogger("pgregent")
+
+
+def add(state_dir: Path, problem: Problem) -> None:
+    """Report `problem` from now on. Only the newest MOST are kept."""
+    others = [entry for entry in _read(state_dir) if entry[0] != problem]
+    entries = [*others, (problem, time.time())][-MOST:]
+    text = json.dumps([{"kind": p.kind, "text": p.text, "at": at} for p, at in entries], indent=1)
+    try:
+        write_file(state_dir / FILE, text + "\n")
+    except Refused as error:
+        log.error("%s (%s)", problem.text, error)
+
+
+def current(state_dir: Path) -> tuple[Problem, ...]:
+    """The incidents of the last day, the oldest first."""
+    return tuple(problem for problem, _ in _read(state_dir))
+
+
+def _read(state_dir: Path) -> list[tuple[Problem, float]]:
+    try:
+        entries = json.loads((state_dir / FILE).read_bytes())
+        found = [(Problem(str(e["kind"]), str(e["text"])), float(e["at"])) for e in entries]
+    except (OSError, ValueError, KeyError, TypeError):
+        return []
+    return [(problem, at) for problem, at in found if time.time() - at < REPORTED_FOR]
