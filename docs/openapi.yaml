@@ -272,7 +272,9 @@ paths:
       summary: pgregent's own view of the cluster
       responses:
         "200":
-          description: the cluster as this member sees it; `v` is the version of this format
+          description: >-
+            the cluster as this member sees it; `v` is the version of this format. Each of `members`
+            has `problems`, a list of `kind` and `text`; monitoring.md explains the kinds
           content:
             application/json: {schema: {type: object}}
   /pgregent/events:

@@ -2,8 +2,9 @@
 groups:
   - name: pgregent
     rules:
+      # A standby cluster has a leader instead. It needs another label `scope` than its source.
       - alert: PgregentNoPrimary
-        expr: sum by (scope) (patroni_primary) != 1 or absent(patroni_primary)
+        expr: sum by (scope) (patroni_primary + patroni_standby_leader) != 1 or absent(patroni_primary)
         for: 15s
         labels: {severity: critical}
         annotations:
@@ -74,6 +75,53 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: replay is paused on {{ $labels.name }}"
           runbook: docs/troubleshooting.md#replication-lags
+
+      - alert: PgregentArchiveFailing
+        expr: pgregent_archive_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: {{ $labels.name }} cannot archive WAL"
+          runbook: docs/troubleshooting.md#archiving-fails
+
+      # This and PgregentSlotLost last a day, or until <data_dir>.pgregent/incidents.json is removed.
+      - alert: PgregentArchiveGap
+        expr: pgregent_archive_gap == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.scope }}: {{ $labels.name }} reports a gap in the WAL archive; take a base backup"
+          runbook: docs/troubleshooting.md#the-archive-has-a-gap
+
+      - alert: PgregentSlotMissing
+        expr: pgregent_slot_missing == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: a failover to {{ $labels.name }} would lose a logical slot"
+          runbook: docs/troubleshooting.md#a-standby-lacks-a-logical-slot
+
+      - alert: PgregentSlotLost
+        expr: pgregent_slot_lost == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.scope }}: {{ $labels.name }} reports that a logical consumer is out of sync"
+          runbook: docs/troubleshooting.md#a-logical-slot-was-lost
+
+      - alert: PgregentSlotUnprotected
+        expr: pgregent_slot_unprotected == 1
+        for: 10m
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.scope }}: a logical consumer of {{ $labels.name }} can receive commits that a failover discards"
+          runbook: docs/troubleshooting.md#a-logical-consumer-can-get-ahead
+
+      - alert: PgregentFailoverLag
+        expr: pgregent_failover_lag == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: all standbys lag by more than maximum_lag_on_failover, so none would take over"
+          runbook: docs/troubleshooting.md#lag-prevents-a-failover
 
       # From node_exporter. Name the file systems with the data directories here.
       - alert: PgregentDiskFillsUp

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 import yaml
 
+from pgregent.api.metrics import PROBLEMS
 from tests.docs.check import read
 
 ROOT = Path(__file__).parents[2]
@@ -30,6 +31,7 @@ HEALTHY = {
     **of("pgregent_up", ALWAYS, ALWAYS, ALWAYS),
     **of("patroni_postgres_running", ALWAYS, ALWAYS, ALWAYS),
     **of("patroni_primary", ALWAYS, NEVER, NEVER),
+    **of("patroni_standby_leader", NEVER, NEVER, NEVER),
     **of("patroni_replica", NEVER, ALWAYS, ALWAYS),
     **of("patroni_postgres_streaming", NEVER, ALWAYS, ALWAYS),
     **of("patroni_dcs_last_seen", SEEN, SEEN, SEEN),
@@ -41,6 +43,7 @@ HEALTHY = {
     **of("pgregent_term", ALWAYS, ALWAYS, ALWAYS),
     **of("pgregent_rule_k", ALWAYS, ALWAYS, ALWAYS),
     **of("pgregent_rule_members", "2+0x400", "2+0x400", "2+0x400"),
+    **{k: v for kind in PROBLEMS for k, v in of(f"pgregent_{kind}", *[NEVER] * 3).items()},
 }
 
 CASES: dict[str, tuple[dict[str, str], str, set[str]]] = {
@@ -57,6 +60,14 @@ CASES: dict[str, tuple[dict[str, str], str, set[str]]] = {
     ),
     "no primary": (of("patroni_primary", NEVER, NEVER, NEVER), "1m", {"NoPrimary"}),
     "two primaries": (of("patroni_primary", ALWAYS, ALWAYS, NEVER), "1m", {"NoPrimary"}),
+    "a standby cluster": (
+        {
+            **of("patroni_primary", NEVER, NEVER, NEVER),
+            **of("patroni_standby_leader", ALWAYS, NEVER, NEVER),
+        },
+        "5m",
+        set(),
+    ),
     "no metrics": (dict.fromkeys(HEALTHY, "_x400"), "1m", {"NoPrimary"}),
     "no standby streams": (
         of("patroni_postgres_streaming", NEVER, NEVER, NEVER),
@@ -95,6 +106,29 @@ CASES: dict[str, tuple[dict[str, str], str, set[str]]] = {
         "11m",
         {"ReplayPaused"},
     ),
+    "archiving fails": (
+        of("pgregent_archive_failing", ALWAYS, NEVER, NEVER),
+        "6m",
+        {"ArchiveFailing"},
+    ),
+    "the archive has a gap": (
+        of("pgregent_archive_gap", ALWAYS, NEVER, NEVER),
+        "0m",
+        {"ArchiveGap"},
+    ),
+    "a standby lacks a slot": (
+        of("pgregent_slot_missing", NEVER, ALWAYS, NEVER),
+        "11m",
+        {"SlotMissing"},
+    ),
+    "a slot was lost": (of("pgregent_slot_lost", ALWAYS, NEVER, NEVER), "0m", {"SlotLost"}),
+    "a slot is unprotected": (
+        of("pgregent_slot_unprotected", ALWAYS, NEVER, NEVER),
+        "11m",
+        {"SlotUnprotected"},
+    ),
+    "all standbys lag": (of("pgregent_failover_lag", ALWAYS, NEVER, NEVER), "2m", {"FailoverLag"}),
+    "a standby copies a new slot": (of("pgregent_slot_missing", NEVER, ALWAYS, NEVER), "2m", set()),
     "a disk is nearly full": (
         {'node_filesystem_avail_bytes{instance="db1:9100",mountpoint="/"}': ALWAYS},
         "6m",

@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from pgregent import __version__
 from pgregent.api.node import Node
 from pgregent.api.patroni import COMPATIBLE_VERSION
+from pgregent.core import types
+from pgregent.core.publish import record_of
 from pgregent.core.types import PgState
 
 STATES = {
@@ -22,6 +24,16 @@ STATES = {
 }
 """Patroni's numbers of its states; "unknown" has none."""
 
+PROBLEMS = {
+    types.ARCHIVE_FAILING: "1 if WAL waits for the archive, and archiving it fails.",
+    types.ARCHIVE_GAP: "1 if the archive may lack WAL that no member can archive any more.",
+    types.SLOT_MISSING: "1 if this standby has no usable copy of a logical slot.",
+    types.SLOT_LOST: "1 if a logical consumer missed changes, or received discarded ones.",
+    types.SLOT_UNPROTECTED: "1 if a logical consumer can receive commits that no standby has.",
+    types.FAILOVER_LAG: "1 if all standbys lag by more than maximum_lag_on_failover.",
+}
+"""The help text of the gauge pgregent_KIND, for each kind of problem."""
+
 Metric = tuple[str, str, str, str | float]
 """Name, type, help, value."""
 
@@ -30,7 +42,7 @@ def text(node: Node) -> str:
     """All metrics, in Prometheus' text format. A metric without a known value is left out."""
     labels = f'{{scope="{node.scope}",name="{node.state.me.name}"}}'
     lines: list[str] = []
-    for metrics in (_patroni(node), _positions(node), _cluster(node), _own(node)):
+    for metrics in (_patroni(node), _positions(node), _cluster(node), _own(node), _problems(node)):
         for name, kind, meaning, value in metrics:
             lines += [f"# HELP {name} {meaning}", f"# TYPE {name} {kind}"]
             lines.append(f"{name}{labels} {value if isinstance(value, str) else _number(value)}")
@@ -138,3 +150,9 @@ def _own(node: Node) -> Iterator[Metric]:
         yield "pgregent_rule_k", "gauge", "How many standbys a commit waits for.", rule.k
         meaning = "Standbys of which a commit waits for pgregent_rule_k; if 0, who can take over."
         yield "pgregent_rule_members", "gauge", meaning, len(rule.members)
+
+
+def _problems(node: Node) -> Iterator[Metric]:
+    found = {problem.kind for problem in record_of(node.state).problems}
+    for kind, meaning in PROBLEMS.items():
+        yield f"pgregent_{kind}", "gauge", meaning, kind in found

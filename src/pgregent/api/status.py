@@ -114,6 +114,7 @@ def _member(state: State, record: Record, register: Register | None, end: int) -
         "replay_lag": _lag(replay, end),
         "serving": record.serving and not silent,
         "why": "its agent does not answer" if silent else record.why,
+        "problems": [] if silent else [{"kind": p.kind, "text": p.text} for p in record.problems],
         "heard_ms_ago": int(ago * 1000) if ago < float("inf") else None,
     }
 

@@ -14,6 +14,7 @@ from pgregent.cli.options import (
     show_again,
     watch_options,
 )
+from pgregent.cli.problems import warnings
 from pgregent.cli.target import Target, ask, cluster_argument, target_options
 from pgregent.up.cluster_dir import HOST
 
@@ -69,6 +70,8 @@ def _print(target: Target, statuses: "Statuses", form: str, extended: bool) -> N
         click.echo(f"{row['Member']}: {row['Why']}")
     for name, why in forgotten_members(statuses).items():
         click.echo(f"{name} is missing: {why}")
+    for line in warnings(statuses):
+        click.echo(line)
     best = statuses.best or {}
     if best.get("paused"):
         click.echo("Maintenance mode: on")

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from pgregent.cli.options import format_option, print_json
+from pgregent.cli.problems import problems_by_member, warnings
 from pgregent.cli.target import Target, ask_or_fail, target_options
 
 if TYPE_CHECKING:
@@ -27,8 +28,10 @@ def command(target: Target, form: str) -> None:
 def _summary(statuses: "Statuses") -> dict[str, Any]:
     best = statuses.best or {}
     keys = ("primary", "serving", "term", "why", "succession", "if_dies", "dcs")
+    problems = problems_by_member(statuses)
     members = {
-        m["name"]: {"state": m.get("state"), "why": m.get("why")} for m in best.get("members") or ()
+        m["name"]: {"state": m.get("state"), "why": m.get("why"), "problems": problems[m["name"]]}
+        for m in best.get("members") or ()
     }
     return {
         "v": 1,
@@ -47,6 +50,7 @@ def _lines(statuses: "Statuses") -> list[str]:
     lines += [f"{name}: its agent does not answer" for name in summary["silent"]]
     dcs: dict[str, Any] = summary["dcs"] or {}
     lines.append(f"DCS: {dcs.get('why') or ('answers' if dcs.get('ok') else 'unknown')}")
+    lines += warnings(statuses)
     if_dies: dict[str, str] = summary["if_dies"] or {}
     lines += ["", *(f"if {name} died now: {sentence}" for name, sentence in if_dies.items())]
     return lines

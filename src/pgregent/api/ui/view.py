@@ -65,6 +65,7 @@ def _member(
     return {
         **{key: member[key] for key in ("name", "state", "serving", "why", "timeline")},
         "address": f"{member['host']}:{member['port']}" if member["host"] else "",
+        "problems": [problem["text"] for problem in member["problems"]],
         "primary": is_primary,
         "waited_for": member["role"] == "quorum_standby",
         "streams_from": primary if member["state"] == "streaming" else None,

@@ -52,6 +52,7 @@ function found(cluster) {
   if (cluster.dcs.lost) troubles.push(`The DCS has lost the cluster's register: ${cluster.dcs.lost}.`);
   else if (!cluster.dcs.ok) troubles.push(`The DCS does not answer ${cluster.name}: ${cluster.dcs.why}. Writes go on without it, but no member can take over.`);
   for (const member of cluster.members) {
+    for (const text of member.problems ?? []) troubles.push(`${member.name}: ${text}.`);
     if (member.primary) continue;
     if (member.silent) troubles.push(`${member.name} is missing: its agent does not answer.`);
     else if (!member.streams_from && !cluster.electing && cluster.term) troubles.push(`${member.name} does not stream.`);

@@ -1,0 +1,59 @@
+"""A member's problems reach the status, the metrics, the web page and the commands."""
+
+from dataclasses import replace
+
+import pytest
+
+from pgregent.api import metrics
+from pgregent.api.client import Statuses
+from pgregent.api.status import status
+from pgregent.api.ui.view import view
+from pgregent.cli import list as list_command
+from pgregent.cli import why
+from pgregent.cli.problems import warnings
+from pgregent.core.state import Peer, State
+from pgregent.core.types import ARCHIVE_GAP, SLOT_MISSING, Problem
+from tests.api.members import N2, N3, NOW, PRIMARY, STANDBY, node, primary, record, standby
+from tests.cli.test_list import TARGET
+
+GAP, MISSING = Problem(ARCHIVE_GAP, "a gap"), Problem(SLOT_MISSING, "no copy of cdc")
+
+
+def troubled() -> State:
+    """The primary has a problem; so have n2 and the silent n3."""
+    state = primary()
+    state.postgres = replace(PRIMARY, problems=(GAP,))
+    for member, heard_at in ((N2, NOW), (N3, NOW - 60)):
+        told = record(member, STANDBY, problems=(MISSING,))
+        state.peers[member.name] = Peer(record=told, heard_at=heard_at)
+    return state
+
+
+def test_status_and_page_have_those_of_members_that_are_heard() -> None:
+    members = status(node(troubled()), dict)["members"]
+    assert members[0]["problems"] == [{"kind": "archive_gap", "text": "a gap"}]
+    shown = view(node(troubled()), [])["members"]
+    assert [member["problems"] for member in shown] == [["a gap"], ["no copy of cdc"], []]
+
+
+def test_gauges_are_always_there_and_count_only_the_members_own() -> None:
+    text = metrics.text(node(troubled()))
+    for kind in metrics.PROBLEMS:
+        assert f'pgregent_{kind}{{scope="demo",name="n1"}} {int(kind == ARCHIVE_GAP)}\n' in text
+
+
+def test_list_and_why_show_them(capsys: pytest.CaptureFixture[str]) -> None:
+    statuses = Statuses({"n1": status(node(troubled()), dict)})
+    list_command._print(TARGET, statuses, "pretty", False)
+    for lines in (capsys.readouterr().out.splitlines(), why._lines(statuses)):
+        found = [line for line in lines if line.startswith("warning")]
+        assert found == ["warning: n1: a gap", "warning: n2: no copy of cdc"]
+    assert why._summary(statuses)["members"]["n2"]["problems"][0]["kind"] == "slot_missing"
+
+
+def test_a_primary_of_an_older_release_does_not_hide_them() -> None:
+    old = status(node(primary()), dict)
+    for member in old["members"]:
+        del member["problems"]
+    new = status(node(standby(N2, replace(STANDBY, problems=(MISSING,)))), dict)
+    assert warnings(Statuses({"n1": old, "n2": new})) == ["warning: n2: no copy of cdc"]
