@@ -2,10 +2,11 @@
 
 import re
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 from pgregent.core.publish import serving
-from pgregent.core.types import PgState, Register
+from pgregent.core.types import PgState, Postgres, Register
 from tests.sim.cluster import Cluster
 from tests.sim.node import Node
 
@@ -116,6 +117,15 @@ class Story:
             for other in ["dcs"] if kind == "dcs" else [*self.cluster.nodes, *self.cluster.gates]:
                 if other != name:
                     self.block(kind, name, other)
+
+    def observes(self, name: str, **fields: Any) -> None:
+        """Until this member's server ends, its agent's observations of it have these values."""
+        server: Any = self[name].server
+
+        def look(answered_at: float) -> Postgres:
+            return replace(type(server).look(server, answered_at), **fields)
+
+        server.look = look
 
     def heal(self) -> None:
         self.world.net.blocked.clear()

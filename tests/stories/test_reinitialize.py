@@ -6,10 +6,11 @@ from itertools import count
 import pytest
 
 from pgregent.core.errors import Refused
-from pgregent.core.events import Reinitialize, Restart
+from pgregent.core.events import Reinitialize, Restart, Tick
 from pgregent.core.reinitialize import reinitialize_refusal
 from pgregent.core.restart import restart_refusal
 from pgregent.core.standby import STUCK_RESTART
+from pgregent.core.step import step
 from pgregent.core.types import PgState, Postgres
 from tests.sim.fake_link import Link
 from tests.sim.fake_postgres import Server
@@ -98,9 +99,7 @@ def test_a_standby_whose_wal_the_primary_has_removed_is_cloned(
     story.well()
 
 
-def test_a_standby_that_has_just_begun_to_stream_is_not_restarted(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_standby_that_has_just_begun_to_stream_is_not_restarted() -> None:
     """It reconnects just before it would count as stuck. Only a server that is older than the term
     would be restarted."""
     story = Story(clients=False)
@@ -108,17 +107,16 @@ def test_a_standby_that_has_just_begun_to_stream_is_not_restarted(
     story.well()
     story.run(8.0)
     standby = story["n3" if story.register.primary.name == "n2" else "n2"]
-    look, missed, before = Server.look, list[float](), standby.server
-
-    def reconnects(server: Server, answered_at: float) -> Postgres:
-        seen = look(server, answered_at)
-        if server.node is not standby:
-            return seen
-        missed.append(story.now)
-        return replace(seen, streaming=story.now - missed[0] > STUCK_RESTART - 0.01)
-
-    monkeypatch.setattr(Server, "look", reconnects)
-    story.run(STUCK_RESTART + 3.0)
+    assert standby.agent is not None
+    state, before = standby.agent.state, standby.server
+    story.observes(standby.name, streaming=False)
+    story.run(STUCK_RESTART - 1.0)
+    story.observes(standby.name)
+    story.until("one look finds it streaming", lambda: state.postgres.streaming, 0.5)
+    state.stuck_since -= 2.0
+    step(state, Tick(), standby.clock())
+    assert state.pg is None
+    story.run(3.0)
     assert standby.server is before
 
 

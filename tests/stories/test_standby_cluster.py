@@ -4,10 +4,12 @@ from dataclasses import replace
 
 import pytest
 
+from pgregent.core.answers import effect_done
 from pgregent.core.durability import make_rule
-from pgregent.core.effects import Clone, Follow, Rewind, Start, Stop, WriteRegister
+from pgregent.core.effects import Clone, Follow, Rewind, Seal, Start, Stop, WriteRegister
+from pgregent.core.events import Done, Sealed
 from pgregent.core.standby_cluster import plan_demotion, plan_standby_cluster
-from pgregent.core.standby_leader import led_by
+from pgregent.core.standby_leader import following, led_by
 from pgregent.core.state import State
 from pgregent.core.types import (
     Durable,
@@ -20,6 +22,7 @@ from pgregent.core.types import (
     Settings,
     Stage,
     Term,
+    Vote,
 )
 
 A, B, C = (Incarnation(name, name) for name in "abc")
@@ -111,3 +114,23 @@ def test_a_lost_site_comes_back_without_taking_writes(stage: Stage) -> None:
     written = [effect.register for effect in state.out if isinstance(effect, WriteRegister)]
     assert [(r.follows, r.primary, r.term) for r in written] == [(True, A, 0)] * len(written)
     assert len(written) == (stage is Stage.NONE)
+
+
+@pytest.mark.parametrize(
+    ("used", "timeline", "term"), [(0, 1, 18), (18, 1, 19), (1, 1, 34), (1, 18, 35)]
+)
+def test_a_promotion_takes_a_term_that_no_site_has_used(
+    used: int, timeline: int, term: int
+) -> None:
+    state = member(led_by(A, 5, 1, "7", ""))
+    register = following(state, replace(led_by(A, 5, 1, "7", ""), term=used), "demoted")
+    state.durable = replace(state.durable, register=register)
+    state.settings = replace(state.settings, follows=False, promotes=True)
+    end = Position(timeline, 100)
+    state.postgres = Postgres(PgState.STANDBY, end)
+    state.server.vote = Vote(1, end, timeline, True)
+    plan(state)
+    assert state.out == [Seal(1, read_archive=True)]
+    effect_done(state, Done(Seal(1, read_archive=True), Sealed(1, end, timeline)))
+    plan(state)
+    assert state.cas is not None and state.cas.register.term == term

@@ -88,10 +88,7 @@ def test_without_synchronous_replication_it_has_its_plain_name() -> None:
 def test_who_has_the_logical_slots_wins_a_tie() -> None:
     """At another one, their consumers would miss commits."""
     story = Story(clients=False)
-    server = story["n2"].server
-    assert server is not None
-    whole = server.look
-    server.look = lambda at: replace(whole(at), lacks_slots=True)  # type: ignore[method-assign]
+    story.observes("n2", lacks_slots=True)
     story.run(2.0)
     story["n1"].kill()
     story.primary_is("n3", within=3.0)

@@ -110,6 +110,7 @@ def _conclude(
             state.server.upstream, state.server.upstream_term = upstream, term
             state.announce("follow", f"streams from {upstream.name} in term {term}", how="follow")
         case Seal() | CatchUp() | CompleteLog() | ReadLog():
+            state.server.archive_read = isinstance(effect, Seal) and effect.read_archive
             _sealed(state, result)
         case Admit():
             state.server.closed = False

@@ -3,6 +3,7 @@
 from pgregent.core.agent_restart import awaited_term
 from pgregent.core.effects import Publish, PutMember
 from pgregent.core.lease import grant_for, has_authority
+from pgregent.core.problems import problems
 from pgregent.core.state import State
 from pgregent.core.types import NOBODY, PgState, Position, Record, Register
 
@@ -87,7 +88,7 @@ def record_of(state: State) -> Record:
         nostream=settings.nostream,
         plain_names=not settings.synchronous,
         logical_slots=postgres.logical_slots,
-        problems=postgres.problems,
+        problems=problems(state),
     )
 
 

@@ -2,7 +2,7 @@
 
 from pgregent.core.durability import can_elect
 from pgregent.core.state import State
-from pgregent.core.types import Incarnation, PgState, Record, Register
+from pgregent.core.types import FAILOVER_LAG, Incarnation, PgState, Record, Register
 
 
 def all_records(state: State, own: Record) -> dict[str, Record]:
@@ -29,9 +29,14 @@ def successors(state: State, own: Record, without: frozenset[str]) -> list[str]:
         for m, r in _alive(state, own).items()
         if m != register.primary and m.name not in without
     }
-    if not can_elect(register, frozenset(alive)):
+    if not can_elect(register, frozenset(alive)) or _all_lag(state, own, register):
         return []
     return sorted(m.name for m, r in alive.items() if r.eligible)
+
+
+def _all_lag(state: State, own: Record, register: Register) -> bool:
+    record = all_records(state, own).get(register.primary.name)
+    return record is not None and any(p.kind == FAILOVER_LAG for p in record.problems)
 
 
 def succession(state: State, own: Record) -> str:
@@ -46,6 +51,11 @@ def succession(state: State, own: Record) -> str:
         return f"nobody would take over from {register.primary.name}: the cluster is paused"
     if not state.dcs_ok:
         return f"nobody could take over from {register.primary.name}: the DCS does not answer"
+    if _all_lag(state, own, register):
+        return (
+            f"nobody would take over from {register.primary.name}: all standbys lag by more than "
+            "maximum_lag_on_failover"
+        )
     if register.rule.k == 0 and not register.rule.asynchronous:
         return f"nobody could take over from {register.primary.name}: no standby has all commits"
     need = f"{register.rule.electors} of "

@@ -37,6 +37,7 @@ from pgregent.core.election import (
     wants_probe,
 )
 from pgregent.core.history import Rejoin, fork, fork_is_final, rejoin
+from pgregent.core.logical_slots import prefer_slots
 from pgregent.core.proved import disown_if_short
 from pgregent.core.relay import avoid_relay, called, examine, is_proven, upstream
 from pgregent.core.slots import look_after_slots
@@ -236,7 +237,7 @@ def _follow(state: State, register: Register) -> None:
         state.why = f"waiting to stream from {source.name}"
     if state.postgres.replay_paused:
         state.why += "; replay paused (parameters lower than the primary's, or by hand)"
-    if state.postgres.streaming:
+    if state.running:
         look_after_slots(state)
     _clone_if_stuck(state, register)
 
@@ -422,7 +423,7 @@ def seal_and_vote(state: State, register: Register) -> None:
 
 def try_appoint(state: State, register: Register) -> None:
     """Name the new primary once the votes suffice: the winner at once, the others in turn."""
-    cast = present(state, register, votes(state, register))
+    cast = prefer_slots(state, register, present(state, register, votes(state, register)))
     counted, waits = bearable(state, register, cast)
     winner = choose(counted, cast)
     if (found := catching_up(counted, cast)) is not None:

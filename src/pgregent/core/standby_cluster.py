@@ -273,8 +273,8 @@ def _promotes(state: State, register: Register) -> bool:
         return False
     state.why = "looking where its log ends before it is promoted"
     vote = state.server.vote
-    if vote is None or vote.round != register.round:
-        do(state, Seal(register.round))
+    if vote is None or vote.round != register.round or not state.server.archive_read:
+        do(state, Seal(register.round, read_archive=True))
         return True
     logs = {name: log[:2] for name, log in logs_of(state).items()}
     end = (vote.position.timeline, vote.position.lsn)
@@ -294,7 +294,12 @@ def _promotes(state: State, register: Register) -> bool:
 def _promoted(state: State, register: Register, vote: Vote, newest: int) -> Register:
     """The register with this leader as the primary of a term that the other cluster never had."""
     why = f"the standby cluster is promoted, and {state.me.name} led it"
-    term = max(vote.position.timeline, vote.newest_history, newest) + 1 + BURNED_TERMS
+    newest = max(vote.position.timeline, vote.newest_history, newest)
+    if newest == register.last_term:
+        # That timeline is this site's own. Another site may have been promoted from it, unseen.
+        term = newest + 1 + 2 * BURNED_TERMS
+    else:
+        term = max(newest + 1 + BURNED_TERMS, register.last_term + 1)
     parent = vote.position
     entry = Term(term, state.me, parent.timeline, parent.lsn, why, state.epoch)
     return Register(

@@ -17,7 +17,8 @@ def following(state: State, register: Register | None, why: str) -> Register:
     if register is None:
         return led_by(state.me, 1, 0, "", why)
     led = led_by(state.me, register.seq + 1, register.round, register.system_id, why)
-    return replace(led, plain_slots=register.plain_slots)
+    last = max(register.last_term, register.term, *(t.term for t in register.terms))
+    return replace(led, plain_slots=register.plain_slots, last_term=last)
 
 
 def led_by(leader: Incarnation, seq: int, election: int, system_id: str, why: str) -> Register:

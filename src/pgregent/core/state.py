@@ -11,6 +11,7 @@ from pgregent.core.types import (
     PgState,
     Position,
     Postgres,
+    Problem,
     Record,
     Register,
     Rule,
@@ -73,6 +74,8 @@ class Peer:
     beat_seen: int = -1
     beat_changed_at: float = float("-inf")
     """When its beat in the DCS was last seen to change."""
+    wrote: Position | None = None
+    """How far its WAL went, by its own word, in its last term as the primary."""
 
     def keep(self, record: Record, now: float) -> None:
         """Take `record` for the peer's newest one."""
@@ -80,6 +83,12 @@ class Peer:
         if record.vote is not None and (before is None or before.round != record.vote.round):
             self.voted_at = now
         self.record = record
+        term = record.register.term if record.register is not None else 0
+        end, wrote = record.position, self.wrote
+        if record.state is PgState.PRIMARY and end is not None and end.timeline == term:
+            self.wrote = end
+        elif wrote and record.vote and record.vote.position.timeline == wrote.timeline:
+            self.wrote = max(wrote, record.vote.position)
 
     @property
     def answers_nothing(self) -> bool:
@@ -120,6 +129,8 @@ class ServerLife:
     deadline_kept: float | None = None
     """The last deadline that the guard has confirmed."""
     vote: Vote | None = None
+    archive_read: bool = False
+    """Whether the Seal behind the vote first took all WAL from the other cluster's archive."""
     catches_up: bool = False
     """Whether this voter was told, since it voted, to take WAL from another one. So its log may be
     longer than its vote says."""
@@ -130,6 +141,10 @@ class ServerLife:
     a standby streaming for a moment at each attempt, even if the primary has removed its WAL."""
     stuck_lsn: int = -1
     """Where the log of a standby that does not stream ended when it last moved."""
+    lags_since: float = float("inf")
+    lagged_for: float = 0.0
+    """Since when, and for how long by the last observation, all standbys of this asynchronous
+    primary have lagged too much to take over."""
 
 
 @dataclass(slots=True)
@@ -284,6 +299,8 @@ class State:
     reinitialize_since: float = float("-inf")
     from_leader: bool = False
     """See Reinitialize; this counts only while `reinitializing`."""
+    problems_seen: dict[Problem, float] = field(default_factory=dict[Problem, float])
+    """The problems that were announced, and when each was last observed."""
     exiting: bool = False
     agent_restart_since: float = float("inf")
     """When this agent began to announce its restart; inf if it does not."""

@@ -50,6 +50,7 @@ from pgregent.core.events import (
 )
 from pgregent.core.lease import set_deadline
 from pgregent.core.primary import plan_primary
+from pgregent.core.problems import note_problems
 from pgregent.core.publish import publish
 from pgregent.core.reinitialize import begin_reinitialize, plan_reinitialize
 from pgregent.core.removal import begin_removal, plan_removal
@@ -205,6 +206,7 @@ def _observed(state: State, postgres: Postgres, effects_done: int) -> None:
     state.postgres = postgres
     note_walsenders(state)
     compare_names(state)
+    note_problems(state)
 
 
 def _note_standby(state: State) -> None:

@@ -6,6 +6,7 @@ from pgregent.core.durability import is_outranked, make_rule, reserves, streamin
 from pgregent.core.effects import Checkpoint, Clone, Exit, Initdb, Rewind, Stop
 from pgregent.core.events import Switchover
 from pgregent.core.history import MAX_TERMS
+from pgregent.core.logical_slots import missing_slots, slots_refusal
 from pgregent.core.standby_leader import logs_of
 from pgregent.core.state import Leaving, Restarting, State
 from pgregent.core.types import Incarnation, PgState, Record, Register, Term
@@ -74,14 +75,16 @@ def still_counted(state: State, register: Register, since: float) -> bool:
 def candidate(state: State) -> Record | None:
     """The standby to hand over to: the furthest of the able ones that reach the DCS; of several,
     the one with the highest priority. In a switchover it is the one that was asked for, if that one
-    is among them."""
+    is among them, and it has to have the logical slots; a primary that leaves prefers that."""
     wanted = state.switchover.candidate if state.switchover is not None else ""
     able = [
         record
         for record in _able(state)
         if wanted in ("", record.incarnation.name) and (record.dcs_ok or state.switchover is None)
     ]
-    return max(able, key=_merit, default=None)
+    if state.switchover is not None:
+        able = [record for record in able if not missing_slots(state, record)]
+    return max(able, key=lambda record: _merit(state, record), default=None)
 
 
 def _able(state: State) -> list[Record]:
@@ -107,8 +110,9 @@ def _relayed(state: State, register: Register, record: Record) -> bool:
     return streams and not state.settings.synchronous
 
 
-def _merit(record: Record) -> tuple[bool, bool, int, int]:
-    return record.dcs_ok, record.priority > 0, _log_end(record), record.priority
+def _merit(state: State, record: Record) -> tuple[bool, int, bool, int, int]:
+    missing = len(missing_slots(state, record))
+    return record.dcs_ok, -missing, record.priority > 0, _log_end(record), record.priority
 
 
 def _log_end(record: Record) -> int:
@@ -152,8 +156,9 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
         return "its PostgreSQL is being restarted"
     if why := dcs_is_away(state):
         return why
+    named = state.heard_lately(asked.candidate)
     if _has_to_join(state, register, asked.candidate):
-        return ""
+        return slots_refusal(state, [named] if named else [])
     able = [record.incarnation.name for record in _able(state)]
     members = [m.name for m in register.rule.members]
     if asked.candidate and asked.candidate not in members + able:
@@ -162,6 +167,9 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
     state.switchover = asked
     heir, state.switchover = candidate(state), None
     if heir is None:
+        others = [r for r in _able(state) if asked.candidate in ("", r.incarnation.name)]
+        if why := slots_refusal(state, [r for r in others if r.dcs_ok]):
+            return why
         who = f"{asked.candidate} cannot" if asked.candidate else "no standby can"
         return (
             f"{who} take over now: that takes one that is eligible, running, heard lately and "

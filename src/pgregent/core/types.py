@@ -138,6 +138,8 @@ class Register(Stored):
     plain_slots: bool = False
     """Whether the members' replication slots have Patroni's names. This never changes: a cluster
     that an older release has created keeps the names that its agents and its users know."""
+    last_term: int = 0
+    """In a standby cluster, the highest term that it used before its demotion; 0: none."""
 
     @property
     def rule(self) -> Rule:

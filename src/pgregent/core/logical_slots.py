@@ -1,0 +1,74 @@
+"""Prefers a new primary that has the logical slots: elsewhere their consumers miss changes."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from pgregent.core.state import State
+from pgregent.core.types import Incarnation, PgState, Record, Register, Vote
+
+PATIENCE = 3.0
+"""Seconds, beyond the rules' lease, in which an election holds out for a member with the slots."""
+
+
+def missing_slots(state: State, record: Record) -> tuple[str, ...]:
+    """This primary's logical slots of which the standby has no usable copy."""
+    needed = state.postgres.logical_slots
+    if record.logical_slots is None:
+        # An older release says only whether it lacks any.
+        return () if record.priority > 0 else needed
+    return tuple(slot for slot in needed if slot not in record.logical_slots)
+
+
+def slots_refusal(state: State, candidates: list[Record]) -> str:
+    """Why a switchover to any of these would lose a logical slot; empty if one has them all."""
+    missing = {record.incarnation.name: missing_slots(state, record) for record in candidates}
+    if not missing or not all(missing.values()):
+        return ""
+    lacks = "; ".join(
+        f"{name} has no usable copy of logical slot {', '.join(slots)}"
+        for name, slots in missing.items()
+    )
+    return (
+        f"{lacks}: its consumer would miss changes; wait for the copy (the consumer may have to "
+        "read first), or list the slot under ignore_slots"
+    )
+
+
+def prefer_slots(
+    state: State, register: Register, cast: Mapping[Incarnation, Vote]
+) -> Mapping[Incarnation, Vote]:
+    """The votes, with those that lack logical slots made ineligible while the election is young and
+    another candidate has the slots. That one then streams the WAL that it lacks."""
+    lacking = {m for m, vote in cast.items() if vote.eligible and vote.priority == 0}
+    limit = PATIENCE + max((rule.lease for rule in register.rules), default=0.0)
+    if not lacking or state.now - state.register_seen_at >= limit:
+        return cast
+    voted = any(vote.eligible and vote.priority > 0 for vote in cast.values())
+    if not voted and not _is_awaited(state, cast):
+        return cast
+    reason = "it lacks logical slots"
+    return {
+        m: replace(vote, eligible=False, reason=reason) if m in lacking else vote
+        for m, vote in cast.items()
+    }
+
+
+def _is_awaited(state: State, cast: Mapping[Incarnation, Vote]) -> bool:
+    """Whether a running, eligible standby with the slots, perhaps this one, has yet to vote."""
+    return any(
+        record is not None
+        and record.incarnation not in cast
+        and record.state is PgState.STANDBY
+        and record.eligible
+        and record.dcs_ok
+        and not record.leaving
+        and record.priority > 0
+        for record in (state.published, *(state.heard_lately(name) for name in state.peers))
+    )
+
+
+def sent_by_earlier_primaries(state: State, timeline: int) -> int:
+    """The furthest LSN that the primaries of `timeline`, from which the new one forks, and of later
+    ones have reported. Logical consumers may have received WAL up to there."""
+    ends = (peer.wrote for peer in state.peers.values())
+    return max((end.lsn for end in ends if end is not None and end.timeline >= timeline), default=0)

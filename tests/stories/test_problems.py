@@ -1,0 +1,38 @@
+"""Problems are published while they last, and announced once."""
+
+from pgregent.core import reasons
+from pgregent.core.publish import record_of
+from pgregent.core.types import ARCHIVE_FAILING, FAILOVER_LAG, Problem
+from tests.stories.story import Story
+
+
+def test_a_problem_that_flaps_is_announced_once() -> None:
+    story = Story(clients=False)
+    problem = Problem(ARCHIVE_FAILING, "the archive is full")
+    for found in ((problem,), (), (problem,)):
+        story.observes("n2", problems=found)
+        story.run(1.0)
+    story["n2"].kill_server()
+    story.well()
+    story.observes("n2", problems=(problem,))
+    story.run(1.0)
+    assert story.transcript().count("[problem] the archive is full") == 1
+
+
+def test_nobody_would_take_over_while_all_standbys_lag() -> None:
+    story = Story(synchronous=False, maximum_lag=200)
+    primary, standby = story["n1"].agent, story["n2"].agent
+    assert primary is not None and standby is not None
+
+    def fate() -> str:
+        return reasons.if_dies(standby.state, record_of(standby.state))["n1"]
+
+    story.block("sql", "n1", "n2")
+    story.run(2.0)
+    assert not record_of(primary.state).problems
+    story.block("sql", "n1", "n3")
+    story.until("it is known", lambda: "maximum_lag_on_failover" in fate(), 3.0)
+    assert [p.kind for p in record_of(primary.state).problems] == [FAILOVER_LAG]
+    story.heal()
+    story.until("it is over", lambda: "n2 or n3 would take over" in fate(), 3.0)
+    story.silent("problem")
