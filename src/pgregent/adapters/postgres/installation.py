@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from pgregent.adapters.postgres.environment import of_user
 from pgregent.adapters.postgres.render import Owner, refusal
 from pgregent.adapters.postgres.wal import tool_environment
 from pgregent.core.errors import Refused
@@ -233,8 +234,8 @@ def spawn(
     env: Mapping[str, str] | None = None,
     read: bytes = b"",
 ) -> subprocess.Popen[bytes]:
-    """Start a program that gets `read` as its standard input. Raises Refused."""
-    home = _home(os.geteuid() if owner is None else owner.uid)
+    """Start a program that gets `read` as its standard input. `env` is its whole environment;
+    None: the minimal one of PostgreSQL's tools. Raises Refused."""
     # A file in memory: `read` may have a secret, and be too long for a pipe.
     given = os.memfd_create("stdin")
     try:
@@ -244,8 +245,7 @@ def spawn(
             stdin=given,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
-            # libpq looks for certificates at home, and fails when it may not look.
-            env={**tool_environment(), "HOME": home, **(env or {})},
+            env={**tool_environment(), **of_user(owner)} if env is None else env,
             cwd="/",
             umask=0o077,
             start_new_session=True,
@@ -265,13 +265,6 @@ def spawn(
 def _die_with_parent() -> None:
     # An orphan would go on writing into a directory that the next agent takes for its own.
     _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
-
-
-def _home(uid: int) -> str:
-    try:
-        return pwd.getpwuid(uid).pw_dir
-    except KeyError:
-        return "/"
 
 
 def kill(process: subprocess.Popen[bytes]) -> None:

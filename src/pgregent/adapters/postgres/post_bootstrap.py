@@ -59,7 +59,7 @@ async def _run(config: ServerConfig) -> None:
     try:
         await tools.run_command(
             (*config.post_bootstrap, target),
-            {"PGPASSFILE": str(passfile)},
+            {"PGPASSFILE": str(passfile), "PGPASSWORD": ""},
             config.owner,
             last_words=config.state_dir / "post_bootstrap.log",
         )

@@ -32,7 +32,7 @@ async def fill(
         )
     told = {"scope": config.scope, "role": "replica", "datadir": str(fresh)}
     told["connstring"] = render.upstream_conninfo(login) if source.host else ""
-    environ = {"PGPASSFILE": str(login.passfile)}
+    environ = {"PGPASSFILE": str(login.passfile), "PGPASSWORD": ""}  # That would win over the file.
     await run(config, method, fresh, told, environ, last_words="create_replica.log")
     if source.host:  # Else PostgreSQL itself gets all WAL from the archive.
         await restored.complete(config, fresh, source)

@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from pgregent.adapters.postgres.environment import inherited
 from pgregent.adapters.postgres.installation import kill, postgres_version, spawn
 from pgregent.adapters.postgres.render import (
     Owner,
@@ -278,10 +279,11 @@ async def run_command(
     last_words: Path,
     timeout: float = 3600.0,
 ) -> None:
-    """Run the operator's command, with `env` in its environment. Raises Refused if it cannot be run
-    or fails, Unavailable if it takes too long. The last lines of a command that fails, which may
-    contain a secret, are only in the file `last_words` (0600)."""
-    ended = await _run(argv, owner=owner, timeout=timeout, env=env)
+    """Run the operator's command, with `env` added to the inherited environment. Raises Refused if
+    it cannot be run or fails, Unavailable if it takes too long. The last lines of a command that
+    fails, which may contain a secret, are only in the file `last_words` (0600)."""
+    whole = {**inherited(owner), **env}
+    ended = await _run(argv, owner=owner, timeout=timeout, env=whole)
     if ended.code != 0:
         write_file(last_words, "".join(f"{line}\n" for line in ended.lines))
         raise Refused(f"{argv[0]} ended with code {ended.code}; what it said is in {last_words}")
@@ -300,7 +302,8 @@ async def run_postgres(
     `statements` from its standard input. Raises Refused, and Unavailable("postgres") if it had to
     be killed after `timeout` seconds."""
     argv = [str(bin_dir / "postgres"), *arguments]
-    ended = await _run(argv, owner=owner, timeout=timeout, env=env, read=statements.encode())
+    whole = {**inherited(owner), "LC_ALL": "C", **(env or {})}
+    ended = await _run(argv, owner=owner, timeout=timeout, env=whole, read=statements.encode())
     return ended.code, ended.lines
 
 
