@@ -10,6 +10,8 @@ from pgregent.adapters.postgres import slot_files, slot_queries, sql
 from pgregent.adapters.postgres.layout import DecodingSlot
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.wal import SEGMENT_SIZE
+from pgregent.core.types import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED
+from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
 from tests.conformance.test_copies import NOBODY, follow, member, session
 from tests.conformance.trio import RealTrio, label, real_trio
@@ -116,6 +118,8 @@ async def test_a_slot_that_is_new_takes_one_restart(trio: RealTrio) -> None:
     await n1.keep_slots(("n2",))
     for _ in range(2):
         await n2.keep_slots(("n1",))
+    seen = await n2.observe()
+    assert seen.lacks_slots and [p.kind for p in seen.problems] == [SLOT_MISSING]
     assert asked == ["its PostgreSQL needs a restart for copies of the logical slots cdc"]
     await n2.stop(False)
     await follow(trio, "n2", "n1")
@@ -151,7 +155,7 @@ async def test_physical_slots_move_along(trio: RealTrio) -> None:
         await sql.close(here)
 
 
-async def test_a_users_own_logical_slot_keeps_wal_level_alone(trio: RealTrio) -> None:
+async def test_an_ignored_logical_slot_keeps_wal_level_alone(trio: RealTrio) -> None:
     """hot_standby_feedback stays the user's: a slot that nobody uses would hold back vacuum."""
     n1 = member(trio, "n1")
     n1.config = replace(n1.config, parameters={"wal_level": "logical"})
@@ -159,7 +163,9 @@ async def test_a_users_own_logical_slot_keeps_wal_level_alone(trio: RealTrio) ->
     conn = await session(trio, "n1")
     await slot_queries.create_decoding_slot(conn, "mine", "pgoutput")
     await sql.close(conn)
-    n1.config = replace(n1.config, parameters={})
+    n1.config = replace(n1.config, parameters={}, ignore_entries=({"plugin": "pgoutput"},))
+    await n1.keep_slots(("n2",))
+    assert (await n1.observe()).logical_slots == ()
     await n1.stop(False)
     await n1.start(label("n1"), "", None, False, trio.deadline)
     conn = await session(trio, "n1")
@@ -169,3 +175,191 @@ async def test_a_users_own_logical_slot_keeps_wal_level_alone(trio: RealTrio) ->
     assert row == {"w": "logical", "f": "off"}
     await n1.keep_slots(("n2",))
     assert (await confirmed(trio, "n1")).keys() == {"mine"}
+
+
+async def query(trio: RealTrio, name: str, statement: str) -> list[tuple[object, ...]]:
+    conn = await session(trio, name)
+    try:
+        cursor = await conn.execute(statement.encode())
+        return (
+            [tuple(row.values()) for row in await cursor.fetchall()] if cursor.description else []
+        )
+    finally:
+        await sql.close(conn)
+
+
+async def with_a_consumers_slot(trio: RealTrio) -> tuple[LocalServer, LocalServer]:
+    """n1 has the slot `cdc`, which the configuration does not list, and n2 is a clone."""
+    n1, n2 = member(trio, "n1"), member(trio, "n2")
+    for server in (n1, n2):
+        server.config = replace(server.config, parameters={"wal_level": "logical"})
+    await trio.make_primary("n1")
+    await query(trio, "n1", "CREATE TABLE public.t (i int); CREATE PUBLICATION p FOR ALL TABLES")
+    await query(trio, "n1", "SELECT pg_create_logical_replication_slot('cdc', 'pgoutput')")
+    assert (await n1.observe()).logical_slots == ("cdc",)
+    await n1.keep_slots(("n2",))
+    await n2.clone(trio.upstream("n1"))
+    return n1, n2
+
+
+def publisher(trio: RealTrio, name: str) -> Upstream:
+    return replace(trio.upstream(name), has_logical_slots=True)
+
+
+async def unread_inserts(trio: RealTrio, name: str) -> object:
+    changes = "pg_logical_slot_peek_binary_changes('cdc', NULL, NULL, 'proto_version', '1',"
+    changes += " 'publication_names', 'p') WHERE get_byte(data, 0) = ascii('I')"
+    return (await query(trio, name, f"SELECT count(*) FROM {changes}"))[0][0]
+
+
+async def problems(server: LocalServer) -> set[str]:
+    return {problem.kind for problem in (await server.observe()).problems}
+
+
+@pytest.mark.postgresql(15, 18)
+@pytest.mark.slow
+async def test_a_paused_consumers_own_slot_goes_there_and_back(trio: RealTrio) -> None:
+    n1, n2 = await with_a_consumers_slot(trio)
+    old = n1.config.major < 17
+    assert await problems(n1) == ({SLOT_UNPROTECTED} if old else set())
+    await n2.start(label("n2"), NOBODY, publisher(trio, "n1"), True, None)
+    for term, (a, first), (b, second) in ((2, ("n1", n1), ("n2", n2)), (3, ("n2", n2), ("n1", n1))):
+        await query(trio, a, "INSERT INTO public.t SELECT generate_series(1, 50)")
+
+        async def ready(standby: LocalServer = second, primary: str = a) -> bool:
+            await standby.keep_slots((primary,))
+            seen = await standby.observe()
+            return seen.streaming and seen.logical_slots == ("cdc",) and not seen.lacks_slots
+
+        await pg.eventually("the standby has a copy", ready)
+        await first.stop(False)
+        await second.seal(term, NOBODY)
+        await second.promote(term, "", (a,))
+        await second.apply_names("", False, standbys=(a,))
+        await first.start(label(a), NOBODY, publisher(trio, b), True, None)
+    assert await unread_inserts(trio, "n1") == 100
+    assert SLOT_LOST not in await problems(n1)
+    if not old:
+        waits = "SELECT failover, current_setting('synchronized_standby_slots')"
+        assert await query(trio, "n1", f"{waits} FROM pg_replication_slots WHERE plugin > ''") == [
+            (True, "n2")
+        ]
+
+    await query(trio, "n1", "SELECT pg_drop_replication_slot('cdc')")
+    for server, other in ((n1, "n2"), (n2, "n1")):
+        await server.keep_slots((other,))
+        assert await problems(server) == set()
+    assert await confirmed(trio, "n2") == {}
+
+
+async def test_a_slot_is_not_created_again_in_silence(trio: RealTrio) -> None:
+    n1, n2 = await with_a_consumers_slot(trio)
+    await follow(trio, "n2", "n1")
+    keep(n2, CDC)
+    await n2.keep_slots(("n1",))
+    await n1.stop(False)
+    await n2.seal(1, NOBODY)
+    await n2.promote(2, "")
+    assert await query(trio, "n2", "SHOW transaction_read_only") == [("off",)]  # The agent's own.
+    in_file = "SELECT setting FROM pg_file_settings WHERE name = 'default_transaction_read_only'"
+    assert await query(trio, "n2", in_file) == [("on",)]
+    assert (await confirmed(trio, "n2")).keys() == {"cdc"}
+    lost = [p.text for p in (await n2.observe()).problems if p.kind == SLOT_LOST]
+    assert len(lost) == 1 and "lacked the logical slots cdc" in lost[0]
+    await n2.apply_names("", False)
+    assert await query(trio, "n2", in_file) == []
+
+
+@pytest.mark.postgresql(18)
+@pytest.mark.slow
+async def test_a_copy_that_postgresql_has_synchronized_is_taken_over(trio: RealTrio) -> None:
+    """Earlier releases left the copies to sync_replication_slots."""
+    n1, n2 = await with_a_consumers_slot(trio)
+    everybody = ("host all all all scram-sha-256", "host replication all all scram-sha-256")
+    await n1.reconfigure(replace(n1.config, pg_hba=everybody))
+    await n1.admit()
+    native = {"hot_standby_feedback": "on", "sync_replication_slots": "on"}
+    n2.config = replace(n2.config, parameters={**n2.config.parameters, **native})
+    await follow(trio, "n2", "n1")
+
+    async def synchronized() -> bool:
+        await query(trio, "n1", "SELECT pg_current_xact_id(), pg_log_standby_snapshot()")
+        await consume(trio, "n1")
+        return "cdc" in await confirmed(trio, "n2")
+
+    await pg.eventually("PostgreSQL keeps a copy", synchronized)
+    asked: list[str] = []
+    n2.wants_restart = asked.append
+    keep(n2, CDC)
+    await n2.keep_slots(("n1",))
+    assert asked
+    await n2.stop(False)
+    await follow(trio, "n2", "n1")
+    await trio.write("n1")
+    await consume(trio, "n1")
+
+    async def advanced() -> bool:
+        await n2.keep_slots(("n1",))
+        return await confirmed(trio, "n2") == await confirmed(trio, "n1")
+
+    await pg.eventually("the agent advances the copy", advanced)
+    assert len(asked) == 1
+
+
+@pytest.mark.slow
+async def test_a_physical_slot_that_is_read_at_a_standby_moves_at_the_primary(
+    trio: RealTrio,
+) -> None:
+    n1, n2, n3 = (member(trio, name) for name in ("n1", "n2", "n3"))
+    for server in (n1, n2):
+        server.config = replace(server.config, physical_slots=frozenset({"site"}))
+    n3.config = replace(n3.config, parameters={"hot_standby_feedback": "on"})
+    await trio.make_primary("n1")
+    await n1.keep_slots(("n2",))
+    for server in (n2, n3):
+        await server.clone(trio.upstream("n1"))
+    await follow(trio, "n2", "n1")
+    await n2.keep_slots(("n1",))
+    await n3.start("n3", NOBODY, replace(trio.upstream("n1"), slot="site"), True, None)
+    slot = "FROM pg_replication_slots WHERE slot_name = 'site'"
+
+    async def has_xmin() -> bool:
+        return await query(trio, "n1", f"SELECT xmin IS NOT NULL {slot}") == [(True,)]
+
+    await pg.eventually("the feedback has arrived", has_xmin)
+    await n3.follow("n3", NOBODY, replace(trio.upstream("n2"), slot="site"))
+    await query(trio, "n1", "SELECT pg_switch_wal()")
+    await trio.write("n1")
+    ((end,),) = await query(trio, "n1", "SELECT pg_current_wal_flush_lsn()")
+
+    async def moved() -> bool:
+        await n2.keep_slots(("n1",))
+        state = await query(
+            trio, "n1", f"SELECT restart_lsn >= '{end}' AS moved, xmin IS NULL {slot}"
+        )
+        return state == [(True, True)]
+
+    await pg.eventually("the primary's slot holds neither WAL nor rows", moved)
+
+
+@pytest.mark.postgresql(18)
+async def test_an_invalidated_copy_of_a_physical_slot_is_made_again(trio: RealTrio) -> None:
+    n1, n2 = member(trio, "n1"), member(trio, "n2")
+    for server in (n1, n2):
+        server.config = replace(server.config, physical_slots=frozenset({"barman"}))
+    n2.config = replace(n2.config, parameters={"idle_replication_slot_timeout": "1s"})
+    await trio.make_primary("n1")
+    await n1.keep_slots(("n2",))
+    await n2.clone(trio.upstream("n1"))
+    await follow(trio, "n2", "n1")
+    await n2.keep_slots(("n1",))
+    lost = "SELECT wal_status = 'lost' FROM pg_replication_slots"
+
+    async def invalidated() -> bool:
+        for name in ("n1", "n2"):
+            await query(trio, name, "CHECKPOINT")
+        return await query(trio, "n2", lost) == [(True,)]
+
+    await pg.eventually("PostgreSQL invalidates the copy", invalidated)
+    await n2.keep_slots(("n1",))
+    assert await query(trio, "n2", lost) == [(False,)]

@@ -38,7 +38,7 @@ from pgregent.core.events import (
     Sealed,
 )
 from pgregent.core.standby_cluster import REMOTE
-from pgregent.core.types import Incarnation, Postgres, Record
+from pgregent.core.types import Incarnation, Postgres, Record, Rule
 from pgregent.ports.clock import Clock
 from pgregent.ports.postgres import Answer, Original, PostgresServer, Upstream
 
@@ -137,7 +137,9 @@ class Executor:
             case Start(_, rule, upstream, deadline, called):
                 names = standby_names() if rule is None else synchronous_standby_names(rule)
                 source = self._upstream(upstream) if upstream is not None else None
-                await server.start(called or label, names, source, rule is None, deadline)
+                await server.start(
+                    called or label, names, source, rule is None, deadline, standbys=_names(rule)
+                )
                 if rule is not None:
                     await server.ensure_roles()
             case Stop(immediate):
@@ -147,12 +149,13 @@ class Executor:
                 await server.follow(called or label, standby_names(), source)
             case Seal() | CatchUp() | ReadLog() | CompleteLog():
                 return await self._vote(effect)
-            case Promote(term, standbys):
-                return await server.promote(term, standby_names(), standbys)
+            case Promote(term, standbys, sent):
+                return await server.promote(term, standby_names(), standbys, sent)
             case Admit():
                 await server.admit()
             case ApplyRule(rule, checkpoint, every):
-                await server.apply_names(synchronous_standby_names(rule), checkpoint, every)
+                names = synchronous_standby_names(rule)
+                await server.apply_names(names, checkpoint, every, _names(rule))
             case Checkpoint():
                 await server.checkpoint()
             case Initdb():
@@ -197,7 +200,13 @@ class Executor:
         record = self._records().get(member.name)
         if record is None or not record.host:
             raise Unavailable("peer", f"the address of {member.name} is not known yet")
-        return Upstream(member.name, record.host, record.port, record.api_url)
+        return Upstream(
+            member.name,
+            record.host,
+            record.port,
+            record.api_url,
+            has_logical_slots=bool(record.logical_slots),
+        )
 
     async def _run_barrier(self, effect: Barrier) -> None:
         asked_at = self._clock.now()
@@ -252,3 +261,7 @@ class Executor:
             log.exception("cannot probe %s", effect.name)
         refused = found is Answer.REFUSED
         self._post(Probed(effect.name, found is Answer.ANSWERED, refused, asked_at))
+
+
+def _names(rule: Rule | None) -> tuple[str, ...]:
+    return () if rule is None else tuple(member.name for member in rule.members)

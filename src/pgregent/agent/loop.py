@@ -40,7 +40,7 @@ from pgregent.core.publish import serving
 from pgregent.core.seen import is_anothers
 from pgregent.core.state import State
 from pgregent.core.step import step
-from pgregent.core.types import Durable, PgState, Record, Register
+from pgregent.core.types import SLOT_UNPROTECTED, Durable, PgState, Record, Register
 from pgregent.ports import peers as channel
 from pgregent.ports.clock import Clock
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs
@@ -53,6 +53,9 @@ TICK = 0.05
 READ_EVERY = 1.0
 LOOK_SETTLED = 0.5
 LOOK_UNSETTLED = 0.03
+LOOK_FOR_CONSUMERS = 0.1
+"""Seconds between looks at a primary whose logical consumers can be ahead of its standbys: the next
+primary has to know how far they may have come."""
 SILENT_AFTER = 0.25
 """Seconds without a member's heartbeat after which its walsender is looked at more often."""
 
@@ -335,7 +338,9 @@ class Agent:
             self._look_now.clear()
             count = self.state.effects_done
             self.post(Observed(await self._server.observe(), count))
-            wait = LOOK_SETTLED if self._settled() else LOOK_UNSETTLED
+            exposed = any(p.kind == SLOT_UNPROTECTED for p in self.state.postgres.problems)
+            settled = LOOK_FOR_CONSUMERS if exposed else LOOK_SETTLED
+            wait = settled if self._settled() else LOOK_UNSETTLED
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(wait):
                     await self._look_now.wait()

@@ -79,9 +79,10 @@ def server_of(
         decoding_slots={
             name: DecodingSlot(about["database"], about["plugin"])
             for name, about in dynamic.slots.items()
-            if about["type"] == "logical" and not followed.counts
+            if about["type"] == "logical"
         },
         ignored_slots=ignored_names(dynamic.ignore_slots),
+        ignore_entries=dynamic.ignore_slots,
         slot_ttl=dynamic.slot_ttl,
         basebackup=config.basebackup(dynamic),
         scope=config.scope,

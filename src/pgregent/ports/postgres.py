@@ -30,6 +30,8 @@ class Upstream:
     """The slot there by which to stream; None: this member's own, "": none."""
     any_host: bool = False
     """Whether a standby among several hosts will do; else libpq looks for the primary."""
+    has_logical_slots: bool = False
+    """Whether its agent has said that it has logical slots."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,10 +109,13 @@ class PostgresServer(Protocol):
         upstream: Upstream | None,
         standby: bool,
         deadline: float | None,
+        *,
+        standbys: tuple[str, ...] = (),
     ) -> None:
         """Start it and wait until it answers queries. `label` is this member's application_name,
         `names` its synchronous_standby_names; a standby without `upstream` is sealed. That one
-        may only have read its log by then, and let nobody in yet."""
+        may only have read its log by then, and let nobody in yet. See `apply_names` for
+        `standbys`."""
         ...
 
     async def stop(self, immediate: bool) -> None:
@@ -139,13 +144,23 @@ class PostgresServer(Protocol):
         log comes to `until`, and seal again."""
         ...
 
-    async def promote(self, term: int, names: str, standbys: tuple[str, ...] = ()) -> Promoted:
-        """Finish replay and promote to timeline `term`, and create the slots of `standbys`."""
+    async def promote(
+        self, term: int, names: str, standbys: tuple[str, ...] = (), sent: int = 0
+    ) -> Promoted:
+        """Finish replay and promote to timeline `term`, and create the slots of `standbys`. See
+        core.effects.Promote for `sent`."""
         ...
 
-    async def apply_names(self, names: str, checkpoint: bool, all_walsenders: bool = False) -> None:
+    async def apply_names(
+        self,
+        names: str,
+        checkpoint: bool,
+        all_walsenders: bool = False,
+        standbys: tuple[str, ...] = (),
+    ) -> None:
         """Put synchronous_standby_names into force; CHECKPOINT makes the sync flag certain.
-        `all_walsenders`: end each walsender that does not show the new names."""
+        `all_walsenders`: end each walsender that does not show the new names. `standbys`: the
+        members that have to have a commit before logical consumers get it."""
         ...
 
     async def admit(self) -> None:

@@ -23,7 +23,7 @@ from pgregent.adapters.postgres.layout import (
     raise_to_primarys,
 )
 from pgregent.adapters.postgres.postmaster import remove_stale_pid_file
-from pgregent.adapters.postgres.slot_queries import COPIES_SLOTS
+from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
 from pgregent.ports.postgres import Upstream
 
 log = logging.getLogger("pgregent")
@@ -32,10 +32,24 @@ REMOVED_CONF = "alter-system.removed.conf"
 """The file in the state directory that keeps what was taken out of postgresql.auto.conf."""
 NO_TRIGGER_FILE = 16
 """The first major version of PostgreSQL without the parameter promote_trigger_file."""
+_NOT_FROM_ENVIRONMENT = {
+    "password": "",
+    "hostaddr": "",
+    "options": "",
+    "target_session_attrs": "any",
+}
+"""The server inherits the agent's environment. These keep variables such as PGPASSWORD from its
+walreceiver, which must not get in without its password file."""
 
 
 def prepare_start(
-    config: ServerConfig, label: str, names: str, upstream: Upstream | None, standby: bool
+    config: ServerConfig,
+    label: str,
+    names: str,
+    upstream: Upstream | None,
+    standby: bool,
+    *,
+    standbys: tuple[str, ...] = (),
 ) -> bool:
     """Make the data directory ready for a start, as a standby or as a primary that is closed to
     clients. Returns whether a standby's parameters were raised to those of its primary."""
@@ -51,7 +65,8 @@ def prepare_start(
     raised = write_static(config, control)
     sockets.prepare(config, _socket_directories(config))
     write_hba(config, open_to_clients=standby)
-    write_role(config, label, names, upstream)
+    write_role(config, label, names, upstream, standbys=standbys)
+    slot_files.set_flags(config)
     wal.remove_late_stubs(data)
     if control is not None:
         wal.fill_holes(data)
@@ -77,10 +92,12 @@ def write_static(config: ServerConfig, control: wal.ControlData | None = None) -
     if config.major < NO_TRIGGER_FILE:
         parameters["promote_trigger_file"] = ""
     there = slot_files.logical(config.data_dir)
-    if config.decoding_slots or there & slot_files.made(config):
+    if config.decoding_slots or there & (
+        slot_files.made(config) | slot_files.tracked(config).names
+    ):
         parameters |= DECODING_PARAMETERS
-        if config.major >= COPIES_SLOTS:
-            parameters["sync_replication_slots"] = "on"
+        if config.major >= FAILOVER_SINCE:
+            parameters["sync_replication_slots"] = "off"  # It fails at the agent's copies.
     elif there:
         # PostgreSQL does not start with a logical slot, and less than this.
         parameters["wal_level"] = "logical"
@@ -154,10 +171,13 @@ def write_role(
     *,
     slot: bool = True,
     at_once: bool = False,
+    read_only: bool = False,
+    standbys: tuple[str, ...] = (),
 ) -> None:
     """Write the settings that change while the server runs: which member it streams from, with or
     without a `slot` of its own there, and which standbys confirm its commits. `at_once`: replay
-    without the delay that the user may have set."""
+    without the delay that the user may have set. See render.Role for `read_only`. `standbys`: the
+    members that have to have a commit before logical consumers get it."""
     _strip_auto_conf(config)
     if upstream is None or config.nostream or not upstream.host:
         config.passfile.unlink(missing_ok=True)
@@ -169,6 +189,8 @@ def write_role(
             synchronous_standby_names=names,
             from_archive=upstream is not None,
             at_once=at_once,
+            read_only=read_only,
+            awaited_slots=_awaited_slots(config, standbys),
         )
     else:
         entries = render.pass_file(pass_entries(upstream, config.replication))
@@ -179,7 +201,7 @@ def write_role(
             config.replication.user,
             config.passfile,
             label,
-            {**config.replication.options, **_among_hosts(upstream)},
+            {**_NOT_FROM_ENVIRONMENT, **config.replication.options, **_among_hosts(upstream)},
         )
         own = config.slot_of(config.name) if slot and config.use_slots else ""
         role = render.Role(
@@ -193,3 +215,11 @@ def write_role(
 def _among_hosts(upstream: Upstream) -> Mapping[str, str]:
     """libpq's options that choose among the upstream's hosts."""
     return {} if upstream.any_host else sql.Server(upstream.host, upstream.port).options
+
+
+def _awaited_slots(config: ServerConfig, standbys: tuple[str, ...]) -> tuple[str, ...]:
+    """The value of synchronized_standby_slots, unless the operator sets that."""
+    if not (standbys and config.decodes and config.use_slots) or config.major < FAILOVER_SINCE:
+        return ()
+    own = "synchronized_standby_slots" in config.parameters
+    return () if own else tuple(map(config.slot_of, standbys))

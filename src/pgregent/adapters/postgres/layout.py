@@ -127,6 +127,8 @@ class ServerConfig:
     """Logical slots that pgregent keeps, by name."""
     ignored_slots: frozenset[str] = frozenset()
     """Physical slots that pgregent does not drop when no member needs them; "*": all."""
+    ignore_entries: tuple[Mapping[str, str], ...] = ()
+    """The entries of `ignore_slots`: logical slots that match one do not follow the primary."""
     slot_ttl: float = 1800.0
     """Seconds after which a standby drops an idle slot that belongs to no member."""
     rewind: Credentials | None = None
@@ -169,6 +171,7 @@ class ServerConfig:
             physical_slots=new.physical_slots,
             decoding_slots=new.decoding_slots,
             ignored_slots=new.ignored_slots,
+            ignore_entries=new.ignore_entries,
             slot_ttl=new.slot_ttl,
             basebackup=new.basebackup,
             replica_methods=new.replica_methods,
@@ -191,6 +194,13 @@ class ServerConfig:
         """The operator's physical slots that this member keeps. Nobody would read from a member's
         own slot on that member."""
         return self.physical_slots - {self.slot_of(self.name)}
+
+    @property
+    def decodes(self) -> bool:
+        """Whether the configuration asks for wal_level = logical."""
+        return (
+            bool(self.decoding_slots) or self.parameters.get("wal_level", "").lower() == "logical"
+        )
 
     def as_started(self) -> "ServerConfig":
         """This configuration with the config_dir, address and port that the running server was

@@ -127,6 +127,10 @@ class Role:
     one."""
     at_once: bool = False
     """Replay without `recovery_min_apply_delay`, because the server is about to be promoted."""
+    read_only: bool = False
+    """Keep clients from writing just after a promotion, while logical slots are not ready."""
+    awaited_slots: tuple[str, ...] = ()
+    """The standbys' slots for which logical consumers wait."""
 
 
 def conf_value(value: Value) -> str:
@@ -242,6 +246,7 @@ def role_conf(role: Role) -> str:
     """The text of pgregent.role.conf. It sets every role parameter, so that no value from another
     file stays in force."""
     upstream = "" if role.upstream is None else upstream_conninfo(role.upstream)
+    awaited = ",".join(role.awaited_slots)
     return HEADER + "".join(
         (
             _setting("primary_conninfo", upstream),
@@ -251,6 +256,8 @@ def role_conf(role: Role) -> str:
             _setting("synchronous_standby_names", role.synchronous_standby_names),
             _setting("recovery_min_apply_delay", 0) if role.at_once else "",
             _setting("wal_retrieve_retry_interval", "5s") if role.from_archive else "",
+            _setting("default_transaction_read_only", True) if role.read_only else "",
+            _setting("synchronized_standby_slots", awaited) if awaited else "",
         )
     )
 

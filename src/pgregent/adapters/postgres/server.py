@@ -3,6 +3,8 @@
 import asyncio
 import contextlib
 import logging
+import os
+import signal
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -18,10 +20,14 @@ from pgregent.adapters.postgres import (
     copies,
     foreign,
     incidents,
+    logical_slots,
     lost_wal,
     missing_wal,
+    physical_copies,
     post_bootstrap,
     roles,
+    slot_files,
+    slot_queries,
     slots,
     sql,
     standby_slots,
@@ -31,6 +37,7 @@ from pgregent.adapters.postgres import (
     wal_tail,
 )
 from pgregent.adapters.postgres.archiving import Archiving
+from pgregent.adapters.postgres.environment import inherited
 from pgregent.adapters.postgres.guard_client import (
     DeadlinePassed,
     Emptied,
@@ -43,7 +50,7 @@ from pgregent.adapters.postgres.guard_client import (
 from pgregent.adapters.postgres.idle_slots import IdleSlots
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.observe import Observer
-from pgregent.adapters.postgres.postmaster import remember_pid_file
+from pgregent.adapters.postgres.postmaster import children_titled, remember_pid_file
 from pgregent.adapters.postgres.probe import probe
 from pgregent.adapters.postgres.replacement import Replacement
 from pgregent.adapters.postgres.side_work import SideWork
@@ -54,6 +61,8 @@ from pgregent.ports.postgres import FOLLOWED, Answer, KeptSlots, OnExit, Origina
 
 ARCHIVER_PATIENCE = 0.2
 """Seconds that a fast shutdown may take before its archiver is looked at, and between looks."""
+CONSUMER_TIMEOUT = 1.0
+"""Seconds that a fast shutdown waits for logical consumers. They go on at the next primary."""
 PROMOTE_TIMEOUT = 15.0
 REPLAY_PATIENCE = 15.0
 """Seconds without progress after which replay, which a promotion waits for, counts as stuck."""
@@ -91,6 +100,22 @@ T = TypeVar("T")
 
 async def _no_agent(api_url: str, number: int, start: int, end: int) -> tuple[int, bytes]:
     raise Unavailable("peer", f"nobody asks the agent at {api_url}")
+
+
+def _fill_history_below(config: ServerConfig, term: int) -> None:
+    """Have the next promotion take the timeline `term`. An ancestor's file that a clone lacks is
+    rebuilt: a stub in its place could reach the archive."""
+    files = wal.history_files(config.data_dir)
+    if newest := max((n for n, text in files.items() if not wal.is_stub(text)), default=0):
+        wal.fill_history(config.data_dir, newest, files[newest], config.owner)
+    wal.ensure_history(config.data_dir, {}, below=term, owner=config.owner)
+
+
+def _terminate(pids: frozenset[int], postmaster: int) -> None:
+    """SIGTERM to those of `pids` that still are the postmaster's children."""
+    with contextlib.suppress(OSError):
+        for pid in pids.intersection(children_titled(postmaster, b"postgres: ")):
+            os.kill(pid, signal.SIGTERM)
 
 
 class LocalServer:
@@ -134,6 +159,7 @@ class LocalServer:
         self._idle_slots = IdleSlots()
         self.kept_slots = KeptSlots()
         self._standby_slots = standby_slots.StandbySlots(self._files)
+        self._logical_slots = logical_slots.LogicalSlots(self._files)
         self._thread = ThreadPoolExecutor(1, "files")
         self._open_to_clients: bool | None = None
         """Whether the server's pg_hba.conf lets clients in; None if an earlier agent wrote it."""
@@ -240,17 +266,25 @@ class LocalServer:
         seen = replace(seen, left_at=self._side_work.left_at if seen.state in RECOVERING else 0)
         in_lineage = self._side_work.in_lineage(self.config, seen)
         self._archiving.begin(self.config, seen, self._origin(), in_lineage)
-        found = await asyncio.to_thread(incidents.current, self.config.state_dir)
-        seen = replace(seen, problems=(*self._archiving.problems, *found))
         if seen.streaming:
             await self._replacement.works(self.config)
-        if seen.state is not PgState.STANDBY:
-            return seen
-        await self._choose_hosts()
-        if not seen.streaming and self._role[2] is not None:
-            await self._try_other_password()
-        lacks = self._standby_slots.lack(self.config)
-        return replace(seen, lacks_slots=lacks)
+        if seen.state is PgState.STANDBY:
+            await self._choose_hosts()
+            if not seen.streaming and self._role[2] is not None:
+                await self._try_other_password()
+        return await asyncio.to_thread(self._with_slots_and_problems, seen)
+
+    def _with_slots_and_problems(self, seen: Postgres) -> Postgres:
+        config, problems = self.config, self._archiving.problems
+        if seen.state is PgState.STANDBY:
+            end = max(seen.replay_lsn, seen.position.lsn) if seen.position else 0
+            names, missing = self._standby_slots.status(config, end)
+            seen, problems = replace(seen, lacks_slots=bool(missing)), (*problems, *missing)
+        else:
+            names = self._logical_slots.names(config)
+            problems += self._logical_slots.problems if seen.state is PgState.PRIMARY else ()
+        problems += incidents.current(config.state_dir)
+        return replace(seen, logical_slots=names, problems=problems)
 
     def _origin(self) -> Upstream | None:
         """The primary of a standby, even of a cascading one; in a standby cluster, the server that
@@ -262,12 +296,12 @@ class LocalServer:
         """Have a standby cluster's leader stream from a standby of the other cluster only while
         that cluster has no primary."""
         label, names, source = self._role
-        if source is not None and source.name == FOLLOWED and self.config.followed is not None:
-            if source != (wanted := self.followed()):
-                self._role = label, names, wanted
-                with contextlib.suppress(Refused, Unavailable):
-                    await self._files(conf_files.write_role, self.config, *self._role)
-                    await (await self._connect_guard()).signal("HUP")
+        leads = source is not None and source.name == FOLLOWED and self.config.followed is not None
+        if leads and source != (wanted := self.followed()):
+            self._role = label, names, wanted
+            with contextlib.suppress(Refused, Unavailable):
+                await self._files(conf_files.write_role, self.config, *self._role)
+                await (await self._connect_guard()).signal("HUP")
 
     async def probe(self, host: str, port: int) -> Answer:
         """See the port."""
@@ -282,6 +316,8 @@ class LocalServer:
         upstream: Upstream | None,
         standby: bool,
         deadline: float | None,
+        *,
+        standbys: tuple[str, ...] = (),
     ) -> None:
         """See the port."""
         guard = await self._connect_guard()
@@ -298,14 +334,14 @@ class LocalServer:
         self._side_work.end()
         self._archiving.end()
         await self._files(self._archiving.before_start, config, upstream)
-        raised = await self._files(
-            conf_files.prepare_start, config, label, names, upstream, standby
-        )
         if upstream is not None:
-            await self._standby_slots.install(config, upstream)
+            await self._standby_slots.install(config, self._publisher(upstream))
+        raised = await self._files(
+            conf_files.prepare_start, config, label, names, upstream, standby, standbys=standbys
+        )
         # `unopened` reads the title of the startup process.
         argv = [str(config.bin_dir / "postgres"), *config.places, "--update_process_title=on"]
-        env = {**wal.tool_environment(), **OOM_ADJUST, "PGDATA": str(config.data_dir)}
+        env = {**inherited(config.owner), **OOM_ADJUST, "PGDATA": str(config.data_dir)}
         self._starts, self._misled, self._whole = True, False, upstream is None
         try:
             started = await guard.start(
@@ -370,18 +406,30 @@ class LocalServer:
         self._observer.gone()
 
     async def _stop_fast(self, guard: Guard) -> None:
-        """Do a fast shutdown that does not wait for an archive_command that fails or hangs."""
-        postmaster = self._observer.postmaster
+        """Do a fast shutdown that does not wait for an archive_command that fails or hangs, nor
+        long for a logical consumer."""
+        postmaster, consumers = self._observer.postmaster, await self._consumers()
+        until = time.monotonic() + CONSUMER_TIMEOUT
         stopping = asyncio.ensure_future(guard.stop("fast", self.config.stop_timeout))
         try:
             await asyncio.wait({stopping}, timeout=ARCHIVER_PATIENCE)
             while not stopping.done():
                 if postmaster is not None:
                     await asyncio.to_thread(archiver.end, self.config, postmaster)
+                    if time.monotonic() > until:
+                        _terminate(consumers, postmaster)
                 await asyncio.wait({stopping}, timeout=ARCHIVER_PATIENCE)
             stopping.result()
         finally:
             stopping.cancel()
+
+    async def _consumers(self) -> frozenset[int]:
+        """The pids of the logical walsenders, as far as the server tells them at once."""
+        if slot_files.logical(self.config.data_dir):
+            with contextlib.suppress(Refused, Unavailable, TimeoutError):
+                async with asyncio.timeout(CONSUMER_TIMEOUT), self._observer.connection() as conn:
+                    return await slot_queries.consumers(conn)
+        return frozenset()
 
     async def set_deadline(self, at: float | None) -> None:
         """See the port."""
@@ -478,14 +526,28 @@ class LocalServer:
     # --- a running standby ---------------------------------------------------------------------
 
     async def _reconfigure(
-        self, label: str, names: str, upstream: Upstream | None, *, at_once: bool = False
+        self,
+        label: str,
+        names: str,
+        upstream: Upstream | None,
+        *,
+        at_once: bool = False,
+        read_only: bool = False,
+        standbys: tuple[str, ...] = (),
     ) -> None:
         self._role = label, names, upstream
         self._side_work.end_feeding()
         if upstream is not None:
             self._observer.unopened, self._whole = None, False
         await self._files(
-            conf_files.write_role, self.config, label, names, upstream, at_once=at_once
+            conf_files.write_role,
+            self.config,
+            label,
+            names,
+            upstream,
+            at_once=at_once,
+            read_only=read_only,
+            standbys=standbys,
         )
         guard = await self._connect_guard()
         await guard.signal("HUP")
@@ -607,7 +669,9 @@ class LocalServer:
                 return
             await asyncio.sleep(POLL)
 
-    async def promote(self, term: int, names: str, standbys: tuple[str, ...] = ()) -> Promoted:
+    async def promote(
+        self, term: int, names: str, standbys: tuple[str, ...] = (), sent: int = 0
+    ) -> Promoted:
         """See the port."""
         config = self.config
         if config.watchdog is not None:
@@ -615,8 +679,9 @@ class LocalServer:
         newest = wal.newest_history(config.data_dir)
         if newest >= term:
             raise Refused(f"a history file of timeline {newest} exists: term {term} is taken")
-        await self._files(wal.ensure_history, config.data_dir, {}, below=term, owner=config.owner)
-        await self._reconfigure("", names, None, at_once=True)
+        await self._files(_fill_history_below, config, term)
+        has_consumers = await self._files(logical_slots.are_in_use, config)
+        await self._reconfigure("", names, None, at_once=True, read_only=has_consumers)
         async with self._observer.connection() as conn:
             await self._finish_replay(conn)
             match await sql.promote(conn, timeout=PROMOTE_TIMEOUT):
@@ -624,8 +689,10 @@ class LocalServer:
                     pass
                 case sql.PromotionPending():
                     raise Unavailable("postgres", "promotion has not completed")
-            await slots.pass_consumers(conn, config, self._observer.sent)
-        fork = await self._files(wal.correct_fork, config.data_dir, timeline, config.owner)
+            fork = await self._files(wal.correct_fork, config.data_dir, timeline, config.owner)
+            if has_consumers:
+                sent, self._observer.sent = max(sent, self._observer.sent), 0
+                await self._logical_slots.promoted(conn, config, fork.switch_lsn, sent)
         await slots.begin(self._observer.connection, config, standbys)
         self._observer.forget()
         # Every standby is open to clients, also one that an earlier agent started.
@@ -651,9 +718,15 @@ class LocalServer:
 
     # --- a running primary ---------------------------------------------------------------------
 
-    async def apply_names(self, names: str, checkpoint: bool, all_walsenders: bool = False) -> None:
+    async def apply_names(
+        self,
+        names: str,
+        checkpoint: bool,
+        all_walsenders: bool = False,
+        standbys: tuple[str, ...] = (),
+    ) -> None:
         """See the port."""
-        await self._reconfigure("", names, None)
+        await self._reconfigure("", names, None, standbys=standbys)
         until = time.monotonic() + 5.0
         while True:
             conn = await self._log_in(2.0)
@@ -734,19 +807,27 @@ class LocalServer:
         self._primary = primary
         async with self._observer.connection() as conn:
             of_members = slots.OfMembers(members, fed, relayed)
-            missing = await slots.keep(conn, self.config, of_members, self._files)
+            await slots.keep(conn, self.config, of_members, self._files)
             self.kept_slots = await slots.kept(conn, self.config, members)
             if self._role[2] is not None:
                 await self._idle_slots.drop(conn, self.config, set(map(self.config.slot_of, fed)))
-        await slots.create_decoding_slots(self.config, self._files, missing)
         source = self._role[2]
         if source is None:
+            await self._logical_slots.keep(self.config)
             return
-        if self.config.followed is not None:
-            leader = None if source.name == FOLLOWED else source
-            await standby_slots.keep_physical(self.config, self._files, leader)
-        elif why := await self._standby_slots.keep(self.config, primary or source):
-            self.wants_restart(why)
+        origin = self._origin() or source
+        # The upstream may be away; `why` and the alerts report that.
+        with contextlib.suppress(Unavailable):
+            try:
+                keeper = None if origin.name == FOLLOWED else origin
+                await physical_copies.keep(self.config, self._files, keeper)
+            finally:
+                if why := await self._standby_slots.keep(self.config, self._publisher(origin)):
+                    self.wants_restart(why)
+
+    def _publisher(self, upstream: Upstream) -> Upstream:
+        """The primary that has the logical slots: for a standby cluster, the other cluster's."""
+        return upstream if self.config.followed is None else self.followed()
 
     # --- data directories ----------------------------------------------------------------------
 

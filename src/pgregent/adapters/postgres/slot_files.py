@@ -1,9 +1,11 @@
 """Reads the files in which PostgreSQL keeps replication slots (ReplicationSlotOnDisk in slot.c),
-and keeps a list of the slots that agents have created."""
+and keeps the agent's own lists of slots."""
 
+import json
 import struct
 from collections.abc import Iterable
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.adapters.postgres.layout import ServerConfig
@@ -11,25 +13,99 @@ from pgregent.adapters.postgres.render import write_file
 
 MADE = "slots"
 """The file in the state directory that names the slots that agents created for the operator."""
+TRACKED = "logical-slots.json"
+"""See Tracked. Not part of MADE: an agent drops those slots once `slots` no longer lists them."""
+FAILOVER_SINCE = 17
+"""The first major version of PostgreSQL whose slots have the flags `failover` and `synced`."""
 
-_DATABASE, _RESTART_LSN = 80, 96
-"""Where the slot's database (an OID, 0 if the slot is physical) and its restart_lsn are."""
+_CHECKSUM, _CHECKED_FROM = 4, 8
+_SYNCED, _FAILOVER = 193, 194
+_FIELDS = struct.Struct("=80xII8xQ4s4xQ")
+"""database (0: physical), persistency (0: permanent), restart_lsn, invalidated, confirmed_flush."""
+
+
+@dataclass(frozen=True, slots=True)
+class Tracked:
+    """The logical slots that the primary was last known to have. Slots of these names on a standby
+    are copies; others were created there by users."""
+
+    names: frozenset[str] = frozenset()
+    timeline: int = 0
+    """The timeline on which this member had them as the primary; 0 if it was a standby."""
 
 
 def restart_lsn(state: bytes) -> int:
     """From where on the slot needs WAL."""
-    return int(struct.unpack_from("=Q", state, _RESTART_LSN)[0])
+    return int(_FIELDS.unpack_from(state)[2])
 
 
 def logical(data_dir: Path) -> frozenset[str]:
     """The names of the logical slots of a server in `data_dir`."""
-    found: set[str] = set()
-    for file in (data_dir / "pg_replslot").glob("*/state"):
-        with suppress(FileNotFoundError):  # It is being dropped.
-            state = file.read_bytes()
-            if len(state) > _RESTART_LSN and struct.unpack_from("=I", state, _DATABASE)[0]:
-                found.add(file.parent.name)
-    return frozenset(found)
+    return frozenset(_logical_states(data_dir))
+
+
+def usable(data_dir: Path) -> dict[str, int]:
+    """The permanent logical slots that are not invalidated, and their confirmed_flush_lsn as of the
+    last time that PostgreSQL saved them."""
+    found: dict[str, int] = {}
+    for name, state in _logical_states(data_dir).items():
+        _, persistency, restart, invalidated, confirmed = _FIELDS.unpack_from(state)
+        if not persistency and restart and not any(invalidated):
+            found[name] = confirmed
+    return found
+
+
+def _logical_states(data_dir: Path) -> dict[str, bytes]:
+    found: dict[str, bytes] = {}
+    with suppress(OSError):  # The data directory may be replaced just now.
+        for file in (data_dir / "pg_replslot").glob("*/state"):
+            with suppress(FileNotFoundError):  # It is being dropped.
+                state = file.read_bytes()
+                named = not file.parent.name.endswith(".tmp")
+                if named and len(state) >= _FIELDS.size and _FIELDS.unpack_from(state)[0]:
+                    found[file.parent.name] = state
+    return found
+
+
+def set_flags(config: ServerConfig) -> None:
+    """In a stopped server's tracked slots, set `failover`, so that consumers wait for the standbys
+    once this server is the primary. Clear `synced`: only PostgreSQL's own synchronization may
+    advance such a slot on a standby. Raises Refused."""
+    names = tracked(config).names | config.decoding_slots.keys()
+    if not names or config.major < FAILOVER_SINCE:
+        return
+    for name, state in _logical_states(config.data_dir).items():
+        intact = len(state) > _FAILOVER and _checksummed(state) == state
+        if name in names and intact and (state[_SYNCED] or not state[_FAILOVER]):
+            changed = _checksummed(state[:_SYNCED] + b"\0\1" + state[_FAILOVER + 1 :])
+            write_file(config.data_dir / "pg_replslot" / name / "state", changed, config.owner)
+
+
+def _checksummed(state: bytes) -> bytes:
+    """`state` with the CRC-32C of its content."""
+    crc = 0xFFFFFFFF
+    for byte in state[_CHECKED_FROM:]:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
+    return state[:_CHECKSUM] + struct.pack("=I", crc ^ 0xFFFFFFFF) + state[_CHECKED_FROM:]
+
+
+def tracked(config: ServerConfig) -> Tracked:
+    """What this member's agents have noted last."""
+    try:
+        found = json.loads((config.state_dir / TRACKED).read_bytes())
+        return Tracked(frozenset(map(str, found["names"])), int(found["timeline"]))
+    except (OSError, ValueError, KeyError, TypeError):
+        return Tracked()
+
+
+def track(config: ServerConfig, names: Iterable[str], timeline: int = 0) -> None:
+    """Note which logical slots the primary has; see Tracked. Raises Refused."""
+    now, before = Tracked(frozenset(names), timeline), tracked(config)
+    if now != before and (now.names or before.names):
+        text = json.dumps({"names": sorted(now.names), "timeline": timeline})
+        write_file(config.state_dir / TRACKED, text + "\n")
 
 
 def note_made(config: ServerConfig, names: Iterable[str]) -> None:

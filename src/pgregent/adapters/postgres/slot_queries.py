@@ -2,11 +2,12 @@
 
 from dataclasses import dataclass
 
+from psycopg.sql import SQL, Identifier
+
 from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
 from pgregent.adapters.postgres.wal import format_lsn
 
-COPIES_SLOTS = 17
-"""The first major version of PostgreSQL whose standbys copy logical slots by themselves."""
 MOST_SKIPPED = 64
 """WAL segments, at most, that a new primary leaves empty: 1 GB."""
 
@@ -19,6 +20,8 @@ class Slot:
     active: bool
     restart_lsn: int
     wal_status: str
+    has_xmin: bool = False
+    """Whether it holds back VACUUM, by the feedback of the standby that used it last."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,19 +36,25 @@ class DecodingSlot:
     failover: bool
     synced: bool
     restart_lsn: int
+    plugin: str
 
 
 async def slots(conn: sql.Connection, *, timeout: float = 1.0) -> tuple[Slot, ...]:
     """The permanent physical slots. Raises Unavailable."""
     rows = await sql.fetch(
         conn,
-        "SELECT slot_name, active, restart_lsn, wal_status FROM pg_replication_slots"
+        "SELECT slot_name, active, restart_lsn, wal_status,"
+        " coalesce(xmin, catalog_xmin) IS NOT NULL AS has_xmin FROM pg_replication_slots"
         " WHERE slot_type = 'physical' AND NOT temporary ORDER BY slot_name",
         timeout=timeout,
     )
     return tuple(
         Slot(
-            row["slot_name"], row["active"], sql.lsn_of(row["restart_lsn"]), row["wal_status"] or ""
+            row["slot_name"],
+            row["active"],
+            sql.lsn_of(row["restart_lsn"]),
+            row["wal_status"] or "",
+            row["has_xmin"],
         )
         for row in rows
     )
@@ -118,7 +127,7 @@ async def decoding_slots(conn: sql.Connection, *, timeout: float = 1.0) -> dict[
         "SELECT slot_name, database, active, confirmed_flush_lsn, wal_status = 'lost' AS lost,"
         " coalesce((to_jsonb(s) ->> 'conflicting')::bool, false) AS conflicting,"
         " coalesce((to_jsonb(s) ->> 'failover')::bool, false) AS failover,"
-        " coalesce((to_jsonb(s) ->> 'synced')::bool, false) AS synced, restart_lsn"
+        " coalesce((to_jsonb(s) ->> 'synced')::bool, false) AS synced, restart_lsn, plugin"
         " FROM pg_replication_slots s WHERE slot_type = 'logical' AND NOT temporary",
         timeout=timeout,
     )
@@ -132,6 +141,7 @@ async def decoding_slots(conn: sql.Connection, *, timeout: float = 1.0) -> dict[
             row["failover"],
             row["synced"],
             sql.lsn_of(row["restart_lsn"]),
+            row["plugin"],
         )
         for row in rows
     }
@@ -144,20 +154,35 @@ async def decodes(conn: sql.Connection, *, timeout: float = 1.0) -> bool:
     return bool((await sql.fetch(conn, query, timeout=timeout))[0]["decodes"])
 
 
-async def log_running_transactions(conn: sql.Connection, *, timeout: float = 1.0) -> None:
-    """Have a primary of PostgreSQL 16 or newer write its running transactions into WAL, as it does
-    every 15 s. Raises Refused, Unavailable."""
-    await sql.fetch(conn, "SELECT pg_log_standby_snapshot()", timeout=timeout)
+async def consumers(conn: sql.Connection, *, timeout: float = 1.0) -> frozenset[int]:
+    """The pids of the processes that read from logical slots. Raises Unavailable."""
+    query = "SELECT active_pid FROM pg_replication_slots WHERE slot_type = 'logical' AND active"
+    return frozenset(row["active_pid"] for row in await sql.fetch(conn, query, timeout=timeout))
+
+
+async def disconnect_consumer(conn: sql.Connection, name: str, *, timeout: float = 5.0) -> None:
+    """End the walsender that uses the slot `name`, and wait for that. Raises Unavailable."""
+    query = SQL(
+        "SELECT pg_terminate_backend(active_pid, 2000) FROM pg_replication_slots s"
+        " JOIN pg_stat_replication r ON r.pid = s.active_pid WHERE slot_name = {}"
+    )
+    await sql.fetch(conn, query.format(name), timeout=timeout)
+
+
+async def set_failover(conn: sql.Connection, name: str, *, timeout: float = 2.0) -> None:
+    """Set the flag `failover` of an idle slot, on a replication connection to its database. Raises
+    Refused, Unavailable."""
+    command = SQL("ALTER_REPLICATION_SLOT {} (FAILOVER true)").format(Identifier(name))
+    await sql.fetch(conn, command, timeout=timeout)
 
 
 async def create_decoding_slot(
     conn: sql.Connection, name: str, plugin: str, *, timeout: float = 10.0
 ) -> None:
-    """Create a logical slot in the database of `conn`. From PostgreSQL 17 on, standbys that run
-    with sync_replication_slots copy it. Waits for transactions that write now to end. Raises
-    Refused, Unavailable."""
-    native = conn.info.server_version // 10000 >= COPIES_SLOTS
-    options = ", false, false, true" if native else ""
+    """Create a logical slot in the database of `conn`. Waits for transactions that write now to
+    end. Raises Refused, Unavailable."""
+    has_failover = conn.info.server_version // 10000 >= FAILOVER_SINCE
+    options = ", false, false, true" if has_failover else ""
     query = f"SELECT pg_create_logical_replication_slot(%s::name, %s::name{options})"
     await sql.fetch(conn, query, (name, plugin), timeout=timeout)
 
@@ -167,6 +192,37 @@ async def advance(conn: sql.Connection, name: str, lsn: int, *, timeout: float =
     moved through its own database. Raises Refused, Unavailable."""
     query = "SELECT pg_replication_slot_advance(%s::name, %s::pg_lsn)"
     await sql.fetch(conn, query, (name, format_lsn(lsn)), timeout=timeout)
+
+
+async def advance_copy(conn: sql.Connection, name: str, lsn: int, *, timeout: float = 60.0) -> None:
+    """As `advance`, but not once this server is promoted: then the slot is its consumer's."""
+    query = "SELECT pg_replication_slot_advance(%s::name, %s::pg_lsn) WHERE pg_is_in_recovery()"
+    await sql.fetch(conn, query, (name, format_lsn(lsn)), timeout=timeout)
+
+
+async def drop_copy(conn: sql.Connection, name: str, *, timeout: float = 1.0) -> None:
+    """As `drop_slot`, but not once this server is promoted."""
+    query = (
+        "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"
+        " WHERE slot_name = %s AND pg_is_in_recovery()"
+    )
+    await sql.fetch(conn, query, (name,), timeout=timeout)
+
+
+async def move_idle(conn: sql.Connection, slot: Slot, lsn: int) -> None:
+    """Advance an idle physical slot whose consumer has come to `lsn` at another server. Only a new
+    slot gives up the xmin of that consumer's last feedback. A new one keeps WAL from the last
+    checkpoint on, so the slot is replaced once the consumer is past that. Raises Refused,
+    Unavailable."""
+    if not 0 < slot.restart_lsn < lsn:
+        return
+    if slot.has_xmin:
+        rows = await sql.fetch(conn, "SELECT redo_lsn FROM pg_control_checkpoint()", timeout=1.0)
+        if sql.lsn_of(rows[0]["redo_lsn"]) <= lsn:
+            await drop_slot(conn, slot.name)
+            await create_slot(conn, slot.name)
+            return
+    await advance(conn, slot.name, lsn)
 
 
 async def hold(conn: sql.Connection, name: str, *, timeout: float = 5.0) -> int | None:
@@ -231,13 +287,16 @@ async def take_turn(conn: sql.Connection, *, timeout: float = 5.0) -> bool:
     return bool(rows[0]["got"])
 
 
-async def skip_wal(conn: sql.Connection, beyond: int, *, timeout: float = 5.0) -> None:
+async def skip_wal(conn: sql.Connection, beyond: int, *, timeout: float = 5.0) -> int:
     """Leave WAL segments empty until the next record comes after `beyond`, at least one whole
-    segment and at most MOST_SKIPPED. Raises Refused, Unavailable."""
+    segment and at most MOST_SKIPPED. Returns where WAL goes on. Raises Refused, Unavailable."""
+    reached = 0
     for number in range(MOST_SKIPPED):
         # PostgreSQL switches only if something was written since the last switch.
         query = "SELECT pg_logical_emit_message(false, 'pgregent', 'skip'), pg_switch_wal()"
         await sql.fetch(conn, query, timeout=timeout)
         rows = await sql.fetch(conn, "SELECT pg_current_wal_insert_lsn() AS lsn", timeout=timeout)
-        if number and sql.lsn_of(rows[0]["lsn"]) >= beyond:
-            return
+        reached = sql.lsn_of(rows[0]["lsn"])
+        if number and reached >= beyond:
+            break
+    return reached

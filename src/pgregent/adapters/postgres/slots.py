@@ -1,4 +1,4 @@
-"""Keeps the members' and the operator's replication slots on a primary, and drops the members' on a
+"""Keeps the members' and the operator's physical slots on a primary, and drops the members' on a
 standby."""
 
 import logging
@@ -8,8 +8,7 @@ from dataclasses import dataclass, field
 
 from pgregent.adapters.postgres import slot_files, slot_queries, sql, wal
 from pgregent.adapters.postgres.copies import Files
-from pgregent.adapters.postgres.layout import ARCHIVE_SLOT, DecodingSlot, ServerConfig
-from pgregent.adapters.postgres.wal import SEGMENT_SIZE
+from pgregent.adapters.postgres.layout import ARCHIVE_SLOT, ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import KeptSlots
 
@@ -34,20 +33,6 @@ async def begin(
         log.warning("cannot create the slots of %s: %s", ", ".join(standbys), error)
 
 
-async def pass_consumers(conn: sql.Connection, config: ServerConfig, sent: int) -> None:
-    """Have a new primary go on beyond whatever the old one has sent to consumers of logical slots,
-    whose log was last heard to go up to `sent`.
-
-    The old primary sends them a commit before a standby confirms it. If that commit is lost, its
-    consumer asks the new primary for what follows the commit's LSN, and would miss all commits that
-    get a lower one."""
-    if config.decoding_slots:
-        try:
-            await slot_queries.skip_wal(conn, sent + SEGMENT_SIZE)
-        except (Refused, Unavailable) as error:
-            log.warning("consumers of logical slots may miss commits: %s", error)
-
-
 @dataclass(frozen=True, slots=True)
 class OfMembers:
     """See ports.postgres.PostgresServer.keep_slots."""
@@ -57,11 +42,9 @@ class OfMembers:
     relayed: Mapping[str, int] = field(default_factory=dict[str, int])
 
 
-async def keep(
-    conn: sql.Connection, config: ServerConfig, told: OfMembers, files: Files
-) -> frozenset[str]:
-    """Do what ports.postgres.PostgresServer.keep_slots says, but for the operator's logical slots:
-    returns those that a primary lacks. Raises Refused, Unavailable."""
+async def keep(conn: sql.Connection, config: ServerConfig, told: OfMembers, files: Files) -> None:
+    """Do what ports.postgres.PostgresServer.keep_slots says for physical slots. Raises Refused,
+    Unavailable."""
     await _drop_unwanted(conn, config, files)
     relayed = {config.slot_of(member): lsn for member, lsn in told.relayed.items()}
     of_members, fed = set(map(config.slot_of, told.members)), set(map(config.slot_of, told.fed))
@@ -75,8 +58,8 @@ async def keep(
             await slot_queries.drop_slot(conn, name)
         for name in sorted(fed - set(have)) if config.use_slots else ():
             await slot_queries.create_slot(conn, name)
-        await _advance(conn, relayed, {n: have[n].restart_lsn for n in idle & fed})
-        return frozenset()
+        await _advance(conn, relayed, {n: have[n] for n in idle & fed})
+        return
     if not have.keys() - config.permanent_slots - {ARCHIVE_SLOT} and status.timeline in await files(
         wal.history_files, config.data_dir
     ):
@@ -88,12 +71,7 @@ async def keep(
         await slot_queries.drop_slot(conn, name)
     for name in sorted((wanted - set(have)) | lost):
         await slot_queries.create_slot(conn, name)
-    await _advance(conn, relayed, {n: have[n].restart_lsn for n in idle & wanted - lost})
-    if not config.decoding_slots or not await slot_queries.decodes(conn):
-        return frozenset()  # wal_level may wait for a restart.
-    return frozenset(
-        config.decoding_slots.keys() - (await slot_queries.decoding_slots(conn)).keys()
-    )
+    await _advance(conn, relayed, {n: have[n] for n in idle & wanted - lost})
 
 
 async def kept(conn: sql.Connection, config: ServerConfig, members: tuple[str, ...]) -> KeptSlots:
@@ -108,42 +86,11 @@ async def kept(conn: sql.Connection, config: ServerConfig, members: tuple[str, .
 
 
 async def _advance(
-    conn: sql.Connection, relayed: Mapping[str, int], idle: Mapping[str, int]
+    conn: sql.Connection, relayed: Mapping[str, int], idle: Mapping[str, slot_queries.Slot]
 ) -> None:
-    """Keep no more WAL for members that may stream from elsewhere than they need next. `idle` are
-    slots that are not in use, and from where on each keeps WAL."""
-    for slot, position in relayed.items():
-        if 0 < idle.get(slot, position) < position:
-            await slot_queries.advance(conn, slot, position)
-
-
-async def create_decoding_slots(
-    config: ServerConfig, files: Files, missing: frozenset[str]
-) -> None:
-    """Create logical slots. That waits for transactions that write, so nothing else may wait for
-    this. What fails is logged, and `keep` names it again."""
-    if missing:
-        await files(slot_files.note_made, config, missing)
-    for name in sorted(missing):
-        try:
-            await _create_decoding_slot(config, name, config.decoding_slots[name])
-            log.warning(
-                "the logical slot %s is new: a consumer that used an earlier slot of this name "
-                "misses what was committed before now",
-                name,
-            )
-        except (Refused, Unavailable) as error:
-            log.warning("cannot create the logical slot %s: %s", name, error)
-
-
-async def _create_decoding_slot(config: ServerConfig, name: str, slot: DecodingSlot) -> None:
-    conn = await sql.connect(
-        config.local, config.superuser, timeout=2.0, dbname=slot.database, superuser=True
-    )
-    try:
-        await slot_queries.create_decoding_slot(conn, name, slot.plugin)
-    finally:
-        await sql.close(conn)
+    """Keep no more WAL for members that may stream from elsewhere than they need next."""
+    for name in relayed.keys() & idle.keys():
+        await slot_queries.move_idle(conn, idle[name], relayed[name])
 
 
 async def _drop_unwanted(conn: sql.Connection, config: ServerConfig, files: Files) -> None:
@@ -152,7 +99,7 @@ async def _drop_unwanted(conn: sql.Connection, config: ServerConfig, files: File
     drop."""
     left = await files(slot_files.made, config)
     for name in sorted(left - config.decoding_slots.keys() - config.permanent_slots):
-        # PostgreSQL drops the copies that it has made on a standby, and lets nobody else do that.
+        # A standby refuses to drop a copy that PostgreSQL's own synchronization has made.
         with suppress(Refused):
             if await slot_queries.drop_idle(conn, name):
                 left -= {name}

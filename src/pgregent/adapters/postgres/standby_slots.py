@@ -1,14 +1,17 @@
-"""Keeps copies of the primary's permanent slots on a standby. After a failover, whoever reads WAL
-through such a slot goes on at the new primary, and misses nothing.
+"""Keeps copies of the primary's logical slots on a standby, so that consumers can go on at the next
+primary. Before a start, the agent puts a slot's file into the data directory; later it advances the
+copy.
 
-From PostgreSQL 17 on, a standby copies logical slots by itself. An older one cannot create a copy
-while it runs, so the agent puts the slot's file into the data directory before a start.
+PostgreSQL's own synchronization (17 and newer) would not do: it leaves out slots without the flag
+`failover`, keeps a copy only once the consumer has read on, and does not work on a cascading
+standby.
 """
 
 import asyncio
 import logging
 import os
 import time
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,24 +19,26 @@ from pathlib import Path
 from pgregent.adapters.postgres import restored, slot_files, slot_queries, sql, wal
 from pgregent.adapters.postgres.copies import Files
 from pgregent.adapters.postgres.layout import ServerConfig
+from pgregent.adapters.postgres.logical_slots import are_in_use, following, listed, log_in
 from pgregent.adapters.postgres.render import fsync_dir, refusal, write_file
-from pgregent.adapters.postgres.slot_queries import COPIES_SLOTS
+from pgregent.adapters.postgres.slot_queries import DecodingSlot
 from pgregent.adapters.postgres.wal import SEGMENT_SIZE
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.errors import Bug, Refused, Unavailable
+from pgregent.core.types import SLOT_MISSING, Problem
 from pgregent.ports.postgres import Upstream
 
 MOST_SEGMENTS = 64
 """WAL segments, at most, that are fetched for one slot: 1 GB."""
-ASK_AGAIN = 600.0
-"""Seconds between two restarts for the same slot, if the first one did not help."""
+RESTART_AFTER, RESTART_AFTER_MAX = 20.0, 600.0
+"""Seconds between two restarts for the same slot; doubled after each that did not help."""
+ADVANCE_STEP = 16 * SEGMENT_SIZE
+"""Bytes of WAL that one query reads to advance a copy."""
 HELD_FOR = 60.0
 """Seconds, at most, for which a new copy's WAL and catalogs are held at the primary. The standby's
 feedback, which takes over from that, comes as soon as the standby streams."""
 INSTALL_WITHIN = 10.0
 """Seconds: an election may need this standby's vote."""
 POLL = 0.2
-HASTEN_FOR, HASTEN_EVERY = 20.0, 2.0
-"""Seconds. PostgreSQL logs each reload."""
 
 log = logging.getLogger("pgregent")
 
@@ -57,91 +62,137 @@ class StandbySlots:
     def __init__(self, files: Files) -> None:
         self._files = files
         self._one = asyncio.Lock()
-        self._asked: dict[str, float] = {}
-        self._hastened = frozenset[str]()
-        """The slots that are still missing after the agent has hastened their copies."""
+        self._restarts: dict[str, tuple[float, float]] = {}
+        """For each slot, when a restart was last asked for, and the seconds until the next one."""
+        self._why_missing: dict[str, str] = {}
+        self._unlisted = frozenset[str]()
+        """The other cluster's slots that this standby cluster does not copy."""
         self._turn: sql.Connection | None = None
         """A session at the primary: while it lasts, no other standby restarts for a slot."""
         self._holding: asyncio.Task[None] | None = None
-        self._whole = False
-        """Whether all logical slots of the primary have been seen here since the last start."""
 
-    def lack(self, config: ServerConfig) -> bool:
-        """Whether consumers of logical slots might miss commits if this standby were promoted."""
-        return bool(config.decoding_slots) and not self._whole
+    def status(self, config: ServerConfig, end: int) -> tuple[tuple[str, ...], tuple[Problem, ...]]:
+        """The usable copies of a standby whose WAL ends at `end`, and a problem if consumers would
+        miss changes after its promotion. Blocks."""
+        wanted = slot_files.tracked(config).names
+        there = slot_files.usable(config.data_dir) if wanted else {}
+        have = {name for name in wanted & there.keys() if there[name] <= end or not end}
+        lacks = (wanted - have) | self._unlisted
+        if not lacks or config.nostream:
+            return tuple(sorted(have)), ()
+        reasons = [f"; {name}: {why}" for name, why in self._why_missing.items() if name in lacks]
+        if self._unlisted:
+            reasons.append("; list them under `slots` or `ignore_slots` of this standby cluster")
+        text = (
+            f"no copy of the logical slots {listed(lacks)}: their consumers would miss changes if "
+            f"this member became the primary{''.join(reasons)}"
+        )
+        return tuple(sorted(have)), (Problem(SLOT_MISSING, text),)
 
     async def keep(self, config: ServerConfig, source: Upstream) -> str:
-        """Create the copies that are missing, and move the others forward to where the primary's
-        slots are. Returns why the server has to be started again; mostly empty. Raises Refused,
+        """Advance the copies to where the slots of the primary `source` are, and drop those that
+        are of no use. Returns why the server has to be restarted; mostly empty. Raises Refused,
         Unavailable."""
-        wanted = config.permanent_slots | config.decoding_slots.keys()
         if self._one.locked():
             return ""  # A slot may have far to go.
         async with self._one:
             await self._end_turn()
-            if not wanted:
+            if not await self._has_work(config, source):
                 return ""
-            await self._files(slot_files.note_made, config, wanted)
-            own = await _log_in(config)
-            try:
-                oldest = min(await self._files(wal.newest_segments, config.data_dir), default=0)
-                async with restored.visit(config, source) as primary:
-                    await _copy_physical(own, primary.conn, config, primary.name)
-                    missing = await _keep_decoding(own, primary.conn, config, oldest)
-                    self._whole = not missing
-                    if config.major >= COPIES_SLOTS:
-                        await self._hasten(own, primary.conn, missing)
-                        return ""
-            finally:
-                await sql.close(own)
-            return await self._why_restart(config, source, missing)
+            before = await self._files(slot_files.tracked, config)
+            if before.timeline and not source.host:
+                newest = await self._files(wal.newest_history, config.data_dir)
+                if newest <= before.timeline:
+                    return ""  # A demoted site keeps its slots until the other one is promoted.
+            wanted = await self._wanted(config, source, before.names)
+            missing = await self._keep_copies(config, wanted, before.names)
+            # Without a host, the slots of the configuration are wanted but cannot be copied.
+            names = wanted.keys() if source.host else config.decoding_slots.keys()
+            await self._files(slot_files.track, config, names)
+            await self._files(slot_files.note_made, config, names & config.decoding_slots.keys())
+            # A slot that is used for a few seconds is not worth a restart.
+            due = missing & (before.names | config.decoding_slots.keys())
+            return await self._why_restart(config, source, [wanted[n] for n in sorted(due)])
 
-    async def _hasten(
-        self, own: sql.Connection, primary: sql.Connection, missing: frozenset[str]
-    ) -> None:
-        """Have PostgreSQL copy the slots soon. It could take half a minute to look for new ones,
-        and keeps a copy only once the primary has logged its running transactions again and a
-        consumer has moved the slot. If nobody reads from a slot, this gives up."""
-        until = time.monotonic() + HASTEN_FOR
-        while missing - self._hastened and time.monotonic() < until:
-            with suppress(Refused):  # The role may lack the right: then it takes longer.
-                await slot_queries.log_running_transactions(primary)
-            await sql.reload(own)
-            await asyncio.sleep(HASTEN_EVERY)
-            missing -= (await slot_queries.decoding_slots(own)).keys()
-        self._hastened = missing
+    async def _has_work(self, config: ServerConfig, source: Upstream) -> bool:
+        may_have = source.has_logical_slots or (config.followed is not None and config.decodes)
+        return may_have or await self._files(are_in_use, config)
+
+    async def _wanted(
+        self, config: ServerConfig, source: Upstream, before: frozenset[str]
+    ) -> dict[str, DecodingSlot]:
+        """The slots at `source` that this member is to have copies of. Copies need
+        hot_standby_feedback, which holds back VACUUM at the primary. So a nostream standby can have
+        none, and another site copies only what it lists or has had."""
+        self._unlisted = frozenset[str]()
+        if not source.host:
+            self._why_missing = dict.fromkeys(config.decoding_slots, "standby_cluster has no host")
+        if config.nostream or not source.host:
+            return {}
+        async with restored.visit(config, source) as primary:
+            there = following(config, await slot_queries.decoding_slots(primary.conn))
+        if config.followed is not None:
+            self._unlisted = frozenset(there.keys() - config.decoding_slots.keys() - before)
+        return {name: slot for name, slot in there.items() if name not in self._unlisted}
+
+    async def _keep_copies(
+        self, config: ServerConfig, wanted: Mapping[str, DecodingSlot], before: frozenset[str]
+    ) -> frozenset[str]:
+        """Returns the slots that take a restart: those without a copy, and those that PostgreSQL's
+        own synchronization has made."""
+        oldest = min(await self._files(wal.newest_segments, config.data_dir), default=0)
+        missing, own = set(wanted), await log_in(config)
+        try:
+            status = await sql.observe(own)
+            if not status.in_recovery:
+                raise Unavailable("postgres", "it has been promoted")
+            for name, copy in (await slot_queries.decoding_slots(own)).items():
+                original = wanted.get(name)
+                if copy.synced or (original is None and name not in before):
+                    continue
+                if copy.active:
+                    missing.discard(name)
+                elif original is not None and await _advance(config, copy, original, oldest):
+                    missing.discard(name)
+                    self._restarts.pop(name, None)
+                    self._why_missing.pop(name, None)
+                else:
+                    await slot_queries.drop_copy(own, name)
+        finally:
+            await sql.close(own)
+        return frozenset(missing)
 
     async def _why_restart(
-        self, config: ServerConfig, source: Upstream, missing: frozenset[str]
+        self, config: ServerConfig, source: Upstream, missing: list[DecodingSlot]
     ) -> str:
-        new = await self._copyable(config, source, missing)
+        new = [slot.name for slot in missing if await self._is_copyable(config, source, slot)]
         if not new:
             return ""
         turn = await sql.connect(sql.Server(source.host, source.port), config.visitor, timeout=5.0)
         if not await slot_queries.take_turn(turn):
             await sql.close(turn)
-            for name in new:
-                del self._asked[name]
             return ""
         self._turn = turn
+        for name in new:
+            _, waited = self._restarts.get(name, (0.0, RESTART_AFTER / 2))
+            self._restarts[name] = time.monotonic(), min(2 * waited, RESTART_AFTER_MAX)
         return f"its PostgreSQL needs a restart for copies of the logical slots {', '.join(new)}"
 
-    async def _copyable(
-        self, config: ServerConfig, source: Upstream, missing: frozenset[str]
-    ) -> list[str]:
-        """Those that can be copied, and that no restart was asked for lately."""
-        now, found = time.monotonic(), list[str]()
-        for name in sorted(missing):
-            if now - self._asked.get(name, -ASK_AGAIN) < ASK_AGAIN:
-                continue
-            self._asked[name] = now
-            try:
-                if (original := await self._find(config, source, name)) is not None:
-                    await sql.close(original.holder)
-                    found.append(name)
-            except (Refused, Unavailable) as error:
-                log.warning("cannot copy the logical slot %s: %s", name, error)
-        return found
+    async def _is_copyable(
+        self, config: ServerConfig, source: Upstream, slot: DecodingSlot
+    ) -> bool:
+        """Whether a restart would bring a copy, and none was asked for lately."""
+        asked_at, wait = self._restarts.get(slot.name, (float("-inf"), 0.0))
+        if time.monotonic() < asked_at + wait:
+            return False
+        try:
+            original = await self._find(config, source, slot)
+        except Refused as error:
+            self._why_missing[slot.name] = str(error)
+            return False
+        if original is not None:
+            await sql.close(original.holder)
+        return original is not None
 
     async def _end_turn(self) -> None:
         if self._turn is not None:
@@ -151,8 +202,7 @@ class StandbySlots:
     async def install(self, config: ServerConfig, source: Upstream) -> None:
         """Give the stopped server the logical slots of `source` that it lacks. What fails is
         logged: a standby is worth more than its slots."""
-        self._whole = False
-        if not config.decoding_slots or config.major >= COPIES_SLOTS:
+        if not source.host or config.nostream or not await self._has_work(config, source):
             return
         held: list[sql.Connection] = []
         try:
@@ -160,6 +210,8 @@ class StandbySlots:
                 await self._install_missing(config, source, held)
         except TimeoutError:
             log.warning("not all logical slots were copied within %g s", INSTALL_WITHIN)
+        except (Refused, Unavailable) as error:
+            log.warning("cannot copy the logical slots: %s", error)
         except BaseException:
             for conn in held:
                 await sql.close(conn)
@@ -171,24 +223,28 @@ class StandbySlots:
     async def _install_missing(
         self, config: ServerConfig, source: Upstream, held: list[sql.Connection]
     ) -> None:
-        for name in sorted(config.decoding_slots):
+        before = (await self._files(slot_files.tracked, config)).names
+        if not before:  # A new member expects the slots of the configuration until it knows better.
+            await self._files(slot_files.track, config, config.decoding_slots)
+        wanted = await self._wanted(config, source, before)
+        await self._files(slot_files.track, config, before | wanted.keys())
+        for name, slot in sorted(wanted.items()):
             if (_home(config) / name / "state").exists():
                 continue
             try:
-                if (original := await self._find(config, source, name)) is not None:
+                if (original := await self._find(config, source, slot)) is not None:
                     held.append(original.holder)
                     await self._install(config, source, original)
             except (Refused, Unavailable) as error:
                 log.warning("cannot copy the logical slot %s: %s", name, error)
 
-    async def _find(self, config: ServerConfig, source: Upstream, name: str) -> _Original | None:
+    async def _find(
+        self, config: ServerConfig, source: Upstream, slot: DecodingSlot
+    ) -> _Original | None:
         """The slot at `source`; None if there is none. Raises Refused if it cannot be copied,
         Unavailable."""
-        server, database = (
-            sql.Server(source.host, source.port),
-            config.decoding_slots[name].database,
-        )
-        holder = await sql.connect(server, config.visitor, timeout=2.0, dbname=database)
+        server, name = sql.Server(source.host, source.port), slot.name
+        holder = await sql.connect(server, config.visitor, timeout=2.0, dbname=slot.database)
         try:
             since = await slot_queries.hold(holder, name)
             if since is None:
@@ -200,8 +256,11 @@ class StandbySlots:
                 start = slot_files.restart_lsn(state)
                 snapshot = await slot_queries.read_snapshot(primary.conn, start)
             original = _Original(name, state, snapshot, since // SEGMENT_SIZE, holder)
-            if (lacking := len(await self._lacking(config, original))) > MOST_SEGMENTS:
-                raise Refused(f"it needs {lacking} WAL segments that only {source.name} has")
+            if len(await self._lacking(config, original)) > MOST_SEGMENTS:
+                raise Refused(
+                    f"it needs more than {MOST_SEGMENTS} WAL segments that only {source.name} has: "
+                    "let its consumer catch up"
+                )
         except BaseException:
             await sql.close(holder)
             raise
@@ -222,7 +281,8 @@ class StandbySlots:
                 path = config.data_dir / "pg_wal" / "RECOVERYXLOG"
                 await self._files(write_file, path, content, config.owner)
                 await self._files(restored.place, config, path, file, primary)
-        await self._files(slot_files.note_made, config, [original.name])
+        if original.name in config.decoding_slots:
+            await self._files(slot_files.note_made, config, [original.name])
         await self._files(_write_state, config, original)
 
     async def _let_go(self) -> None:
@@ -237,81 +297,28 @@ class StandbySlots:
         await self._end_turn()
 
 
-async def keep_physical(config: ServerConfig, files: Files, leader: Upstream | None) -> None:
-    """Keep the permanent physical slots on a member of a standby cluster: on its leader (None), or
-    copies of those that `leader` has. Raises Refused, Unavailable."""
-    if not config.permanent_slots:
-        return
-    await files(slot_files.note_made, config, config.permanent_slots)
-    own = await _log_in(config)
+async def _advance(
+    config: ServerConfig, copy: DecodingSlot, original: DecodingSlot, oldest: int
+) -> bool:
+    """Advance a copy as far as its original, or as this standby has replayed. False if the copy is
+    of no use. `oldest` is the number of this standby's oldest WAL segment. Raises Unavailable."""
+    # Patroni copies a slot without its WAL, and PostgreSQL does not call such a copy lost.
+    lost = copy.lost or copy.restart_lsn // SEGMENT_SIZE < oldest
+    if lost or (copy.database, copy.plugin) != (original.database, original.plugin):
+        return False
+    if original.confirmed_lsn <= copy.confirmed_lsn:
+        return True
+    conn = await log_in(config, copy.database)
     try:
-        if leader is None:
-            have = {slot.name for slot in await slot_queries.slots(own)}
-            for name in sorted(config.permanent_slots - have):
-                await slot_queries.create_slot(own, name)
-            return
-        address = sql.Server(leader.host, leader.port)
-        there = await sql.connect(address, config.visitor, timeout=5.0)
-        try:
-            await _copy_physical(own, there, config, leader.name)
-        finally:
-            await sql.close(there)
-    finally:
-        await sql.close(own)
-
-
-async def _log_in(config: ServerConfig, database: str = "") -> sql.Connection:
-    return await sql.connect(
-        config.local, config.superuser, timeout=2.0, dbname=database, superuser=True
-    )
-
-
-async def _copy_physical(
-    own: sql.Connection, primary: sql.Connection, config: ServerConfig, source: str
-) -> None:
-    """`source` is the name of the member that `primary` leads to. It has no slot of its own name,
-    and a copy from its time as a standby would never move on."""
-    there = {s.name: s for s in await slot_queries.slots(primary)}
-    here = {s.name: s for s in await slot_queries.slots(own)}
-    if (left := config.slot_of(source)) in config.permanent_slots & here.keys() - there.keys():
-        await slot_queries.drop_idle(own, left)
-    for name in sorted(config.permanent_slots & there.keys()):
-        if name not in here:
-            await slot_queries.create_slot(own, name)
-        elif there[name].restart_lsn > here[name].restart_lsn > 0:
-            await slot_queries.advance(own, name, there[name].restart_lsn)
-
-
-async def _keep_decoding(
-    own: sql.Connection, primary: sql.Connection, config: ServerConfig, oldest: int
-) -> frozenset[str]:
-    """Look after the logical slots; returns those that are not here yet. `oldest` is the number of
-    this standby's oldest WAL segment."""
-    there = await slot_queries.decoding_slots(primary)
-    here = await slot_queries.decoding_slots(own)
-    native = config.major >= COPIES_SLOTS
-    for name, slot in [*here.items()]:
-        # A former primary's failover slot keeps PostgreSQL from copying the new primary's.
-        left = slot.failover and not slot.synced
-        # Patroni copies a slot without its WAL, and PostgreSQL does not call such a copy lost.
-        lost = slot.lost or slot.restart_lsn // SEGMENT_SIZE < oldest
-        useless = left if native else lost and name in config.decoding_slots
-        if useless and not slot.active:
-            await slot_queries.drop_slot(own, name)
-            del here[name]
-    wanted = config.decoding_slots.keys() & there.keys()
-    for name in sorted(wanted & here.keys()) if not native else ():
-        if there[name].confirmed_lsn > here[name].confirmed_lsn:
-            await _advance_in(config, here[name].database, name, there[name].confirmed_lsn)
-    return frozenset(wanted - here.keys())
-
-
-async def _advance_in(config: ServerConfig, database: str, name: str, lsn: int) -> None:
-    conn = await _log_in(config, database)
-    try:
-        await slot_queries.advance(conn, name, lsn)
+        end = min(original.confirmed_lsn, (await sql.observe(conn)).replay_lsn)
+        for start in range(copy.confirmed_lsn, end, ADVANCE_STEP):
+            await slot_queries.advance_copy(conn, copy.name, min(start + ADVANCE_STEP, end))
+    except Bug as error:  # PostgreSQL finds no valid record where the copy begins.
+        log.warning("the copy of the logical slot %s is damaged: %s", copy.name, error)
+        return False
     finally:
         await sql.close(conn)
+    return True
 
 
 async def _hold(config: ServerConfig, held: list[sql.Connection]) -> None:
