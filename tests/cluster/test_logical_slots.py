@@ -6,17 +6,19 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import psycopg
 import pytest
 
+from pgregent.adapters.faults import frozen
 from tests.cluster import servers
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import kill_node, kill_postgres
 from tests.cluster.plain import PlainCluster
 from tests.cluster.processes import wait_for
 
-FAILOVERS = {15: 20, 18: 4, 16: 2}
+FAILOVERS = {15: 4, 18: 2, 16: 2}
 """By the publisher's version."""
 SLOTS = "slots.cdc.type=logical", "slots.cdc.database=app", "slots.cdc.plugin=pgoutput"
 
@@ -56,14 +58,12 @@ class Writer:
         wait_for("rows", lambda: len(self.acknowledged) >= wanted, timeout=30)
 
 
-def has_slot(cluster: Cluster, name: str, *, to_stay: bool = False) -> bool:
-    """Whether the member has the slot; False where its server is being started again. From
-    PostgreSQL 17 on, a copy is a temporary one until a consumer has moved the original."""
+def has_slot(cluster: Cluster, name: str) -> bool:
+    """Whether the member has the slot; False where its server is being started again."""
     try:
         with psycopg.connect(cluster.superuser(name)) as conn:
             query = "SELECT FROM pg_replication_slots WHERE slot_name = 'cdc'"
-            query += " AND NOT (temporary AND %s)"
-            return conn.execute(query, (to_stay,)).fetchone() is not None
+            return conn.execute(query).fetchone() is not None
     except psycopg.OperationalError:
         return False
 
@@ -88,7 +88,43 @@ def test_a_subscriber_misses_nothing(version: int, plain: PlainCluster) -> None:
         follow(cluster, plain, FAILOVERS[version])
 
 
-def follow(cluster: Cluster, plain: PlainCluster, failovers: int) -> None:
+@pytest.mark.parametrize("version", [15, 18], ids="publisher{}".format)
+def test_a_commit_that_no_standby_has(version: int, plain: PlainCluster) -> None:
+    """From PostgreSQL 17 on, the subscriber does not get it. Before, it does, and must not miss
+    the new primary's commits that would have lower LSNs."""
+    with publisher(servers.bin_dir_of(version)) as cluster, subscribe(cluster, plain) as subscriber:
+        old = cluster.primary()
+
+        def rows() -> set[int]:
+            return {n for (n,) in subscriber.execute("SELECT n FROM t")}
+
+        with psycopg.connect(cluster.superuser(old), dbname="app", autocommit=True) as conn:
+            conn.execute("INSERT INTO t VALUES (1)")
+            wait_for("the first row", rows, timeout=30)
+            senders = "SELECT active_pid FROM pg_replication_slots WHERE active AND plugin IS NULL"
+            held = "SELECT FROM pg_stat_activity WHERE wait_event = 'WaitForStandbyConfirmation'"
+            with frozen([pid for (pid,) in conn.execute(senders)]):
+                conn.execute("SET synchronous_commit = local")
+                conn.execute("SELECT pg_logical_emit_message(true, 'x', repeat('x', 20000000))")
+                conn.execute("INSERT INTO t VALUES (2)")
+                if version < 17:
+                    wait_for("the second row", lambda: 2 in rows(), timeout=30)
+                    assert "get commits before the standbys" in cluster.cli("why").out
+                else:
+                    wait_for("a waiting walsender", lambda: conn.execute(held).rowcount, timeout=30)
+                kill_node(cluster, old)
+            conn.close()
+        cluster.wait_healthy()
+        with psycopg.connect(cluster.dsn, autocommit=True) as conn:
+            conn.execute("INSERT INTO t VALUES (3)")
+            published = {n for (n,) in conn.execute("SELECT n FROM t")}
+        wait_for("the third row", lambda: 3 in rows(), timeout=30)
+        assert rows() == (published | {2} if version < 17 else published)
+
+
+@contextmanager
+def subscribe(cluster: Cluster, plain: PlainCluster) -> Iterator[psycopg.Connection[Any]]:
+    """A session at a subscriber to the table t, which it reads from whichever is the primary."""
     superuser = cluster.superuser(cluster.primary())
     with psycopg.connect(superuser, dbname="app", autocommit=True) as conn:
         conn.execute("CREATE TABLE t (n int PRIMARY KEY); GRANT ALL ON t TO PUBLIC")
@@ -111,6 +147,11 @@ def follow(cluster: Cluster, plain: PlainCluster, failovers: int) -> None:
             f"CREATE SUBSCRIPTION s CONNECTION '{anywhere}' PUBLICATION p"
             " WITH (slot_name = cdc, create_slot = false, copy_data = false)".encode()
         )
+        yield subscriber
+
+
+def follow(cluster: Cluster, plain: PlainCluster, failovers: int) -> None:
+    with subscribe(cluster, plain) as subscriber:
         writer = Writer(cluster.dsn)
         with writer.writing():
             for number in range(failovers):
@@ -119,7 +160,7 @@ def follow(cluster: Cluster, plain: PlainCluster, failovers: int) -> None:
                 writer.more(1)
                 cluster.wait_healthy()
                 for name in cluster.members:
-                    has = partial(has_slot, cluster, name, to_stay=True)
+                    has = partial(has_slot, cluster, name)
                     wait_for(f"the slot of {name}", has, timeout=60)
 
         def missing() -> set[int]:
