@@ -14,7 +14,7 @@ from pgregent.agent.callbacks import Callbacks
 from pgregent.config.callbacks import Callbacks as Section
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Postgres
-from tests.api.members import PRIMARY, STANDBY, primary, standby
+from tests.api.members import N1, N2, PRIMARY, STANDBY, primary, standby, with_register
 from tests.conformance import pg
 
 STOPPED, STARTING, ABSENT, UNKNOWN = (
@@ -80,6 +80,23 @@ async def test_a_standby_that_becomes_the_primary(tmp_path: Path, watch: Watch) 
     state.server.opened = True
     await look(one, state, PRIMARY)
     assert await scripts.said(2) == ["on_start replica demo", "on_role_change primary demo"]
+
+
+async def test_the_leader_of_a_standby_cluster(tmp_path: Path, watch: Watch) -> None:
+    scripts, state = Scripts(tmp_path), primary()
+    one = watch(state, scripts)
+    for calls, leader in enumerate((N1, N2, N1), 1):
+        await look(one, with_register(state, primary=leader, follows=True), STANDBY)
+        await scripts.said(calls)
+    await look(one, with_register(state), STANDBY)  # The cluster is promoted.
+    assert one._role == "standby_leader"
+    await look(one, state, PRIMARY)
+    assert await scripts.said(4) == [
+        "on_start standby_leader demo",
+        "on_role_change replica demo",
+        "on_role_change standby_leader demo",
+        "on_role_change primary demo",
+    ]
 
 
 async def test_a_primary_that_becomes_a_standby(tmp_path: Path, watch: Watch) -> None:

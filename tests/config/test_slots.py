@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from pgregent.agent.dynamic import merged
 from pgregent.config.dynamic import document
 from pgregent.config.load import parse_dynamic
 from pgregent.config.slots import ANY, ignored_names, physical_slots
@@ -23,6 +24,18 @@ def test_with_a_database_and_a_plugin_it_is_logical() -> None:
     dcs = parse_dynamic(text, "the DCS").dcs
     assert dcs.slots["cdc"] == {"type": "logical", "database": "shop", "plugin": "pgoutput"}
     assert physical_slots(dcs.slots) == {"barman"}
+
+
+def test_an_empty_value_is_a_physical_slot() -> None:
+    dcs = parse_dynamic('{"slots": {"a": null, "b": 0, "c": false}}', "the DCS").dcs
+    assert physical_slots(dcs.slots) == {"a", "b", "c"}
+
+
+def test_null_makes_a_slot_in_a_new_section_and_removes_it_from_an_existing_one() -> None:
+    patch = {"slots": {"a": None}}
+    assert merged({}, patch) == patch
+    assert merged({"slots": {"a": None, "b": 0}}, patch) == {"slots": {"b": 0}}
+    assert merged({"slots": {}}, patch) == {"slots": {}}
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,7 @@
 """An asynchronous cluster of Patroni's, which is its default, comes over and goes back."""
 
+import os
+import signal
 from pathlib import Path
 
 import pytest
@@ -23,6 +25,22 @@ def write(site: Site, primary: str, row: int) -> None:
 def done(site: Site, command: str, name: str) -> None:
     ended = site.on_host(name, command)
     assert ended.code == 0, f"{ended.message}\n{site.tail()}"
+
+
+def check_warns_of_lag(site: Site) -> None:
+    """`adopt --check` on the primary b1, before and while all standbys receive nothing."""
+    checked = site.on_host("b1", "adopt", "--check")
+    assert "maximum_lag_on_failover (1048576 bytes)" in checked.out, checked.message
+    assert "none would take over" not in checked.out
+    senders = [pid for (pid,) in site.sql("b1", "SELECT pid FROM pg_stat_replication")]
+    try:
+        for pid in senders:
+            os.kill(pid, signal.SIGSTOP)
+        site.sql("b1", "CREATE TABLE bulk AS SELECT generate_series(1, 50000)")
+        assert "none would take over" in site.on_host("b1", "adopt", "--check").out
+    finally:
+        for pid in senders:
+            os.kill(pid, signal.SIGCONT)
 
 
 def beside_a_patroni(site: Site, etcd: EtcdServer, primary: str) -> str:
@@ -57,6 +75,7 @@ def test_over_and_back(bin_dir: Path, tmp_path: Path) -> None:
             site.wait_for("/replica", "b2", "b3")
             site.sql("b1", "CREATE TABLE rows (i int)")
             write(site, "b1", 1)
+            check_warns_of_lag(site)
             data = [(site.base / name / "data") for name in HOSTS]
             before = [path.stat().st_ino for path in data]
 

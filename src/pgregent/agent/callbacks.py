@@ -50,7 +50,7 @@ class Callbacks:
             # A restart ends in a later look, where PostgreSQL runs again or has stopped.
             self._restarts = True
             return
-        if now is None:
+        if now is None or (before == "standby_leader" and _awaits_promotion(self._state)):
             return
         if now == before and not self._restarts:
             self._tell_failed_start()
@@ -66,10 +66,10 @@ class Callbacks:
         self._call(self._changes, "on_restart" if restarted else action, now)
 
     def _tell_failed_start(self) -> None:
-        """Run on_role_change if the last primary has stopped, and cannot start again."""
+        """Run on_role_change if the last leader has stopped, and cannot start again."""
         state = self._state
         failed = bool(state.start_complaint) or state.start_failures > self._failures
-        if failed and not self._role and self._last == "primary":
+        if failed and not self._role and self._last in ("primary", "standby_leader"):
             self._last = "demoted"
             self._call(self._changes, "on_role_change", self._last)
 
@@ -97,17 +97,25 @@ class Callbacks:
 
 
 def _role(state: State) -> str | None:
-    """The role of the server that runs: "primary" (once it serves) or "replica"; "" if none runs,
-    None if that is not clear."""
+    """The role of the server that runs: "primary" (once it serves), "standby_leader" or "replica";
+    "" if none runs, None if that is not clear."""
     match state.postgres.state:
         case PgState.STANDBY:
-            return "replica"
+            return "standby_leader" if state.leads else "replica"
         case PgState.PRIMARY if serving(state):
             return "primary"
         case PgState.STOPPED | PgState.ABSENT:
             return ""
         case _:
             return None
+
+
+def _awaits_promotion(state: State) -> bool:
+    """Whether the register names this standby as the primary."""
+    register = state.register
+    if register is None or register.follows or state.postgres.state is not PgState.STANDBY:
+        return False
+    return register.primary.name == state.me.name
 
 
 class _Turn:

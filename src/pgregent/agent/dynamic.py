@@ -18,6 +18,7 @@ from typing import Any, cast
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.dynamic import document
 from pgregent.config.load import LoadedDynamic, parse_dynamic, parse_patronis, parse_stored
+from pgregent.config.slots import SLOTS_KEYS
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasDone, CasResult, Dcs
 
@@ -215,12 +216,13 @@ class DynamicConfig:
 
 
 def merged(before: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:
-    """`before` with `changes` over it: mappings are merged, null removes, all else replaces."""
+    """`before` with `changes` over it: mappings are merged, null removes, all else replaces. As in
+    Patroni, a new section `slots` is taken as it is: there, `NAME: null` is a physical slot."""
     after = dict(before)
     for key, value in changes.items():
         if value is None:
             after.pop(key, None)
-        elif isinstance(value, dict):
+        elif isinstance(value, dict) and (key in before or key not in SLOTS_KEYS):
             inner: Any = after.get(key)
             base = cast(dict[str, Any], inner if isinstance(inner, dict) else {})
             after[key] = merged(base, cast(dict[str, Any], value))

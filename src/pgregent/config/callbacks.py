@@ -37,7 +37,8 @@ class Callbacks(Section):
     )
     on_role_change: Command = Field(
         default=None,
-        description="a command to run after the member has become the primary, or a standby again",
+        description="a command to run after the member has become the primary, the leader of a "
+        "standby cluster, or a replica again",
     )
     on_reload: Command = Field(
         default=None,

@@ -15,7 +15,7 @@ from pydantic import AliasChoices, Field
 from pgregent.config.basebackup import Options
 from pgregent.config.parameters import Parameters, RecoveryConf
 from pgregent.config.section import NO_EFFECT, Flag, Lines, Section
-from pgregent.config.slots import Ignored, Slots
+from pgregent.config.slots import SLOTS_KEYS, Ignored, Slots
 from pgregent.config.standby_cluster import StandbyCluster
 from pgregent.config.types import DURATION, choice, integer, seconds
 
@@ -131,14 +131,17 @@ class Dcs(Section):
     )
     slots: Slots = Field(
         default={},
-        validation_alias=AliasChoices("slots", "permanent_slots", "permanent_replication_slots"),
-        description="slots that all members keep besides their own: `NAME: {type: physical}` or "
-        "`NAME: {type: logical, database: …, plugin: …}`",
+        validation_alias=AliasChoices(*SLOTS_KEYS),
+        description="slots that agents create, and all members keep: `NAME: {type: physical}` "
+        "(or just `NAME:`) or `NAME: {type: logical, database: …, plugin: …}`. Logical slots "
+        "follow the primary even if they are not listed; a standby cluster copies only listed "
+        "ones",
     )
     ignore_slots: Ignored = Field(
         default=(),
-        description="physical slots that agents leave alone; they drop other unused slots that "
-        "belong to no member, on a standby after `member_slots_ttl`",
+        description="slots that agents leave alone, matched by `name`, `type`, `database` and "
+        "`plugin`. Such a logical slot does not follow the primary. Agents drop other unused "
+        "physical slots that belong to no member, on a standby after `member_slots_ttl`",
     )
     standby_cluster: StandbyCluster = StandbyCluster()
     pause: Flag = Field(

@@ -13,19 +13,21 @@ _SLOTS = (
     "pgoutput}`"
 )
 _IGNORED = "a list of slots' properties, as in `- {name: barman, type: physical}`"
+SLOTS_KEYS = ("slots", "permanent_slots", "permanent_replication_slots")
+"""The names of the section in the dynamic configuration."""
 ANY = "*"
 """Stands for every slot; no slot can have this name."""
 
 
 def _slots(value: object) -> Mapping[str, Mapping[str, str]]:
-    """Raises ValueError."""
+    """An empty value (null, 0, false) is a physical slot, as in Patroni. Raises ValueError."""
     if not isinstance(value, dict):
         raise ValueError(_SLOTS)
     found: dict[str, Mapping[str, str]] = {}
     for name, about in cast(dict[Any, Any], value).items():
         if not isinstance(name, str) or not _NAME.fullmatch(name):
             raise ValueError(f"{_SLOTS}; a name has 1 to 63 of a-z, 0-9 and _")
-        if not isinstance(about, dict | None):
+        if about and not isinstance(about, dict):
             raise ValueError(f"{name}: found {about!r}, expected {_SLOTS}")
         found[name] = _slot(name, cast(dict[Any, Any], about or {}))
     return found

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from pgregent.adapters.postgres import parameter_changes, patroni_files, render
+from pgregent.adapters.postgres import parameter_changes, patroni_files, render, standby_lag
 from pgregent.cli.patroni.plan import Planned, planned
 from pgregent.cli.patroni.scope import named, open_scope, patronis_config
 from pgregent.config.load import read
@@ -27,6 +27,7 @@ async def show_changes(file: str) -> None:
                 click.echo(f"nothing to be done: {plan.plan.why}")
                 return
             changed = await parameter_changes.changes(plan.server)
+            lag = None if plan.maximum_lag is None else await standby_lag.least(plan.server)
         click.echo(f"{config.name} can be adopted as {plan.role}; nothing was changed")
         for title, lines in {
             "PostgreSQL's parameters that change": _parameters(changed),
@@ -37,6 +38,8 @@ async def show_changes(file: str) -> None:
             click.echo(f"{title}:")
             for line in tuple(lines) or (_SAME,):
                 click.echo(f"  {line}")
+        for line in _lag_warnings(plan.maximum_lag, lag):
+            click.echo(f"warning: {line}")
 
 
 def _parameters(changed: Mapping[str, tuple[str, str]]) -> Iterator[str]:
@@ -60,6 +63,19 @@ def _lost(plan: Planned) -> Iterator[str]:
 
 def _others(plan: Planned) -> Iterator[str]:
     yield "PostgreSQL restarts once, when its agent starts"
+    yield "a standby restarts once more if it lacks a logical slot of the primary"
     if plan.synchronous:
         yield "pg_stat_replication shows standbys as NAME@ID, with the sync_state quorum"
         yield "any standby may confirm a commit, unless `nosync` or `sync_priority` excludes it"
+
+
+def _lag_warnings(limit: int | None, lag: int | None) -> Iterator[str]:
+    if limit is None:
+        return
+    yield (
+        f"no standby takes over while all lag by more than maximum_lag_on_failover ({limit} bytes):"
+        " pgregent compares it with a fresh position of the primary, Patroni with one up to"
+        " loop_wait old"
+    )
+    if lag is not None and lag > limit:
+        yield f"all standbys lag by at least {lag} bytes now: none would take over"

@@ -37,6 +37,8 @@ class Planned:
     ended: frozenset[str]
     """The members whose Patroni has ended, though their keys are still in the DCS."""
     synchronous: bool
+    maximum_lag: int | None
+    """maximum_lag_on_failover, if it limits failovers: with asynchronous replication."""
 
     @property
     def role(self) -> str:
@@ -65,7 +67,9 @@ async def planned(scope: Scope, *, patroni_runs: bool = False) -> Planned:
     told = replace(told, running=running)
     plan = _plan(scope, dynamic.dcs, told, seen.data, own, patroni_runs=patroni_runs)
     synchronous = dynamic.dcs.synchronous_mode != "off"
-    return Planned(plan, server, changed, dynamic.warnings, seen.standbys, gone, synchronous)
+    unlimited = synchronous or _follows(scope, dynamic.dcs)
+    limit = None if unlimited else dynamic.dcs.maximum_lag_on_failover
+    return Planned(plan, server, changed, dynamic.warnings, seen.standbys, gone, synchronous, limit)
 
 
 def _in_force(scope: Scope) -> bool:
