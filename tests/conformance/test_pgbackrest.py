@@ -1,14 +1,18 @@
 """What docs/backup.md says of pgBackRest, with the real one."""
 
+import os
+import pwd
 import re
 import shlex
 import shutil
 from pathlib import Path
+from typing import Any
 
 import pytest
 import yaml
 
 from pgregent.adapters.postgres import tools
+from tests.cluster.production import page
 from tests.conformance import pg
 from tests.conformance.test_from_backup import bootstraps
 from tests.conformance.test_restored import NO_SLOTS, forget_wal, rows, run
@@ -29,6 +33,13 @@ def blocks() -> list[str]:
     return [re.sub("^    ", "", text, flags=re.MULTILINE) for text in found if text.strip()]
 
 
+def installed_postgresql() -> dict[str, Any]:
+    """The section `postgresql` of the members' files in docs/install.md."""
+    found = page.blocks(page.DOCS / "install.md")
+    (template,) = (block for block in found if block.where.endswith("agent.yml.in"))
+    return yaml.safe_load(template.text)["postgresql"]
+
+
 async def test_a_replica_and_a_new_cluster_come_from_its_backup(
     members: Members, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -47,26 +58,36 @@ async def test_a_replica_and_a_new_cluster_come_from_its_backup(
         "wal_keep_size": 0,
         "min_wal_size": "32MB",
     }
-    login = ["local all all trust", "host all all all scram-sha-256"]
-    login.append("host replication all all scram-sha-256")
+    installed = installed_postgresql()
+    assert f"pg1-socket-path={installed['parameters']['unix_socket_directories']}\n" in file
+    # The user who runs PostgreSQL here takes the place of `postgres`.
+    user = pwd.getpwuid(members.owner.uid if members.owner else os.geteuid()).pw_name
+    login = [
+        line.replace("192.0.2.0/24", "127.0.0.0/8").replace(" postgres ", f' "{user}" ')
+        for line in installed["pg_hba"]
+    ]
     said = yaml.safe_load(sections)["postgresql"]
     own: dict[str, object] = {**said, "parameters": parameters, "pg_hba": login}
     n1 = await members.add("n1", postgresql=own, bootstrap=NO_SLOTS)
     n2 = await members.add("n2", postgresql=own, bootstrap=NO_SLOTS)
 
-    # What differs from a host of its own: the places, and how pgBackRest logs in.
+    # What differs from a host of its own: the places.
     config = re.sub("pg1-path=.*", f"pg1-path={n1.config.data_dir}", file)
     config = config.replace("=/backup", f"={root}/backup")
-    config += f"pg1-port={n1.config.port}\npg1-user={pg.SUPERUSER}\npg1-socket-path={sockets}\n"
+    config = re.sub("pg1-socket-path=.*", f"pg1-socket-path={sockets}", config)
+    config = config.replace("[global]\n", f"[global]\nlock-path={sockets}/lock\n")
+    config += f"pg1-port={n1.config.port}\n"
     (root / "pgbackrest.conf").write_text(config)
     program = root / "bin" / "pgbackrest"
     program.parent.mkdir()
-    places = f"--config={root}/pgbackrest.conf --lock-path={root}/s/lock --log-level-file=off"
+    places = f"--config={root}/pgbackrest.conf --log-level-file=off"
     program.write_text(f'#!/bin/sh\nexec {PROGRAM} {places} "$@"\n')
     program.chmod(0o755)
     monkeypatch.setenv("PATH", f"{program.parent}:/usr/bin:/bin")
 
     await members.start_primary(n1)
+    await n1.admit()
+    await run(n1, f'CREATE ROLE "{user}" SUPERUSER LOGIN')
     await run(n1, "CREATE TABLE public.t (t int)")
     for line in commands.splitlines():
         words, log = shlex.split(line), root / "said"
