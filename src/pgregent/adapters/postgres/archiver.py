@@ -1,4 +1,4 @@
-"""Ends the archiver of a server that shuts down.
+"""Wakes the archiver, and ends that of a server that shuts down.
 
 PostgreSQL's shutdown waits for the archiver, and the archiver for archive_command, without a limit.
 """
@@ -34,6 +34,13 @@ def end(config: ServerConfig, postmaster: int) -> None:
             for command in children_titled(archiver, b""):
                 if _age(command) > COMMAND_PATIENCE_S:
                     os.kill(command, signal.SIGTERM)
+
+
+def wake(postmaster: int) -> None:
+    """Have the archiver look for files that wait: SIGUSR1 sets its latch."""
+    with contextlib.suppress(OSError):
+        for archiver in filter(_is_archiver, children_titled(postmaster, b"postgres: ")):
+            os.kill(archiver, signal.SIGUSR1)
 
 
 def _is_archiver(pid: int) -> bool:

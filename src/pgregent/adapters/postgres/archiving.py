@@ -1,13 +1,54 @@
 """Keeps the WAL archive complete across changes of the primary, and reports when it is not."""
 
 import asyncio
+import logging
+import time
+from dataclasses import replace
 
-from pgregent.adapters.postgres import unarchived
+from pgregent.adapters.postgres import (
+    archive_notes,
+    archive_queries,
+    archive_slot,
+    archive_status,
+    archiver,
+    sql,
+    unarchived,
+    wal,
+)
+from pgregent.adapters.postgres.archive_notes import Notes
+from pgregent.adapters.postgres.archive_queries import Status
 from pgregent.adapters.postgres.copies import Files
+from pgregent.adapters.postgres.inherited import Inherited
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.observe import Observer
-from pgregent.core.types import Postgres, Problem
-from pgregent.ports.postgres import Upstream
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types import ARCHIVE_FAILING, PgState, Postgres, Problem
+from pgregent.ports.postgres import FOLLOWED, Upstream
+
+PASS_EVERY = 1.0
+BUSY_PASS_EVERY = 0.05
+"""Seconds between passes, and between those of a new primary whose archiver makes progress."""
+FAILING_AFTER = 5.0
+STALLED_AFTER = 60.0
+"""Seconds for which files wait without progress before that is reported: if the archiver counts
+failures, and if it does not (its command hangs, or is not found)."""
+RETRY_EVERY = 10.0
+"""Seconds after which an archiver that fails is woken. By itself it waits for a minute."""
+SWITCH_EVERY = 2.0
+_ANSWERING = (PgState.PRIMARY, PgState.STANDBY)
+
+FAILING = Problem(
+    ARCHIVE_FAILING,
+    "archiving WAL fails, so pg_wal grows and backups lack the newest changes; PostgreSQL's log "
+    "says why",
+)
+STALLED = Problem(
+    ARCHIVE_FAILING,
+    "WAL waits for the archive, and none has been archived for over a minute: archive_command "
+    "hangs, is not found or is not set; see PostgreSQL's log",
+)
+
+log = logging.getLogger("pgregent")
 
 
 class Archiving:
@@ -15,12 +56,29 @@ class Archiving:
 
     def __init__(self, observer: Observer, files: Files) -> None:
         self._observer, self._files = observer, files
+        self._passes: _Passes | None = None
         self._task: asyncio.Task[None] | None = None
-        self.problems: tuple[Problem, ...] = ()
+        self._pushing: asyncio.Task[None] | None = None
+        self._standby = False
+
+    @property
+    def problems(self) -> tuple[Problem, ...]:
         """What is wrong with archiving now."""
+        return () if self._passes is None else self._passes.problems
 
     def before_start(self, config: ServerConfig, upstream: Upstream | None) -> None:
         """Prepare the files of a stopped server that is about to start. Blocks."""
+        notes = archive_notes.read(config.state_dir)
+        if not notes.watermark:
+            return
+        try:
+            if (config.data_dir / "backup_label").exists():
+                # The watermark is of the WAL before a clone or a rewind.
+                archive_notes.write(config.state_dir, replace(notes, watermark=0))
+            elif upstream is not None and upstream.name == FOLLOWED:
+                _offer_shutdown_checkpoint(config)
+        except (Refused, Unavailable, OSError) as error:
+            log.warning("cannot prepare archiving: %s", error)
 
     def begin(
         self, config: ServerConfig, seen: Postgres, upstream: Upstream | None, in_lineage: bool
@@ -28,11 +86,148 @@ class Archiving:
         """Begin the work that is due; called after each observation. `upstream` is the primary, in
         a standby cluster the server that this one streams from. `in_lineage`: this standby's WAL is
         known to be a beginning of the upstream's."""
-        if in_lineage and self._task is None:
-            self._task = asyncio.create_task(unarchived.archive(config, self._observer.connection))
+        promoted = self._standby and seen.state is PgState.PRIMARY
+        if promoted or self._observer.postmaster is None:
+            self.end()  # A standby's pass may be waiting for its dead upstream.
+        if self._observer.postmaster is None or seen.state not in _ANSWERING:
+            return
+        if self._passes is None:
+            self._passes = _Passes(self._observer, self._files, config)
+            self._task = asyncio.create_task(self._passes.run())
+        self._passes.config, self._passes.upstream = config, upstream
+        self._standby = seen.state is PgState.STANDBY
+        leads = upstream is not None and upstream.name == FOLLOWED
+        # The other site may need these files before it can be promoted and followed.
+        swaps = leads and bool(config.restore_command) and not seen.left_at
+        if self._standby and (in_lineage or swaps) and self._pushing is None:
+            work = unarchived.archive(config, self._observer.connection)
+            self._pushing = asyncio.create_task(work)
+        elif self._pushing is not None and seen.left_at:
+            self._pushing.cancel()
+            self._pushing = None
 
     def end(self) -> None:
         """End all work: the server stops or starts, or its agent ends."""
-        if self._task is not None:
-            self._task.cancel()
-        self._task = None
+        for task in (self._task, self._pushing):
+            if task is not None:
+                task.cancel()
+        self._passes = self._task = self._pushing = None
+
+
+def _offer_shutdown_checkpoint(config: ServerConfig) -> None:
+    """Have the last segment of a demoted site's primary archived. PostgreSQL never does, and a site
+    that reads only the archive would fork before this server's WAL ends."""
+    control = wal.controldata(config.bin_dir, config.data_dir)
+    if control.state == "shut down":
+        number = control.checkpoint_lsn // wal.SEGMENT_SIZE
+        archive_status.offer(config, wal.segment_name(control.timeline, number))
+
+
+class _Passes:
+    """Looks after the archive again and again while one postmaster runs, in its own session."""
+
+    def __init__(self, observer: Observer, files: Files, config: ServerConfig) -> None:
+        self._observer, self._files = observer, files
+        self.config = config
+        self.upstream: Upstream | None = None
+        self._conn: sql.Connection | None = None
+        self._watermark = archive_slot.Watermark()
+        self._inherited: Inherited | None = None
+        self._archived_count = -1
+        self._progress_at = self._retried_at = time.monotonic()
+        self._switched_at = float("-inf")
+        self._told = ""
+        self.problems: tuple[Problem, ...] = ()
+
+    async def run(self) -> None:
+        """Go on until cancelled, or until archive_mode is seen to be off: only a restart changes
+        that."""
+        try:
+            while await self._try_pass():
+                busy = self._inherited is not None and self._inherited.busy
+                soon = busy and time.monotonic() - self._progress_at < FAILING_AFTER
+                await asyncio.sleep(BUSY_PASS_EVERY if soon else PASS_EVERY)
+        finally:
+            await self._hang_up()
+            await self._watermark.close()
+
+    async def _try_pass(self) -> bool:
+        config = self.config
+        try:
+            if self._conn is None:
+                self._conn = await sql.connect(
+                    config.local, config.superuser, timeout=2.0, superuser=True
+                )
+            archives = await self._pass(config, self._conn)
+            if self._conn.info.dbname == sql.SPARE_DATABASE:
+                await self._hang_up()  # Nobody can copy template1 while a session is in it.
+        except Unavailable:
+            await self._hang_up()
+            return True
+        except (Refused, OSError) as error:
+            if str(error) != self._told:
+                self._told = str(error)
+                log.warning("cannot look after the WAL archive: %s", error)
+            return True
+        return archives
+
+    async def _hang_up(self) -> None:
+        conn, self._conn = self._conn, None
+        if conn is not None:
+            await sql.close(conn)
+
+    async def _pass(self, config: ServerConfig, conn: sql.Connection) -> bool:
+        """Returns whether archive_mode is on or always."""
+        status = await archive_queries.status(conn)
+        await self._judge(config, status)
+        stored = await asyncio.to_thread(archive_notes.read, config.state_dir)
+        notes = stored if stored.system_id == status.system_id else Notes(status.system_id)
+        if status.timeline and status.mode != "off":
+            notes, keep_from = await self._as_primary(config, conn, status, notes)
+        elif status.mode == "on" and not config.nostream:
+            keep_from = await self._watermark.learn(config, status, self.upstream, notes.watermark)
+            notes = replace(notes, watermark=keep_from)
+        else:
+            notes, keep_from = replace(notes, watermark=0), 0
+        if notes != stored and (notes.watermark or stored.watermark):
+            await asyncio.to_thread(archive_notes.write, config.state_dir, notes)
+        await archive_slot.keep(conn, config, status, keep_from)
+        return status.mode != "off"
+
+    async def _as_primary(
+        self, config: ServerConfig, conn: sql.Connection, status: Status, notes: Notes
+    ) -> tuple[Notes, int]:
+        """Returns the new notes, and from which segment on the slot is to keep WAL."""
+        await self._watermark.close()
+        if self._inherited is None or self._inherited.timeline != status.timeline:
+            self._inherited = Inherited(status.timeline, self._files, self._wake_archiver)
+        notes = await self._inherited.work(config, status, notes)
+        if self._inherited.needs_success and time.monotonic() - self._switched_at > SWITCH_EVERY:
+            idle = not await asyncio.to_thread(archive_status.waiting, config)
+            # PostgreSQL 14 counts a success up to half a second late.
+            if idle and time.monotonic() - self._progress_at > PASS_EVERY:
+                self._switched_at = time.monotonic()
+                await archive_queries.switch_segment(conn)
+        # A primary keeps .ready segments anyway. The slot tells standbys of withdrawn ones.
+        return notes, notes.watermark if self._inherited.holds_segments else 0
+
+    async def _judge(self, config: ServerConfig, status: Status) -> None:
+        """Find out whether the archiver makes progress."""
+        runs = status.mode == "always" or (status.mode == "on" and status.timeline > 0)
+        waits = runs and bool(await asyncio.to_thread(archive_status.waiting, config))
+        busy = self._inherited is not None and self._inherited.needs_success
+        now = time.monotonic()
+        if status.archived_count != self._archived_count or not (waits or busy):
+            self._archived_count, self._progress_at = status.archived_count, now
+        stuck_for = now - self._progress_at
+        if status.failing_on and stuck_for > FAILING_AFTER:
+            self.problems = (FAILING,)
+            if now - self._retried_at > RETRY_EVERY:
+                self._retried_at = now
+                self._wake_archiver()
+        else:
+            self.problems = (STALLED,) if stuck_for > STALLED_AFTER else ()
+
+    def _wake_archiver(self) -> None:
+        if (postmaster := self._observer.postmaster) is not None:
+            archiver.wake(postmaster)

@@ -1,49 +1,61 @@
 """Archives the WAL that a former primary had not archived yet when it became a standby.
 
 With archive_mode = on a standby archives nothing, and removes those segments at its next
-restartpoints. No other member archives them either: the standbys marked them as archived when they
-received them (xlogarchive.c, walreceiver.c).
+restartpoints. The new primary archives them too (see `inherited`), but it may not have all of
+them, or run an older release.
 """
 
 import asyncio
 import contextlib
-import os
+from collections import Counter
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
-from pathlib import Path
 
-from pgregent.adapters.postgres import sql, tools
+from pgregent.adapters.postgres import archive_probe, archive_status, sql, tools
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 
 RETRY_S = 5.0
+PATIENT_AFTER, PATIENT_RETRY_S = 12, 60.0
+"""After so many failures of every file, attempts are so many seconds apart."""
+MOST_FAILURES = 3
+"""Failures that end a round: the archive may be down."""
 COMMAND_S = 300.0
 
 Connection = Callable[[], AbstractAsyncContextManager[sql.Connection]]
 
 
 async def archive(config: ServerConfig, connection: Connection) -> None:
-    """Run archive_command for each segment that waits, until none is left or the server is not a
+    """Run archive_command for each file that waits, until none is left or the server is not a
     standby any more."""
-    status = config.data_dir / "pg_wal" / "archive_status"
-    while waiting := await asyncio.to_thread(_waiting, status):
+    failures = Counter[str]()
+    while waiting := await asyncio.to_thread(archive_status.waiting, config):
         with contextlib.suppress(Refused, Unavailable, OSError):
             async with connection() as conn:
                 command = await sql.standbys_archive_command(conn)
             if command is None:
                 return
-            for name in waiting:
+            # A file that the archive refuses, because it has it, must not block the others.
+            await _push(config, command, sorted(waiting, key=failures.__getitem__), failures)
+        hopeless = all(failures[name] >= PATIENT_AFTER for name in waiting)
+        await asyncio.sleep(PATIENT_RETRY_S if hopeless else RETRY_S)
+
+
+async def _push(
+    config: ServerConfig, command: str, names: list[str], failures: Counter[str]
+) -> None:
+    """Archive these files, until MOST_FAILURES have failed. Raises Refused, OSError."""
+    failed = 0
+    for name in names:
+        try:
+            if not await archive_probe.is_copied(config, command, name):
                 await _run(config, command, name)
-                (status / f"{name}.ready").rename(status / f"{name}.done")
-        await asyncio.sleep(RETRY_S)
-
-
-def _waiting(status: Path) -> list[str]:
-    """The files that wait for the archive and still exist, in the order of PostgreSQL's archiver:
-    history files first, then the oldest segment."""
-    names = [name.removesuffix(".ready") for name in os.listdir(status) if name.endswith(".ready")]
-    there = [name for name in names if (status.parent / name).exists()]
-    return sorted(there, key=lambda name: (not name.endswith(".history"), name))
+        except (Refused, Unavailable):
+            failures[name] += 1
+            if (failed := failed + 1) == MOST_FAILURES:
+                return
+        else:
+            await asyncio.to_thread(archive_status.finish, config, name)
 
 
 async def _run(config: ServerConfig, command: str, name: str) -> None:

@@ -1,0 +1,66 @@
+"""Finds out whether the archive has a file already."""
+
+import asyncio
+import contextlib
+import re
+
+from pgregent.adapters.postgres import tools
+from pgregent.adapters.postgres.layout import ServerConfig
+from pgregent.adapters.postgres.restored import NOTHING_REPLACED
+from pgregent.core.errors import Refused, Unavailable
+
+COMMAND_S = 30.0
+_PATH = r"""["']?(?:[^\s"']*/)?%p["']?"""
+_COPY = re.compile(rf"(?:^|&&)\s*(?:/usr)?(?:/bin/)?cp\s+{_PATH}\s+([^\s;&|]*%f[^\s;&|]*)\s*$")
+_TOOLS = (
+    (re.compile(rf"\barchive-push((?:\s+--\S+)*)\s+{_PATH}"), r"archive-get\1 %f %p"),
+    (re.compile(rf"\bwal-push((?:\s+--\S+)*)\s+{_PATH}"), r"wal-fetch\1 %f %p"),
+)
+
+
+def reverse(archive_command: str) -> str:
+    """The restore_command that belongs to an archive_command of cp, pgBackRest or WAL-G; empty for
+    any other."""
+    if copy := _COPY.search(archive_command):
+        return f"cp {copy[1]} %p"
+    # A script that does more with the file might archive what was fetched.
+    if archive_command.count("%p") == 1 and "%f" not in archive_command:
+        for push, get in _TOOLS:
+            if push.search(archive_command):
+                return push.sub(get, archive_command)
+    return ""
+
+
+async def fetch(config: ServerConfig, restore_command: str, name: str) -> bytes | None:
+    """The content of an archived file; None if the command does not get it. Raises Unavailable if
+    the command hangs."""
+    if not restore_command:
+        return None
+    path = config.data_dir.absolute() / "pg_wal" / f"probe.{name}"
+    given = {"f": name, "p": f"pg_wal/{path.name}", "r": NOTHING_REPLACED}
+    try:
+        path.unlink(missing_ok=True)
+        await tools.run_command(
+            tools.in_data_dir(config.data_dir, restore_command, given),
+            tools.places(config.data_dir),
+            config.owner,
+            last_words=config.state_dir / "archive_probe.out",
+            timeout=COMMAND_S,
+        )
+        return await asyncio.to_thread(path.read_bytes)
+    except (Refused, OSError):
+        return None
+    finally:
+        with contextlib.suppress(OSError):
+            path.unlink()
+
+
+async def is_copied(config: ServerConfig, archive_command: str, name: str) -> bool:
+    """Whether archive_command is a cp, and its directory has this file of pg_wal with the same
+    content. Backup tools need no such check: they accept a file that they have."""
+    if _COPY.search(archive_command):
+        with contextlib.suppress(Unavailable, OSError):
+            if found := await fetch(config, reverse(archive_command), name):
+                own = config.data_dir / "pg_wal" / name
+                return found == await asyncio.to_thread(own.read_bytes)
+    return False

@@ -1,0 +1,206 @@
+"""Has a primary's archiver push the files of earlier timelines that the archive may lack.
+
+A standby marks the segments that it receives as archived, so the backlog of a primary that dies
+would never be archived. And recovery stops looking for newer timelines at the first history file
+that is missing, so the archive needs one for each skipped number, too.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from itertools import compress
+
+from pgregent.adapters.postgres import archive, archive_probe, archive_status, incidents, wal
+from pgregent.adapters.postgres.archive_notes import Notes
+from pgregent.adapters.postgres.archive_queries import Status
+from pgregent.adapters.postgres.copies import Files
+from pgregent.adapters.postgres.layout import ServerConfig
+from pgregent.adapters.postgres.wal import SEGMENT_SIZE
+from pgregent.core.errors import Refused
+from pgregent.core.types import ARCHIVE_GAP, Problem
+
+REFUSALS = 2
+"""A file counts as archived after so many failures, each followed by a success with another."""
+PROBES = 4
+"""History files that are looked for in the archive at the same time."""
+
+log = logging.getLogger("pgregent")
+
+
+@dataclass(slots=True)
+class _Offer:
+    """A file that is not archived yet."""
+
+    refusals: int = 0
+    withdrawn_at: int | None = None
+    """While the archiver passes over the file: its count of archived files when that began."""
+
+
+class Inherited:
+    """The inherited files of a primary on one timeline. Methods raise OSError, Refused,
+    Unavailable, and may then be called again."""
+
+    def __init__(self, timeline: int, files: Files, wake_archiver: Callable[[], None]) -> None:
+        self.timeline, self._files, self._wake = timeline, files, wake_archiver
+        self._offers: dict[str, _Offer] = {}
+        self._segments_offered = self._history_offered = False
+        self.needs_success = False
+        """Whether the work goes on only after the archiver has archived another file."""
+
+    @property
+    def busy(self) -> bool:
+        """Whether work is left."""
+        return bool(self._offers) or not self._history_offered
+
+    @property
+    def holds_segments(self) -> bool:
+        """Whether an inherited segment is not archived yet."""
+        return any(map(archive_status.is_segment, self._offers))
+
+    async def work(self, config: ServerConfig, status: Status, notes: Notes) -> Notes:
+        """Do what is due; returns the notes as they are then."""
+        self.needs_success = False
+        if not self._segments_offered:
+            await self._offer_segments(config, status, notes.watermark)
+            self._segments_offered = True
+        await self._withdraw_refused(config, status)
+        await self._follow_offers(config, status)
+        if not self._history_offered:
+            self._history_offered = await self._offer_history(config, status, notes.history)
+        if self._history_offered and all(map(archive_status.is_segment, self._offers)):
+            notes = replace(notes, history=self.timeline)
+        left = [*self._offers, *await asyncio.to_thread(archive_status.waiting, config)]
+        numbers = map(wal.segment_number, filter(archive_status.is_segment, left))
+        return replace(notes, watermark=min([status.lsn // SEGMENT_SIZE, *numbers]))
+
+    async def _offer(self, config: ServerConfig, names: Sequence[str]) -> None:
+        if names:
+            await self._files(archive_status.offer, config, *names)
+            for name in names:
+                self._offers.setdefault(name, _Offer()).withdrawn_at = None
+            self._wake()
+
+    async def _offer_segments(self, config: ServerConfig, status: Status, watermark: int) -> None:
+        if not watermark or self.timeline == 1:
+            return
+        here, gone = await asyncio.to_thread(self._segments, config, status.system_id, watermark)
+        if gone:
+            text = (
+                f"WAL segments {gone[0]} to {gone[-1]} may be missing from the archive: the former "
+                "primary had not archived them, and this one does not have them; take a new base "
+                "backup"
+            )
+            await self._files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
+        # The former primary archived in order, perhaps some more than this member has learned.
+        while here and await archive_probe.is_copied(config, status.command, here[0]):
+            await self._files(archive_status.finish, config, here.pop(0))
+        await self._offer(config, here)
+
+    def _history(self, config: ServerConfig) -> bytes:
+        return (config.data_dir / "pg_wal" / wal.history_name(self.timeline)).read_bytes()
+
+    def _segments(
+        self, config: ServerConfig, system_id: int, watermark: int
+    ) -> tuple[list[str], list[str]]:
+        """The lineage's segments from `watermark` to the fork: those in pg_wal, and the others."""
+        history = self._history(config)
+        ends = [entry.switch_lsn // SEGMENT_SIZE for entry in wal.parse_history(history)]
+        here, gone = list[str](), list[str]()
+        for number in range(watermark, ends[-1] if ends else 0):
+            name = wal.file_of(history, self.timeline, number)
+            try:
+                archive.check_segment(str(config.data_dir / "pg_wal" / name), name, system_id)
+                here.append(name)
+            except (Refused, OSError):
+                gone.append(name)
+        return here, gone
+
+    async def _offer_history(self, config: ServerConfig, status: Status, done: int) -> bool:
+        """Offer the history files above timeline `done`; returns False if it is too early."""
+        if self.timeline in (1, done):
+            return True
+        # Recovery must not find a stub before it can find the real file above.
+        own = wal.history_name(self.timeline)
+        if not await asyncio.to_thread(archive_status.is_done, config, own):
+            if own not in await asyncio.to_thread(archive_status.waiting, config):
+                await self._files(_offer_unless_done, config, own)  # It did not archive then.
+                self._wake()
+            return False
+        numbers = range(max(2, done + 1) if done < self.timeline else 2, self.timeline)
+        if numbers and (status.failing_on or not status.archived_lately):
+            # A probe cannot tell a missing file from an archive that is down.
+            self.needs_success = True
+            return False
+        history = await asyncio.to_thread(self._history, config)
+        await self._files(wal.fill_history, config.data_dir, self.timeline, history, config.owner)
+        have = await asyncio.to_thread(wal.history_files, config.data_dir)
+        # Downwards, so that recovery finds no stub below a gap; and each batch at once, so that
+        # the archiver takes it before this timeline's first segment.
+        for top in numbers[::-PROBES]:
+            batch = {wal.history_name(n): have[n] for n in numbers if top - PROBES < n <= top}
+            probes = (_lacks(config, status.command, name, own) for name, own in batch.items())
+            await self._offer(config, [*compress(batch, await asyncio.gather(*probes))])
+        return True
+
+    async def _withdraw_refused(self, config: ServerConfig, status: Status) -> None:
+        """Keep an inherited file from blocking all others: a command like `test ! -f … && cp …`
+        fails for ever on one that the archive has."""
+        name = status.failing_on
+        whole = archive_status.is_segment(name) or name.endswith(".history")
+        if not name or not whole or int(name[:8], 16) >= self.timeline:
+            return
+        if name not in await asyncio.to_thread(archive_status.waiting, config):
+            return
+        offer = self._offers.setdefault(name, _Offer())
+        if await archive_probe.is_copied(config, status.command, name):
+            await self._files(archive_status.finish, config, name)
+        else:
+            await self._files(archive_status.withdraw, config, name)
+            offer.withdrawn_at = status.archived_count
+        self._wake()
+
+    async def _follow_offers(self, config: ServerConfig, status: Status) -> None:
+        """Forget what is archived, and offer again what was withdrawn before a success."""
+        names, again = list(self._offers), list[str]()
+        for name in await asyncio.to_thread(_done, config, names):
+            del self._offers[name]
+        for name, offer in list(self._offers.items()):
+            if offer.withdrawn_at is None:
+                continue
+            if status.archived_count == offer.withdrawn_at or not status.archived_count:
+                self.needs_success = True
+                continue
+            offer.refusals += 1
+            if status.last_archived != name:  # The archiver tries a file three times.
+                if offer.refusals < REFUSALS:
+                    again.append(name)
+                    continue
+                log.warning(
+                    "archiving fails for %s but works for other files: the archive is taken to "
+                    "have it from an earlier primary",
+                    name,
+                )
+            await self._files(archive_status.finish, config, name)
+            del self._offers[name]
+        await self._offer(config, again)
+
+
+def _done(config: ServerConfig, names: Sequence[str]) -> list[str]:
+    return [name for name in names if archive_status.is_done(config, name)]
+
+
+def _offer_unless_done(config: ServerConfig, name: str) -> None:
+    if not archive_status.is_done(config, name):
+        archive_status.offer(config, name)
+
+
+async def _lacks(config: ServerConfig, archive_command: str, name: str, own: bytes) -> bool:
+    """Whether to offer a history file. Backup tools would overwrite a real one with a stub."""
+    if command := archive_probe.reverse(archive_command):
+        found = await archive_probe.fetch(config, command, name)
+        return not found or (found == wal.STUB and not wal.is_stub(own))
+    if not wal.is_stub(own):
+        return True
+    # restore_command may read another site's archive: a stub there says nothing of this one.
+    return await archive_probe.fetch(config, config.restore_command, name) in (None, b"", wal.STUB)

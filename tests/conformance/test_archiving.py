@@ -1,0 +1,167 @@
+"""The archive is complete after a change of the primary, or the agent says that it is not."""
+
+import shutil
+from collections.abc import AsyncGenerator, Callable
+from pathlib import Path
+
+import pytest
+
+from pgregent.adapters.postgres import archive_notes, archive_probe, archive_status, archiving, wal
+from pgregent.adapters.postgres.layout import ARCHIVE_SLOT
+from pgregent.adapters.postgres.server import LocalServer
+from pgregent.core.types import ARCHIVE_GAP
+from tests.conformance import pg
+from tests.conformance.test_copies import NOBODY, directory, follow, give, member
+from tests.conformance.test_settings import shown
+from tests.conformance.trio import RealTrio, real_trio
+
+COPY = "cp %p {0}/%f"
+REFUSING = "test ! -f {0}/%f && cat %p > {0}/%f"
+"""It refuses what the archive has, and the agent cannot derive a restore_command from it."""
+
+
+@pytest.fixture
+async def trio(bin_dir: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncGenerator[RealTrio]:
+    monkeypatch.setattr(archiving, "PASS_EVERY", 0.1)
+    async with real_trio(bin_dir) as made:
+        assert isinstance(made, RealTrio)
+        yield made
+
+
+async def until(server: LocalServer, what: str, check: Callable[[], object]) -> None:
+    async def holds() -> bool:
+        await server.observe()
+        return bool(check())
+
+    await pg.eventually(what, holds, timeout=30, every=0.05)
+
+
+async def switch(server: LocalServer) -> str:
+    """Complete a segment; returns its name."""
+    await shown(server, "INSERT INTO public.writes VALUES (1) RETURNING 1")
+    return str((await shown(server, "SELECT pg_walfile_name(pg_switch_wal())"))[0][0])
+
+
+async def backlog(trio: RealTrio, command: str, segments: int) -> tuple[Path, list[str]]:
+    """Kill n1 while these segments wait for the archive; n2 has them, and has made restartpoints.
+    Returns the archive, which works again, and their names."""
+    n1, n2, archive = member(trio, "n1"), member(trio, "n2"), directory(trio, "archive")
+    command = f"test ! -e {archive}/down && {command.format(archive)}"
+    for server in (n1, n2):
+        give(server, {"archive_mode": "on", "archive_command": command, "wal_keep_size": "0"})
+    await trio.make_primary("n1")
+    await n1.keep_slots(("n2",))
+    await n2.clone(trio.upstream("n1"))
+    await follow(trio, "n2", "n1")
+    after = wal.segment_number(await switch(n1)) + 1
+
+    async def slot_follows() -> bool:
+        await n2.observe()
+        at = await shown(n2, "SELECT slot_name, restart_lsn::text FROM pg_replication_slots")
+        return at == [(ARCHIVE_SLOT, wal.format_lsn(after * wal.SEGMENT_SIZE))]
+
+    await pg.eventually("the slot follows the archiver", slot_follows)
+    (archive / "down").touch()
+    names = [await switch(n1) for _ in range(segments)]
+    await n1.checkpoint()
+    await trio.acknowledged("n1", 1)
+    await trio.has_all_of("n2", "n1")
+    await n2.checkpoint()
+    await n1.stop(immediate=True)
+    (archive / "down").unlink()
+    return archive, names
+
+
+async def promote(server: LocalServer, term: int) -> None:
+    """Promote it, and wait until it has archived all that it has inherited."""
+    await server.seal(1, NOBODY)
+    await server.promote(term, "")
+
+    async def done() -> bool:
+        await server.observe()
+        slots = await shown(server, "SELECT slot_name FROM pg_replication_slots")
+        return archive_notes.read(server.config.state_dir).history == term and not slots
+
+    await pg.eventually("all is archived", done, timeout=30, every=0.05)
+
+
+@pytest.mark.slow
+@pytest.mark.postgresql(15, 18)
+async def test_a_new_primary_archives_the_backlog_and_skipped_timelines(trio: RealTrio) -> None:
+    archive, names = await backlog(trio, COPY, 3)
+    lost = b"1\t0/9000000\ta primary that no member has heard of\n"
+    (archive / "00000003.history").write_bytes(lost)
+    n2 = member(trio, "n2")
+    await promote(n2, 8)
+    for name in names:
+        original = member(trio, "n1").config.data_dir / "pg_wal" / name
+        assert (archive / name).read_bytes() == original.read_bytes()
+    found = [(archive / wal.history_name(n)).read_bytes() for n in range(2, 8)]
+    assert found == [wal.STUB, lost, *[wal.STUB] * 4]
+    assert (await n2.observe()).problems == ()
+
+    # As an earlier release has left it.
+    await n2.stop(immediate=False)
+    (n2.config.state_dir / archive_notes.FILE).unlink()
+    (archive / "00000002.history").unlink()
+    await n2.start("", "", None, False, trio.deadline)
+    await until(n2, "the archive is repaired", (archive / "00000002.history").exists)
+
+
+@pytest.mark.slow
+async def test_a_file_that_the_archive_refuses_blocks_no_other(trio: RealTrio) -> None:
+    archive, (there, lacking) = await backlog(trio, REFUSING, 2)
+    n2 = member(trio, "n2")
+    shutil.copy(n2.config.data_dir / "pg_wal" / there, archive)
+    await promote(n2, 2)
+    assert (archive / lacking).exists()
+    assert archive_status.is_done(n2.config, there)
+
+
+@pytest.mark.slow
+async def test_a_gap_and_a_failing_archive_are_reported(
+    trio: RealTrio, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    archive, (gone, kept) = await backlog(trio, COPY, 2)
+    n2 = member(trio, "n2")
+    (n2.config.data_dir / "pg_wal" / gone).unlink()
+    await promote(n2, 2)
+    assert (archive / kept).exists()
+    (gap,) = (await n2.observe()).problems
+    assert gap.kind == ARCHIVE_GAP and f"{gone} to {gone}" in gap.text
+
+    async def reports(*expected: object) -> None:
+        async def does() -> bool:
+            return (await n2.observe()).problems == (*expected, gap)
+
+        await pg.eventually(f"it reports {expected}", does)
+
+    for name in ("FAILING_AFTER", "RETRY_EVERY"):
+        monkeypatch.setattr(archiving, name, 0.2)
+    (archive / "down").touch()
+    await switch(n2)
+    await reports(archiving.FAILING)
+    (archive / "down").unlink()
+    await reports()
+    monkeypatch.setattr(archiving, "STALLED_AFTER", 0.5)
+    give(n2, {"archive_command": "no-such-command %p"})
+    await n2.reconfigure(n2.config)
+    await switch(n2)
+    await switch(n2)
+    await reports(archiving.STALLED)
+
+
+@pytest.mark.parametrize(
+    ("push", "get"),
+    [
+        ("test ! -f /a/%f && cp %p /a/%f", "cp /a/%f %p"),
+        ('/bin/cp "%p" "/a/%f"', 'cp "/a/%f" %p'),
+        ("pgbackrest --stanza=main archive-push %p", "pgbackrest --stanza=main archive-get %f %p"),
+        ('pgbackrest archive-push --stanza=m "%p"', "pgbackrest archive-get --stanza=m %f %p"),
+        ("envdir /e wal-g wal-push $PGDATA/%p", "envdir /e wal-g wal-fetch %f %p"),
+        ("wal-g wal-push %p && scp %p there:", ""),
+        ("scp %p there:/a/%f", ""),
+    ],
+)
+def test_the_restore_command_of_an_archive_command(push: str, get: str) -> None:
+    assert archive_probe.reverse(push) == get
