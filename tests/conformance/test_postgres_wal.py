@@ -43,10 +43,19 @@ def test_timeline_is_the_highest_whose_segment_covers_the_lsn(data_dir: Path) ->
         "00000009.history",
         "archive_status",
     )
+    (data_dir / "pg_wal" / "00000002.history").write_bytes(b"1\t0/3000000\tno reason\n")
     assert wal.wal_timeline_at(data_dir, 3 * MB16 + 1) == 2
     assert wal.wal_timeline_at(data_dir, 4 * MB16) == 2  # the last byte is in segment 3
     assert wal.wal_timeline_at(data_dir, 4 * MB16 + 1) == 9
     assert wal.wal_timeline_at(data_dir, 3 * MB16) is None
+
+
+def test_segments_of_a_timeline_that_was_rewound_do_not_count(data_dir: Path) -> None:
+    own, abandoned = "000000040000000000000005", "000000120000000000000005"
+    segments(data_dir, own, abandoned, "000000120000000000000006")
+    (data_dir / "pg_wal" / "00000004.history").write_bytes(REAL_4)
+    assert wal.wal_timeline_at(data_dir, 5 * MB16 + 1) == 4
+    assert wal.newest_segments(data_dir) == {5: (4, data_dir / "pg_wal" / own)}
 
 
 def test_timeline_with_other_segment_sizes_and_high_lsns(data_dir: Path) -> None:

@@ -20,6 +20,10 @@ class Config:
     restore_command = ""
 
 
+async def no_files(*_: object) -> None:
+    """Leaves out the work on files."""
+
+
 @pytest.mark.parametrize("streaming", [True, False])
 async def test_a_standby_that_seems_to_stream_is_compared_too(
     monkeypatch: pytest.MonkeyPatch, streaming: bool
@@ -27,12 +31,12 @@ async def test_a_standby_that_seems_to_stream_is_compared_too(
     """PostgreSQL shows a walreceiver that streams for most of the time in which it receives the
     last segment of a timeline that the other cluster has left, again and again."""
 
-    async def compare(*_: object) -> int:
-        return 4711
+    async def compare(*_: object) -> other_cluster.Finding:
+        return other_cluster.Finding(4711)
 
     monkeypatch.setattr(other_cluster, "compare", compare)
     monkeypatch.setattr(side_work, "COMPARE_AFTER", 0.0)
-    work = side_work.SideWork(cast(Any, None), cast(Any, None))
+    work = side_work.SideWork(cast(Any, None), cast(Any, no_files))
     seen = Postgres(PgState.STANDBY, streaming=streaming)
     for _ in range(10):
         work.begin(cast(ServerConfig, Config), seen, THERE)
@@ -46,13 +50,13 @@ async def test_one_comparison_alone_replaces_no_data(monkeypatch: pytest.MonkeyP
     """The other cluster may just have changed its primary."""
     answers = iter([-1, 0, 4711, 0])
 
-    async def compare(*_: object) -> int:
-        return next(answers, 0)
+    async def compare(*_: object) -> other_cluster.Finding:
+        return other_cluster.Finding(next(answers, 0))
 
     monkeypatch.setattr(other_cluster, "compare", compare)
     monkeypatch.setattr(side_work, "COMPARE_AFTER", 0.0)
     monkeypatch.setattr(side_work, "COMPARE_EVERY", 0.0)
-    work = side_work.SideWork(cast(Any, None), cast(Any, None))
+    work = side_work.SideWork(cast(Any, None), cast(Any, no_files))
     for _ in range(20):
         work.begin(cast(ServerConfig, Config), Postgres(PgState.STANDBY), THERE)
         await asyncio.sleep(0)

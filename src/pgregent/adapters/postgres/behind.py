@@ -1,83 +1,188 @@
-"""Gives a running standby the WAL that its primary has removed, from the operator's archive.
+"""Gives a running standby WAL from the operator's archive: what its upstream has removed and, in a
+standby cluster, all that follows while the upstream cannot be reached, and before a promotion.
 
-The primary sends no WAL that a removed segment would have to precede, so no walreceiver writes to
-the files that come into pg_wal here. Recovery finds them there.
+An upstream sends no WAL that a removed segment would have to precede, so as a rule no walreceiver
+writes to the files that come into pg_wal here; one that does writes the same bytes. Recovery finds
+the files there.
 """
 
 import asyncio
+import contextlib
 import logging
+from dataclasses import replace
 from pathlib import Path
 
-from pgregent.adapters.postgres import restored, sql, wal
+from pgregent.adapters.postgres import followed_archive, hosts, restored, sql, wal
 from pgregent.adapters.postgres.copies import Files
 from pgregent.adapters.postgres.layout import ServerConfig
-from pgregent.adapters.postgres.observe import Observer, now
+from pgregent.adapters.postgres.observe import LOOKS_WITHIN, Observer, now
 from pgregent.adapters.postgres.wal import SEGMENT_SIZE
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types import Position
 from pgregent.ports.postgres import Upstream
 
 RETRY_S = 1.0
 POLL = 0.02
+MISSING_AFTER = 10.0
+"""Seconds for which restore_command has to fail before the archive counts as lacking a segment."""
+REPLAY_PATIENCE = 15.0
+"""Seconds without progress after which replay counts as stuck."""
+READERS_PATIENCE = 2.0
+"""Seconds without progress of replay after which, before a promotion, queries are ended."""
+LAST_COMMAND_S = 30.0
+"""Seconds that restore_command may take for one file while a promotion waits."""
+LARGEST_GAP = 40
+"""Missing history files beyond which a promotion still looks: earlier releases did not archive
+those of skipped timelines."""
 
 log = logging.getLogger("pgregent")
 
 
-async def feed(config: ServerConfig, files: Files, observer: Observer, source: Upstream) -> None:
-    """Get what `source` has removed, whenever recovery waits for it, until `source` has the rest.
-    A standby that does not stream gets everything in this way.
+class Feeder:
+    """Puts segments from the archive into pg_wal as recovery needs them."""
 
-    Do not end this because the standby streams: a walreceiver shows that for a moment, too, before
-    it hears that the segment is gone."""
-    told, lacks = "", True
-    while lacks:
-        try:
-            async with restored.visit(config, source) as primary:
-                if config.nostream and primary.history:
-                    await files(_keep_history, config, primary)
-                await _feed(config, files, observer, primary)
-            lacks = config.nostream
-        except Unavailable:
-            pass  # The primary, or this standby.
-        except Refused as error:
-            if str(error) != told and not config.nostream:  # It may only not be archived yet.
-                told = str(error)
-                log.warning("%s has removed WAL that this standby needs: %s", source.name, told)
-        await asyncio.sleep(RETRY_S)
+    def __init__(
+        self, config: ServerConfig, files: Files, observer: Observer, *, promoting: bool = False
+    ) -> None:
+        self._config, self._files, self._observer = config, files, observer
+        self._promoting = promoting
+        self._timeout = LAST_COMMAND_S if promoting else restored.COMMAND_S
+        self.timelines = followed_archive.Timelines(config, self._timeout)
+        self.placed: set[str] = set()
+        """The segments that came from the archive, and that recovery may still wait in."""
+        self.archive_lacks = False
+        """Whether the archive has long failed to give a segment that the upstream has removed."""
+        self._failing_since: float | None = None
+
+    async def run(self, source: Upstream) -> None:
+        """Get what `source` has removed, whenever recovery waits for it, until `source` has the
+        rest. A standby that does not stream gets everything in this way.
+
+        Do not end this because the standby streams: a walreceiver shows that for a moment, too,
+        before it hears that the segment is gone."""
+        told, needed = "", True
+        while needed:
+            # The operator may have corrected restore_command meanwhile.
+            config = self._config = self.timelines.config = self._observer.config
+            try:
+                await self._feed_for(source)
+                needed = config.nostream
+            except Unavailable:  # The upstream, or this standby.
+                self._failing_since, self.archive_lacks = None, False
+                needed = config.followed is None or await self._feed_without_upstream()
+            except Refused as error:
+                if not config.nostream:  # Else the segment may only not be archived yet.
+                    self._failing_since = self._failing_since or now()
+                    self.archive_lacks = now() - self._failing_since >= MISSING_AFTER
+                    if str(error) != told:
+                        told = str(error)
+                        text = "%s has removed WAL that this standby needs: %s"
+                        log.warning(text, source.name, told)
+            await asyncio.sleep(RETRY_S)
+
+    async def _feed_for(self, source: Upstream) -> None:
+        """Get the WAL of the lineage of `source` that it no longer has."""
+        config = self._config
+        async with hosts.session(config, source) as conn:
+            status = await sql.observe(conn)
+            if status.in_recovery and config.followed is None:
+                raise Unavailable("postgres", f"{source.name} is not the primary yet")
+            timeline = hosts.timeline(status)
+            history = await sql.history(conn, timeline)
+            lineage = restored.Lineage(status.system_identifier, timeline, history)
+            if config.nostream:
+                await self._files(restored.keep_history, config, config.data_dir, lineage)
+            await self._feed(lineage, None if config.nostream else conn)
+        self._failing_since, self.archive_lacks = None, False
+
+    async def _feed_without_upstream(self) -> bool:
+        """Get all that the archive has. False if the standby streams, although its agent cannot
+        log in at the upstream."""
+        with contextlib.suppress(Refused, Unavailable):
+            async with self._observer.connection() as conn:
+                receiver = (await sql.observe(conn)).walreceiver
+            if receiver is not None and receiver.status == "streaming":
+                return False
+            await self.feed_to_end()
+        return True
+
+    async def feed_to_end(self) -> None:
+        """Get all WAL that follows in the archive, along the newest lineage there that this log is
+        a beginning of. Raises Refused at the first segment that it cannot get, Unavailable."""
+        status = await self.until_replayed()
+        lsn, data_dir = status.replay_lsn, self._config.data_dir
+        timeline = await self._files(wal.wal_timeline_at, data_dir, lsn) or status.timeline
+        gap = LARGEST_GAP if self._promoting else 0
+        end = Position(timeline, lsn)
+        await self._feed(await self.timelines.lineage(status.system_identifier, end, gap), None)
+
+    async def _feed(self, lineage: restored.Lineage, upstream: sql.Connection | None) -> None:
+        """Get one segment after the other, until `upstream` can send the next one."""
+        config, number = self._config, -1
+        while True:
+            wanted = (await self.until_replayed()).replay_lsn // SEGMENT_SIZE
+            number = max(number + 1, wanted)
+            if upstream is not None and not await _has_removed(upstream, number):
+                return
+            name = lineage.file_of(number)
+            if name in self.placed:
+                continue  # Its last record goes on in the next segment.
+            path = await restored.fetch(config, config.data_dir, name, timeout=self._timeout)
+            self._observer.fed = (number + 1) * SEGMENT_SIZE
+            await self._files(self._place, path, name, lineage)
+            self.placed = {name, *(n for n in self.placed if wal.segment_number(n) >= wanted)}
+            self._failing_since, self.archive_lacks = None, False
+
+    def _place(self, path: Path, name: str, lineage: restored.Lineage) -> None:
+        restored.keep_history(self._config, self._config.data_dir, lineage)
+        restored.place(self._config, path, name, lineage)
+        self._observer.fed_at = now()
+
+    async def until_replayed(self) -> sql.PgStatus:
+        """The standby's status once recovery waits for more WAL. Raises Unavailable, also if replay
+        is stuck."""
+        replayed, moved_at = 0, now()
+        while now() - moved_at < REPLAY_PATIENCE:
+            async with self._observer.connection() as conn:
+                waits = await sql.startup_waits_for_wal(conn)
+                status = await sql.observe(conn)
+                if waits:
+                    return status
+                if status.replay_lsn != replayed:
+                    replayed, moved_at = status.replay_lsn, now()
+                elif self._promoting and now() - moved_at >= READERS_PATIENCE:
+                    await sql.terminate_sessions_blocking_replay(conn)
+            await asyncio.sleep(POLL)
+        raise Unavailable("postgres", f"replay is stuck at {wal.format_lsn(replayed)}")
 
 
-async def _feed(
-    config: ServerConfig, files: Files, observer: Observer, primary: restored.Primary
-) -> None:
-    """Get one segment after the other, until the primary has the next one."""
-    number = -1
-    while True:
-        number = max(number + 1, await _wanted(observer))
-        start = wal.format_lsn(number * SEGMENT_SIZE + 1)
-        if not config.nostream and await sql.has_wal(primary.conn, start):
-            return
-        name = primary.file_of(number)
-        path = await restored.fetch(config, config.data_dir, name)
-        observer.fed = (number + 1) * SEGMENT_SIZE
-        await files(_place, config, observer, path, name, primary)
+async def _has_removed(upstream: sql.Connection, number: int) -> bool:
+    """Whether a server lacks a segment that it has had: the next one may not exist yet."""
+    start = number * SEGMENT_SIZE
+    if hosts.wal_end(await sql.observe(upstream)) <= start:
+        return False
+    return not await sql.has_wal(upstream, wal.format_lsn(start + 1))
 
 
-def _keep_history(config: ServerConfig, primary: restored.Primary) -> None:
-    """Recovery turns to the primary's timeline once it finds that one's history file."""
-    known = {primary.timeline: primary.history}
-    wal.ensure_history(config.data_dir, known, below=0, owner=config.owner)
-
-
-def _place(
-    config: ServerConfig, observer: Observer, path: Path, name: str, primary: restored.Primary
-) -> None:
-    restored.place(config, path, name, primary)
-    observer.fed_at = now()
-
-
-async def _wanted(observer: Observer) -> int:
-    """The segment that recovery waits for, once it has read all that is there."""
-    while True:
-        async with observer.connection() as conn:
-            if await sql.startup_waits_for_wal(conn):
-                return (await sql.observe(conn)).replay_lsn // SEGMENT_SIZE
-        await asyncio.sleep(POLL)
+async def read_to_end(config: ServerConfig, files: Files, observer: Observer) -> int:
+    """Have a sealed standby replay all WAL that the other cluster has archived; returns the newest
+    timeline in the archive, 0 if that is unknown. An archive that fails does not keep the standby
+    from being promoted, so this never raises."""
+    command = await files(followed_archive.command, config)
+    if not command:
+        return 0
+    feeder = Feeder(replace(config, restore_command=command), files, observer, promoting=True)
+    # Until recovery has read the new configuration, it may run restore_command itself.
+    await asyncio.sleep(LOOKS_WITHIN)
+    try:
+        await feeder.feed_to_end()
+    except Refused as error:
+        log.info("the other cluster's archive is read to its end: %s", error)
+    except Unavailable as error:
+        log.warning("the other cluster's archive may have more WAL than was read: %s", error)
+    with contextlib.suppress(Refused, Unavailable):
+        replayed = 0
+        while feeder.placed and replayed < (lsn := (await feeder.until_replayed()).replay_lsn):
+            replayed = lsn
+            await asyncio.sleep(3 * LOOKS_WITHIN)
+    return feeder.timelines.newest

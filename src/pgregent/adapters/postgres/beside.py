@@ -9,12 +9,13 @@ import json
 import logging
 import os
 import shutil
+import time
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from pgregent.adapters.postgres import render, replica_command, sql, tools, volumes, wal
+from pgregent.adapters.postgres import hosts, render, replica_command, sql, tools, volumes, wal
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import Original, ReplicaMethod, Upstream
@@ -26,6 +27,8 @@ BACKUP_LABEL = "backup_label"
 WAL_IS_COMPLETE = "write-ahead log end point"
 """pg_basebackup prints this once it knows the last WAL that the copy needs; it then syncs files."""
 CHUNK = 1 << 20
+RESTORED_COPY_TTL = 3600.0
+"""Seconds for which a copy is reused if there is no server to tell whether it can still follow."""
 
 log = logging.getLogger("pgregent")
 
@@ -107,13 +110,14 @@ async def ensure(
     For a new copy, returns a connection to `source`. Until the connection is closed, `source` keeps
     the WAL that the copy needs next, as far as max_slot_wal_keep_size allows. Raises Refused,
     Unavailable."""
+    copied = await asyncio.to_thread(complete, config)
+    if copied is not None and await _is_reusable(config, copied, source):
+        return None
     if not source.host:
         await _make(config, source, asyncio.Event())
         await asyncio.to_thread(_record, config, source)
         return None  # All WAL comes from an archive.
-    copied = await asyncio.to_thread(complete, config)
-    if copied is not None and await _can_follow(config, copied, source):
-        return None
+    source = await hosts.choose(config, source)
     wal_is_complete = asyncio.Event()
     keeping = asyncio.create_task(_keep_wal(config, source, wal_is_complete))
     try:
@@ -210,22 +214,36 @@ def _end_of_wal(data_dir: Path, segment_size: int) -> tuple[int, int]:
     return int(newest[:8], 16), number * segment_size + written
 
 
+async def _is_reusable(config: ServerConfig, copied: Copied, source: Upstream) -> bool:
+    """Whether an earlier copy will do. A standby cluster takes it also if `source` has become
+    unreachable: the cluster may be about to be promoted. Raises Unavailable."""
+    if not source.host:
+        return time.time() - (config.state_dir / RECORD).stat().st_mtime < RESTORED_COPY_TTL
+    try:
+        return await _can_follow(config, copied, source)
+    except Unavailable:
+        if config.followed is None:
+            raise
+        return True
+
+
 async def _can_follow(config: ServerConfig, copied: Copied, source: Upstream) -> bool:
     """Whether `source` is of the same cluster, went on from where the copy ends, and still has the
-    WAL from there on. Raises Unavailable where `source` does not answer."""
-    conn = await sql.connect(sql.Server(source.host, source.port), config.visitor, timeout=5.0)
-    try:
+    WAL from there on. Only in a standby cluster may it be a standby. Raises Unavailable where
+    `source` does not answer."""
+    async with hosts.session(config, source) as conn:
         status = await sql.observe(conn)
-        if str(status.system_identifier) != copied.system_id or status.in_recovery:
+        if str(status.system_identifier) != copied.system_id:
             return False
-        if status.timeline != copied.timeline:
-            history = await sql.history(conn, status.timeline)
-            fork = wal.fork_point(history, copied.timeline)
+        if status.in_recovery and config.followed is None:
+            return False
+        timeline = hosts.timeline(status)
+        # A standby's timeline is only a lower bound.
+        if timeline > copied.timeline or (timeline < copied.timeline and not status.in_recovery):
+            fork = wal.fork_point(await sql.history(conn, timeline), copied.timeline)
             if fork is None or fork < copied.end_lsn:
                 return False
         return await sql.has_wal(conn, wal.format_lsn(copied.end_lsn))
-    finally:
-        await sql.close(conn)
 
 
 async def _keep_wal(

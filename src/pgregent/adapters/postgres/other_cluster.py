@@ -6,11 +6,14 @@ streamed for most of the time: it receives the last segment of the old timeline 
 """
 
 import asyncio
+import sys
+from dataclasses import dataclass, replace
+from pathlib import Path
 
-from pgregent.adapters.postgres import sql, unopened, wal
-from pgregent.adapters.postgres.copies import Files
+from pgregent.adapters.postgres import hosts, sql, unopened, wal
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.observe import Observer
+from pgregent.adapters.postgres.wal_records import PAGE
 from pgregent.core.errors import Refused
 from pgregent.core.types import Position
 from pgregent.ports.postgres import Upstream
@@ -21,38 +24,104 @@ LOOK_EVERY = 0.1
 GONE = -1
 ENDLESS = 1 << 64
 """Where the newest timeline ends: after any LSN."""
+COMPARED_BYTES = 65536
+_REDO = slice(26, 34)
+"""Where a checkpoint's record has the redo location: behind the headers of record and data."""
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """The result of one comparison."""
+
+    left_at: int | None = 0
+    """See core.types.Postgres; None if that could not be told this time."""
+    removed: bool = False
+    """Whether the upstream has removed the WAL that comes next. An archive may still have it."""
+    no_primary: bool = False
+    """Whether the other cluster has several hosts, and only standbys among them answer."""
+    end: Position | None = None
+    replay_lsn: int = 0
 
 
 async def compare(
-    config: ServerConfig, files: Files, observer: Observer, there: Upstream, source: Upstream
-) -> int:
-    """See core.types.Postgres.left_at. `there` is the other cluster, `source` the server from which
-    this one streams. Raises Refused, Unavailable."""
+    config: ServerConfig, observer: Observer, there: Upstream, source: Upstream, before: Finding
+) -> Finding:
+    """`there` is the other cluster, `source` the server from which this one streams, and `before`
+    what the last comparison found. Raises Refused, Unavailable."""
     async with observer.connection() as conn:
         own = await sql.observe(conn)
         end = await observer.log_end(conn, own)
-    if end is None:
-        return 0
-    conn = await sql.connect(sql.Server(there.host, there.port), config.visitor, timeout=5.0)
-    try:
+    async with hosts.session(config, there) as conn:
         status = await sql.observe(conn)
         if status.system_identifier != own.system_identifier:
             raise Refused(
                 f"standby_cluster: {there.host} has system identifier {status.system_identifier}, "
                 f"expected {own.system_identifier}, this cluster's: correct host and port"
             )
-        if _streams(own, status.timeline):
-            return 0
-        theirs = await sql.history(conn, status.timeline)
-    finally:
-        await sql.close(conn)
-    ours = (await files(wal.history_files, config.data_dir)).get(end.timeline, b"")
-    if left := left_at(end, ours, status.timeline, theirs):
-        return left
-    return 0 if config.restore_command or await _has_next(config, source, end) else GONE
+        no_primary = status.in_recovery and "," in there.host
+        found = Finding(0, False, no_primary, end or before.end, own.replay_lsn)
+        replays = own.replay_lsn != before.replay_lsn
+        if end is None:
+            return found if replays else replace(found, left_at=None)
+        grows = before.end is not None and end.lsn > before.end.lsn
+        has_all = own.replay_lsn == hosts.wal_end(status)
+        if _streams(own, hosts.timeline(status)) and (has_all or (grows and replays)):
+            return found
+        # Without a primary it is open which of that cluster's logs will go on.
+        if not no_primary and (left := await _diverged_at(config, conn, status, end)):
+            return replace(found, left_at=left)
+    return replace(found, removed=not grows and not await _has_next(config, source, end))
 
 
-async def starves(config: ServerConfig, observer: Observer, source: Upstream) -> bool:
+async def _diverged_at(
+    config: ServerConfig, conn: sql.Connection, status: sql.PgStatus, end: Position
+) -> int:
+    """Where the log that ends at `end` leaves that of the server at `conn`; 0 if it does not. GONE
+    if both have written one timeline: pg_rewind goes by timelines, and would miss the fork."""
+    timeline, reached = hosts.timeline(status), hosts.wal_end(status)
+    theirs = await sql.history(conn, timeline)
+    ours = (await asyncio.to_thread(wal.history_files, config.data_dir)).get(end.timeline, b"")
+    left = left_at(end, ours, timeline, theirs)
+    if status.in_recovery:
+        return left if left < reached else 0  # Else that standby is only behind.
+    if left and timeline == end.timeline:
+        return GONE
+
+    async def read(lsn: int, length: int) -> bytes:
+        name = wal.file_of(theirs, timeline, lsn // wal.SEGMENT_SIZE)
+        query = "SELECT pg_read_binary_file(%s, %s, %s, true) AS content"
+        arguments = (f"pg_wal/{name}", lsn % wal.SEGMENT_SIZE, length)
+        return bytes((await sql.fetch(conn, query, arguments, timeout=5.0))[0]["content"] or b"")
+
+    common = left or min(end.lsn, reached)
+    name = wal.file_of(ours, end.timeline, (common - 1) // wal.SEGMENT_SIZE)
+    start, own = await asyncio.to_thread(_last_bytes, config.data_dir / "pg_wal" / name, common)
+    if own and await read(start, len(own)) not in (own, b""):
+        return GONE
+    # The walreceiver may have overwritten that segment with the other side's, but not pg_control.
+    control = await asyncio.to_thread(wal.controldata, config.bin_dir, config.data_dir)
+    at = control.checkpoint_lsn
+    if at + _REDO.stop <= min(common, (at // PAGE + 1) * PAGE):
+        redo = (await read(at, _REDO.stop))[_REDO]
+        if redo and int.from_bytes(redo, sys.byteorder) != control.redo_lsn:
+            return GONE
+    return left
+
+
+def _last_bytes(segment: Path, end: int) -> tuple[int, bytes]:
+    """The last WAL before `end` in a segment, without the zeros after a switch, and its LSN. Empty
+    if the file is gone."""
+    first = (end - 1) // wal.SEGMENT_SIZE * wal.SEGMENT_SIZE
+    try:
+        with segment.open("rb") as file:
+            written = file.read(end - first).rstrip(b"\0")
+    except OSError:
+        return first, b""
+    last = written[-COMPARED_BYTES:]
+    return first + len(written) - len(last), last
+
+
+async def needs_removed_wal(config: ServerConfig, observer: Observer, source: Upstream) -> bool:
     """Whether a server that lets nobody in yet waits for WAL that `source` no longer has. Raises
     Unavailable."""
     postmaster, awaited = observer.postmaster, set[int | None]()
@@ -95,10 +164,6 @@ def left_at(end: Position, ours: bytes, timeline: int, theirs: bytes) -> int:
 
 async def _has_next(config: ServerConfig, source: Upstream, end: Position) -> bool:
     """Whether the server from which this one streams has the WAL that comes next."""
-    conn = await sql.connect(sql.Server(source.host, source.port), config.visitor, timeout=5.0)
-    try:
-        status = await sql.observe(conn)
-        reached = max(status.flush_lsn, status.receive_lsn, status.replay_lsn)
+    async with hosts.session(config, source) as conn:
+        reached = hosts.wal_end(await sql.observe(conn))
         return reached <= end.lsn or await sql.has_wal(conn, wal.format_lsn(end.lsn + 1))
-    finally:
-        await sql.close(conn)

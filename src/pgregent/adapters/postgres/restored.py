@@ -28,11 +28,9 @@ _BEGUN = re.compile(r"START WAL LOCATION: (\S+) \(file ([0-9A-F]{8})")
 
 
 @dataclass(frozen=True, slots=True)
-class Primary:
-    """A session at the primary, and the history file of its timeline."""
+class Lineage:
+    """A timeline of the cluster `system_id`, and its history file."""
 
-    name: str
-    conn: sql.Connection
     system_id: int
     timeline: int
     history: bytes
@@ -40,6 +38,14 @@ class Primary:
     def file_of(self, number: int) -> str:
         """The name of the file that has all WAL of this lineage in the segment `number`."""
         return wal.file_of(self.history, self.timeline, number)
+
+
+@dataclass(frozen=True, slots=True)
+class Primary(Lineage):
+    """A session at the primary, and its lineage."""
+
+    name: str
+    conn: sql.Connection
 
 
 @asynccontextmanager
@@ -51,7 +57,7 @@ async def visit(config: ServerConfig, source: Upstream) -> AsyncGenerator[Primar
         if status.in_recovery:
             raise Unavailable("postgres", f"{source.name} is not the primary yet")
         history = await sql.history(conn, status.timeline)
-        yield Primary(source.name, conn, status.system_identifier, status.timeline, history)
+        yield Primary(status.system_identifier, status.timeline, history, source.name, conn)
     finally:
         await sql.close(conn)
 
@@ -99,13 +105,19 @@ def _first_segment(config: ServerConfig, data_dir: Path, primary: Primary) -> in
             f"the backup was begun at {begun[1]} on timeline {timeline}, which {primary.name} does "
             "not descend from: take a new backup"
         )
-    if primary.history:
-        files = {primary.timeline: primary.history}
-        wal.ensure_history(data_dir, files, below=0, owner=config.owner)
+    keep_history(config, data_dir, primary)
     return start // SEGMENT_SIZE
 
 
-async def fetch(config: ServerConfig, data_dir: Path, name: str) -> Path:
+def keep_history(config: ServerConfig, data_dir: Path, lineage: Lineage) -> None:
+    """Write the history files by which recovery finds the lineage's timeline. Raises Refused."""
+    if not wal.is_stub(lineage.history):
+        wal.fill_history(data_dir, lineage.timeline, lineage.history, config.owner)
+
+
+async def fetch(
+    config: ServerConfig, data_dir: Path, name: str, *, timeout: float = COMMAND_S
+) -> Path:
     """Run restore_command for one file; returns where that is now. Raises Refused, Unavailable."""
     if not config.restore_command:
         raise Refused("postgresql.recovery_conf.restore_command is not set")
@@ -118,19 +130,19 @@ async def fetch(config: ServerConfig, data_dir: Path, name: str) -> Path:
             tools.places(data_dir),
             config.owner,
             last_words=config.state_dir / "restore_command.out",
-            timeout=COMMAND_S,
+            timeout=timeout,
         )
     except Refused as error:
         raise Refused(f"restore_command does not get {name}: {error}") from error
     return path
 
 
-def place(config: ServerConfig, path: Path, name: str, primary: Primary) -> None:
+def place(config: ServerConfig, path: Path, name: str, lineage: Lineage) -> None:
     """Give the file that was fetched its name, durably, and have PostgreSQL not archive it again.
     Raises Refused."""
     done = path.parent / "archive_status" / f"{name}.done"
     try:
-        archive.check_segment(str(path), name, primary.system_id)
+        archive.check_segment(str(path), name, lineage.system_id)
         if done.parent.is_dir():
             write_file(done, b"", config.owner, durably=False)
         with open(path, "rb") as file:

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import logging
 
-from pgregent.adapters.postgres import behind, other_cluster, unopened
+from pgregent.adapters.postgres import behind, followed_archive, other_cluster, unopened
 from pgregent.adapters.postgres.copies import Files
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.observe import Observer
@@ -21,8 +21,8 @@ log = logging.getLogger("pgregent")
 
 
 class SideWork:
-    """Archives what an earlier primary has not archived, gets WAL from the archive that the primary
-    no longer has, and finds the end of the log of a server that lets nobody in."""
+    """Gets WAL from the archive that the upstream cannot send, compares a standby cluster's member
+    with the other cluster, and finds the end of the log of a server that lets nobody in."""
 
     def __init__(self, observer: Observer, files: Files) -> None:
         self._observer = observer
@@ -30,6 +30,11 @@ class SideWork:
         self._feeding: asyncio.Task[None] | None = None
         self._finding: asyncio.Task[None] | None = None
         self._comparing: asyncio.Task[None] | None = None
+        self._remembering: asyncio.Task[None] | None = None
+        self._remembered: str | None = None
+        """The restore_command that was last kept for a promotion."""
+        self._feeder: behind.Feeder | None = None
+        self._last = other_cluster.Finding()
         self._told = ""
         self._found: int | None = None
         """What the last comparison found; see `left_at`."""
@@ -45,21 +50,37 @@ class SideWork:
     async def read_archive(self, config: ServerConfig) -> int:
         """Give a sealed standby all WAL that the other cluster has archived; returns the newest
         timeline in the archive, 0 if that is unknown."""
-        return 0
+        return await behind.read_to_end(config, self._files, self._observer)
 
     def begin(self, config: ServerConfig, seen: Postgres, source: Upstream | None) -> None:
         """Begin what a server that looks like this, and streams from `source`, needs."""
+        self._remember_command(config, seen)
         if source is not None and source.host and seen.state is PgState.STANDBY:
-            self._help_on(config, source, seen)
+            self._support_standby(config, source, seen)
         if seen.state is PgState.STARTING and seen.position is None:
             self.find_end(config)
             self.check_for_removed_wal(config, source)
 
-    def _help_on(self, config: ServerConfig, source: Upstream, seen: Postgres) -> None:
+    def _remember_command(self, config: ServerConfig, seen: Postgres) -> None:
+        """Keep a standby cluster's restore_command on disk until this member has been promoted."""
+        if config.followed is None and seen.state is not PgState.PRIMARY:
+            return
+        command = config.restore_command if config.followed is not None else ""
+
+        async def write() -> None:
+            with contextlib.suppress(Refused):
+                await self._files(followed_archive.remember_command, config)
+                self._remembered = command
+
+        if command != self._remembered and _has_ended(self._remembering):
+            self._remembering = asyncio.create_task(write())
+
+    def _support_standby(self, config: ServerConfig, source: Upstream, seen: Postgres) -> None:
         """Begin what a standby needs that may not be able to stream from `source`."""
-        if config.restore_command and not seen.streaming and _has_ended(self._feeding):
-            work = behind.feed(config, self._files, self._observer, source)
-            self._feeding = asyncio.create_task(work)
+        stalled = not seen.streaming or self._last.removed
+        if config.restore_command and stalled and _has_ended(self._feeding):
+            self._feeder = behind.Feeder(config, self._files, self._observer)
+            self._feeding = asyncio.create_task(self._feeder.run(source))
         if config.followed is not None and _has_ended(self._comparing):
             wait = COMPARE_EVERY if seen.streaming and self._found == 0 else COMPARE_AFTER
             self._comparing = asyncio.create_task(self._compare(config, source, wait))
@@ -72,12 +93,18 @@ class SideWork:
             return
         there = Upstream("", followed.host, followed.port)
         try:
-            work = other_cluster.compare(config, self._files, self._observer, there, source)
-            self._note(await work)
+            found = await other_cluster.compare(config, self._observer, there, source, self._last)
         except (Refused, Unavailable) as error:
             if str(error) != self._told:
                 self._told = str(error)
                 log.warning("cannot compare this standby with the other cluster: %s", error)
+            return
+        self._last, self.no_primary = found, found.no_primary
+        archive_lacks = self._feeder is not None and self._feeder.archive_lacks
+        if found.removed and (archive_lacks or not config.restore_command):
+            self._note(other_cluster.GONE)
+        elif found.left_at is not None:
+            self._note(found.left_at)
 
     def _note(self, found: int) -> None:
         """Note what a comparison found. A data directory is replaced only if two in succession say
@@ -91,13 +118,13 @@ class SideWork:
         if config.followed is None or config.restore_command or source is None or not source.host:
             return
         if _has_ended(self._comparing):
-            self._comparing = asyncio.create_task(self._note_hunger(config, source))
+            self._comparing = asyncio.create_task(self._note_removed_wal(config, source))
 
-    async def _note_hunger(self, config: ServerConfig, source: Upstream) -> None:
+    async def _note_removed_wal(self, config: ServerConfig, source: Upstream) -> None:
         await asyncio.sleep(COMPARE_AFTER)
         with contextlib.suppress(Refused, Unavailable):
-            starves = await other_cluster.starves(config, self._observer, source)
-            self._note(other_cluster.GONE if starves else 0)
+            removed = await other_cluster.needs_removed_wal(config, self._observer, source)
+            self._note(other_cluster.GONE if removed else 0)
 
     def find_end(self, config: ServerConfig) -> None:
         """Find where the log ends, and tell the observer."""
@@ -108,6 +135,7 @@ class SideWork:
         """Get no more WAL from the archive: the server is to stream from another member, or from
         nobody."""
         self.left_at, self._found = 0, None
+        self._feeder, self._last = None, other_cluster.Finding()
         if self._comparing is not None:
             self._comparing.cancel()
             self._comparing = None

@@ -56,12 +56,23 @@ def wal_timeline_at(data_dir: Path, lsn: int, segment_size: int = SEGMENT_SIZE) 
     ]
     if not timelines:
         return None
-    timeline, histories = max(timelines), history_files(data_dir)
+    histories = history_files(data_dir)
+    timeline = max(_with_history(set(timelines), histories))
     while lineage := parse_history(histories.get(timeline, b"")):
         if lsn > lineage[-1].switch_lsn:
             break
         timeline = lineage[-1].timeline
     return timeline
+
+
+def _with_history(timelines: set[int], histories: Mapping[int, bytes]) -> set[int]:
+    """Those of `timelines` that recovery can know of; all, if it knows of none. pg_rewind may leave
+    segments of an abandoned timeline, but removes its history file."""
+    known = {1}
+    for timeline, content in histories.items():
+        if lineage := parse_history(content):
+            known.update((timeline, *(entry.timeline for entry in lineage)))
+    return timelines & known or timelines
 
 
 def _names(directory: Path) -> list[str]:
@@ -158,12 +169,14 @@ def file_of(history: bytes, timeline: int, number: int) -> str:
 
 
 def newest_segments(data_dir: Path) -> dict[int, tuple[int, Path]]:
-    """Timeline and file of each segment, by number: the highest timeline that has it. Raises
-    Refused."""
-    directory = data_dir / "pg_wal"
+    """Timeline and file of each segment, by number: the highest timeline that has it, abandoned
+    ones aside. Raises Refused."""
+    timelines = {name: int(name[:8], 16) for name in sorted(segment_names(data_dir))}
+    known = _with_history(set(timelines.values()), history_files(data_dir))
     return {
-        segment_number(name): (int(name[:8], 16), directory / name)
-        for name in sorted(segment_names(data_dir))
+        segment_number(name): (timeline, data_dir / "pg_wal" / name)
+        for name, timeline in timelines.items()
+        if timeline in known
     }
 
 

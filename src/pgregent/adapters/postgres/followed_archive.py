@@ -1,0 +1,80 @@
+"""The WAL archive of the cluster that a standby cluster follows: its command, and its timelines."""
+
+import asyncio
+import time
+
+from pgregent.adapters.postgres import other_cluster, render, restored, wal
+from pgregent.adapters.postgres.layout import ServerConfig
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types import Position
+
+COMMAND_FILE = "standby_cluster.restore_command"
+"""This file in the state directory keeps the command for the promotion, which begins when the
+section standby_cluster is removed from the configuration."""
+GAP_SEARCH_S = 5.0
+"""Seconds for which history files are looked for beyond a missing one."""
+
+
+def remember_command(config: ServerConfig) -> None:
+    """Keep a standby cluster's restore_command; outside of one, remove it. Raises Refused."""
+    if config.followed is not None and config.restore_command:
+        render.write_file(config.state_dir / COMMAND_FILE, config.restore_command)
+    else:
+        render.remove_file(config.state_dir / COMMAND_FILE)
+
+
+def command(config: ServerConfig) -> str:
+    """The restore_command that this member has, or last had, in a standby cluster; "": none."""
+    if config.followed is not None:
+        return config.restore_command
+    try:
+        return (config.state_dir / COMMAND_FILE).read_text()
+    except OSError:
+        return ""
+
+
+class Timelines:
+    """The history files that were found in the archive so far."""
+
+    def __init__(self, config: ServerConfig, timeout: float) -> None:
+        self.config, self._timeout = config, timeout
+        self._found: dict[int, bytes] = {}
+
+    @property
+    def newest(self) -> int:
+        """The highest timeline found, of whatever branch; 0 if there is none."""
+        return max(self._found, default=0)
+
+    async def lineage(self, system_id: int, end: Position, gap: int = 0) -> restored.Lineage:
+        """The newest lineage of which the log that ends at `end` is a beginning. The search goes on
+        past up to `gap` missing history files in succession. Raises Refused."""
+        local = await asyncio.to_thread(wal.history_files, self.config.data_dir)
+        await self._search(end.timeline, max(local, default=1), gap)
+        ours = local.get(end.timeline, b"")
+        real = {
+            number: history
+            for files in (self._found, local)
+            for number, history in files.items()
+            if number > end.timeline and not wal.is_stub(history)
+        }
+        for number in sorted(real, reverse=True):
+            if not other_cluster.left_at(end, ours, number, real[number]):
+                return restored.Lineage(system_id, number, real[number])
+        return restored.Lineage(system_id, end.timeline, ours)
+
+    async def _search(self, above: int, known: int, gap: int) -> None:
+        """Ask for one history file after the other. Timelines up to `known` exist, even if the
+        archive lacks their files."""
+        number, found_at = max(above, self.newest), time.monotonic()
+        while number <= max(known, above, self.newest) + gap:
+            number += 1
+            try:
+                name, config = wal.history_name(number), self.config
+                path = await restored.fetch(config, config.data_dir, name, timeout=self._timeout)
+                self._found[number], found_at = path.read_bytes(), time.monotonic()
+                path.unlink()
+            except (Refused, OSError):
+                if time.monotonic() - found_at > GAP_SEARCH_S:
+                    return
+            except Unavailable:
+                return

@@ -1,0 +1,217 @@
+"""Members of a standby cluster, and the cluster and the archive that they follow."""
+
+import stat
+from dataclasses import replace
+
+import pytest
+
+from pgregent.adapters.postgres import behind, beside, followed_archive, side_work, wal
+from pgregent.adapters.postgres.other_cluster import GONE
+from pgregent.adapters.postgres.server import LocalServer
+from tests.conformance import pg
+from tests.conformance.test_restored import add, archived, forget_wal, rows, run
+from tests.conformance.test_settings import NOBODY, Members, members, upstream
+from tests.conformance.trio import label
+
+__all__ = ["members"]
+
+
+@pytest.fixture(autouse=True)
+def _short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("COMPARE_AFTER", "COMPARE_EVERY"):
+        monkeypatch.setattr(side_work, name, 0.1)
+    monkeypatch.setattr(behind, "RETRY_S", 0.1)
+    monkeypatch.setattr(behind, "MISSING_AFTER", 0.5)
+
+
+async def first_site(members: Members) -> LocalServer:
+    a1 = await add(members, "a1", "")
+    await members.start_primary(a1)
+    await run(a1, "CREATE TABLE public.t (t int)")
+    return a1
+
+
+async def follower(members: Members, name: str, *of: LocalServer, restore: str = "") -> LocalServer:
+    section = {
+        "host": ",".join("127.0.0.1" for _ in of),
+        "port": ",".join(str(server.config.port) for server in of),
+        **({"restore_command": restore} if restore else {}),
+    }
+    dcs = {"standby_cluster": section, "postgresql": {"use_slots": False}}
+    return await members.add(name, bootstrap={"dcs": dcs})
+
+
+async def start(members: Members, server: LocalServer) -> None:
+    await server.start(label(server.config.name), NOBODY, server.followed(), True, members.deadline)
+
+
+async def has(server: LocalServer, wanted: list[int]) -> None:
+    async def there() -> bool:
+        assert (await server.observe()).left_at == 0
+        return await rows(server) == wanted
+
+    await pg.eventually(f"{server.config.name} has {wanted}", there)
+
+
+async def needs_a_clone(server: LocalServer) -> None:
+    async def found() -> bool:
+        return (await server.observe()).left_at == GONE
+
+    await pg.eventually(f"{server.config.name} needs a clone", found)
+
+
+async def archive_all(members: Members, server: LocalServer) -> None:
+    end = (await server.observe()).position
+    assert end is not None
+    await run(server, "SELECT pg_switch_wal()")
+    await archived(server, members.root / "archive", end)
+
+
+async def new_timeline(members: Members, server: LocalServer, timeline: int) -> None:
+    await server.stop(False)
+    await server.start("", NOBODY, None, True, members.deadline)
+    await server.seal(1, NOBODY)
+    await server.promote(timeline, NOBODY)
+    await server.apply_names("", True)
+
+
+@pytest.mark.slow
+async def test_the_archive_is_read_without_the_first_site(members: Members) -> None:
+    """While that site is down, and to its end before a promotion, across skipped timelines."""
+    a1, copy = await first_site(members), f"cp {members.root}/archive/%f %p"
+    b1, b2 = [await follower(members, name, a1, restore=copy) for name in ("b1", "b2")]
+    for server in (b1, b2):
+        await server.clone(server.followed())
+    await new_timeline(members, a1, 2)
+    await run(a1, "INSERT INTO public.t VALUES (1)")
+    await archive_all(members, a1)
+    await new_timeline(members, a1, 20)
+    await run(a1, "INSERT INTO public.t VALUES (2)")
+    await archive_all(members, a1)
+    await a1.stop(True)
+    newest = members.root / "archive" / "00000014.history"
+    hidden = newest.rename(members.root / "hidden")
+    await start(members, b1)
+    await has(b1, [1])
+    await b1.stop(True)
+
+    hidden.rename(newest)
+    await b2.start("", NOBODY, None, True, members.deadline)
+    kept = b2.config.state_dir / followed_archive.COMMAND_FILE
+
+    async def remembers() -> bool:
+        await b2.observe()
+        return kept.exists()
+
+    await pg.eventually("b2 keeps the command", remembers)
+    assert stat.S_IMODE(kept.stat().st_mode) == 0o600
+    await b2.reconfigure(replace(b2.config, followed=None, restore_command=""))
+    sealed = await b2.seal(1, NOBODY, read_archive=True)
+    assert (sealed.position.timeline, sealed.newest_history) == (20, 20)
+    assert await rows(b2) == [1, 2]
+
+
+async def test_a_hanging_archive_does_not_prevent_a_promotion(
+    members: Members, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(behind, "LAST_COMMAND_S", 0.2)
+    b1 = await follower(members, "b1", await first_site(members), restore="sleep 100")
+    await b1.clone(b1.followed())
+    await start(members, b1)
+    await b1.seal(1, NOBODY, read_archive=True)
+    assert (await b1.promote(18, NOBODY)).timeline == 18
+
+
+@pytest.mark.slow
+async def test_wal_that_the_leader_has_removed_comes_from_the_archive_if_that_has_it(
+    members: Members,
+) -> None:
+    a1, copy = await first_site(members), f"cp {members.root}/archive/%f %p"
+    leader = await add(members, "b1", "")
+    await members.start_standby(leader, a1)
+    b2 = await follower(members, "b2", a1, restore=copy)
+    b3 = await follower(members, "b3", a1, restore="false")
+    for server in (b2, b3):
+        await members.start_standby(server, leader)
+        await server.stop(False)
+    await forget_wal(a1)
+    needed = wal.newest_segments(a1.config.data_dir)
+    await forget_wal(a1, segments=2)
+
+    async def removed() -> bool:
+        await leader.checkpoint()
+        return min(wal.newest_segments(leader.config.data_dir)) > min(needed)
+
+    await pg.eventually("the leader has removed WAL", removed)
+    for server in (b2, b3):
+        await server.start(
+            label(server.config.name), NOBODY, upstream(leader), True, members.deadline
+        )
+    await has(b2, [0] * 5)
+    await needs_a_clone(b3)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("same_fork", [True, False])
+async def test_two_sites_that_wrote_one_timeline(members: Members, same_fork: bool) -> None:
+    a1 = await first_site(members)
+    b1 = await follower(members, "b1", a1)
+    await b1.clone(b1.followed())
+    await start(members, b1)
+    await run(a1, "INSERT INTO public.t VALUES (1)")
+    await has(b1, [1])
+    if same_fork:
+        await a1.stop(False)
+    await b1.seal(1, NOBODY)
+    for server in (a1, b1):
+        await new_timeline(members, server, 18)
+    await run(b1, "INSERT INTO public.t VALUES (2)")
+    await run(a1, "INSERT INTO public.t SELECT generate_series(1, 1000)")
+    await b1.stop(False)
+    await start(members, b1)
+    await needs_a_clone(b1)
+
+
+@pytest.mark.slow
+async def test_a_standby_among_the_hosts_does_while_there_is_no_primary(members: Members) -> None:
+    a1, a2 = await first_site(members), await add(members, "a2", "")
+    await members.start_standby(a2, a1)
+    await run(a1, "INSERT INTO public.t VALUES (1)")
+    await has(a2, [1])
+    await a1.stop(False)
+    b1 = await follower(members, "b1", a1, a2)
+    await b1.copy(b1.followed())
+    copied = beside.complete(b1.config)
+    (beside.fresh_dir(b1.config) / "mark").touch()
+    await b1.copy(b1.followed())
+    await a2.stop(False)
+    await b1.clone(b1.followed())
+    assert copied is not None and (b1.config.data_dir / "mark").exists(), "one copy does"
+
+    await a2.start(label("a2"), NOBODY, upstream(a1), True, members.deadline)
+    await start(members, b1)
+
+    async def streams_from_any() -> bool:
+        return (await b1.observe()).streaming and b1.followed().any_host
+
+    await pg.eventually("b1 streams from the standby", streams_from_any)
+    await a1.start("", "", None, False, members.deadline)
+
+    async def streams_from_the_primary() -> bool:
+        await b1.observe()
+        return any(w.application_name == label("b1") for w in (await a1.observe()).walsenders)
+
+    await pg.eventually("b1 streams from the primary", streams_from_the_primary)
+
+
+@pytest.mark.slow
+async def test_a_nostream_standby_that_missed_two_timelines(members: Members) -> None:
+    a1, a2 = await first_site(members), await add(members, "a2", f"cp {members.root}/archive/%f %p")
+    await a2.reconfigure(replace(a2.config, nostream=True))
+    await a2.clone(upstream(a1))
+    for timeline in (2, 5):
+        await new_timeline(members, a1, timeline)
+    await run(a1, "INSERT INTO public.t VALUES (1)")
+    await archive_all(members, a1)
+    await a2.start(label("a2"), NOBODY, upstream(a1), True, members.deadline)
+    await has(a2, [1])
