@@ -1,5 +1,6 @@
 """The operator's slots on a standby: copies of the primary's, which move along with them."""
 
+import asyncio
 from collections.abc import AsyncGenerator, Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -244,6 +245,9 @@ async def test_a_paused_consumers_own_slot_goes_there_and_back(trio: RealTrio) -
         assert await query(trio, "n1", f"{waits} FROM pg_replication_slots WHERE plugin > ''") == [
             (True, "n2")
         ]
+        await n1.reconfigure(replace(n1.config, use_slots=False))
+        in_file = "SELECT name FROM pg_file_settings WHERE name = 'synchronized_standby_slots'"
+        assert await query(trio, "n1", in_file) == []
 
     await query(trio, "n1", "SELECT pg_drop_replication_slot('cdc')")
     for server, other in ((n1, "n2"), (n2, "n1")):
@@ -363,3 +367,51 @@ async def test_an_invalidated_copy_of_a_physical_slot_is_made_again(trio: RealTr
     await pg.eventually("PostgreSQL invalidates the copy", invalidated)
     await n2.keep_slots(("n1",))
     assert await query(trio, "n2", lost) == [(False,)]
+
+
+@pytest.mark.slow
+async def test_an_invalidated_slot_is_not_replaced_in_silence(trio: RealTrio) -> None:
+    n1, n2 = await with_a_consumers_slot(trio)
+    for server in (n1, n2):
+        keep(server, CDC)
+    await follow(trio, "n2", "n1")
+    await query(trio, "n1", "ALTER SYSTEM SET max_slot_wal_keep_size = 32")
+    await query(trio, "n1", "ALTER SYSTEM SET wal_keep_size = 0")
+    await query(trio, "n1", "SELECT pg_reload_conf()")
+
+    async def invalidated() -> bool:
+        await query(trio, "n1", "SELECT pg_logical_emit_message(false, 'x', 'x'), pg_switch_wal()")
+        await query(trio, "n1", "CHECKPOINT")
+        await n1.keep_slots(("n2",))
+        return SLOT_LOST in await problems(n1)
+
+    await pg.eventually("PostgreSQL invalidates the slot", invalidated)
+    await n2.keep_slots(("n1",))
+    await n1.stop(False)
+    await n2.seal(1, NOBODY)
+    await n2.promote(2, "")
+    assert SLOT_LOST in await problems(n2)
+
+
+@pytest.mark.postgresql(18)
+@pytest.mark.slow
+async def test_a_users_slot_on_a_standby_is_not_taken_for_a_copy(trio: RealTrio) -> None:
+    _, n2 = await with_a_consumers_slot(trio)
+    await n2.start(label("n2"), NOBODY, publisher(trio, "n1"), True, None)
+    create = "SELECT pg_create_logical_replication_slot('mine', 'pgoutput')"
+    creating = asyncio.create_task(query(trio, "n2", create))
+
+    async def created() -> bool:
+        await query(trio, "n1", "SELECT pg_log_standby_snapshot()")
+        await trio.write("n1")
+        return creating.done()
+
+    await pg.eventually("the standby has created a slot", created)
+    before = (await confirmed(trio, "n2"))["mine"]
+    await query(trio, "n1", create)
+    await trio.write("n1")
+    for _ in range(2):
+        await n2.keep_slots(("n1",))
+    assert (await confirmed(trio, "n2"))["mine"] == before
+    assert (await n2.observe()).logical_slots == ("cdc",)
+    assert await problems(n2) == {SLOT_MISSING}

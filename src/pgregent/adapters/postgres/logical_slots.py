@@ -103,7 +103,9 @@ class LogicalSlots:
             have = await slot_queries.decoding_slots(conn)
         follow = following(config, have)
         self._left_out = frozenset(n for n in have.keys() - follow.keys() if have[n].confirmed_lsn)
-        await self._files(slot_files.track, config, follow, status.timeline)
+        # An invalidated slot of the configuration must not be created again in silence, either.
+        names = follow.keys() | (have.keys() & config.decoding_slots.keys())
+        await self._files(slot_files.track, config, names, status.timeline)
         unprotected = [n for n, slot in follow.items() if not await self._protect(config, slot)]
         invalid = [n for n, slot in have.items() if slot.lost and not _is_ignored(config, slot)]
         self.problems = (*_unprotected(config, unprotected), *_invalidated(invalid))
@@ -161,7 +163,7 @@ class LogicalSlots:
         # The old primary may have written as much again since its last report.
         ahead = max(0, sent - fork)
         skipped = await slot_queries.skip_wal(conn, fork + 2 * ahead + SEGMENT_SIZE)
-        exposed = [name for name, slot in slots.items() if not slot.failover]
+        exposed = [name for name, slot in slots.items() if not (slot.failover and config.use_slots)]
         if ahead and exposed:
             also = "" if skipped > sent else ", and may miss later ones"
             text = (

@@ -56,7 +56,7 @@ from pgregent.adapters.postgres.replacement import Replacement
 from pgregent.adapters.postgres.side_work import SideWork
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
-from pgregent.core.types import PgState, Postgres
+from pgregent.core.types import SLOT_MISSING, PgState, Postgres
 from pgregent.ports.postgres import FOLLOWED, Answer, KeptSlots, OnExit, Original, Upstream
 
 ARCHIVER_PATIENCE = 0.2
@@ -165,6 +165,8 @@ class LocalServer:
         """Whether the server's pg_hba.conf lets clients in; None if an earlier agent wrote it."""
         self._role: tuple[str, str, Upstream | None] = ("", "", None)
         """The newest arguments of `conf_files.write_role`: label, names and upstream."""
+        self._standbys: tuple[str, ...] = ()
+        """The same of `standbys`: only a primary has any."""
         self._password_tried_at = float("-inf")
 
     async def _files(self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
@@ -278,8 +280,9 @@ class LocalServer:
         config, problems = self.config, self._archiving.problems
         if seen.state is PgState.STANDBY:
             end = max(seen.replay_lsn, seen.position.lsn) if seen.position else 0
-            names, missing = self._standby_slots.status(config, end)
-            seen, problems = replace(seen, lacks_slots=bool(missing)), (*problems, *missing)
+            names, found = self._standby_slots.status(config, end)
+            lacks = any(problem.kind == SLOT_MISSING for problem in found)
+            seen, problems = replace(seen, lacks_slots=lacks), (*problems, *found)
         else:
             names = self._logical_slots.names(config)
             problems += self._logical_slots.problems if seen.state is PgState.PRIMARY else ()
@@ -331,6 +334,7 @@ class LocalServer:
         self._take_started(replace(self.config, config_dir=self._config_dir, still_at=None))
         config = self.config
         self._open_to_clients, self._role = standby, (label, names, upstream)
+        self._standbys = standbys
         self._side_work.end()
         self._archiving.end()
         await self._files(self._archiving.before_start, config, upstream)
@@ -483,6 +487,9 @@ class LocalServer:
             # open or not: `admit` opens it.
             self._open_to_clients = True
         await self._files(self._rewrite)
+        if self._standbys:  # Consumers must not wait for slots that the standbys no longer use.
+            write = partial(conf_files.write_role, standbys=self._standbys)
+            await self._files(write, self.config, *self._role)
         guard = await self._connect_guard()
         await guard.signal("HUP")
         until = time.monotonic() + REMEDY_PATIENCE
@@ -535,7 +542,7 @@ class LocalServer:
         read_only: bool = False,
         standbys: tuple[str, ...] = (),
     ) -> None:
-        self._role = label, names, upstream
+        self._role, self._standbys = (label, names, upstream), standbys
         self._side_work.end_feeding()
         if upstream is not None:
             self._observer.unopened, self._whole = None, False

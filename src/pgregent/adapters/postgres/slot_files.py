@@ -27,11 +27,13 @@ _FIELDS = struct.Struct("=80xII8xQ4s4xQ")
 @dataclass(frozen=True, slots=True)
 class Tracked:
     """The logical slots that the primary was last known to have. Slots of these names on a standby
-    are copies; others were created there by users."""
+    are copies, except for `foreign` ones."""
 
     names: frozenset[str] = frozenset()
     timeline: int = 0
     """The timeline on which this member had them as the primary; 0 if it was a standby."""
+    foreign: frozenset[str] = frozenset()
+    """Slots that users had created on this standby before the primary got one of the same name."""
 
 
 def restart_lsn(state: bytes) -> int:
@@ -68,17 +70,18 @@ def _logical_states(data_dir: Path) -> dict[str, bytes]:
 
 
 def set_flags(config: ServerConfig) -> None:
-    """In a stopped server's tracked slots, set `failover`, so that consumers wait for the standbys
-    once this server is the primary. Clear `synced`: only PostgreSQL's own synchronization may
-    advance such a slot on a standby. Raises Refused."""
+    """Clear `synced` in a stopped server's tracked slots: only PostgreSQL's own synchronization may
+    advance such a slot on a standby. Set `failover` in those of the configuration, as the primary
+    does in the originals. Raises Refused."""
     names = tracked(config).names | config.decoding_slots.keys()
     if not names or config.major < FAILOVER_SINCE:
         return
     for name, state in _logical_states(config.data_dir).items():
-        intact = len(state) > _FAILOVER and _checksummed(state) == state
-        if name in names and intact and (state[_SYNCED] or not state[_FAILOVER]):
-            changed = _checksummed(state[:_SYNCED] + b"\0\1" + state[_FAILOVER + 1 :])
-            write_file(config.data_dir / "pg_replslot" / name / "state", changed, config.owner)
+        if name in names and len(state) > _FAILOVER and _checksummed(state) == state:
+            flags = bytes((0, state[_FAILOVER] or name in config.decoding_slots))
+            changed = _checksummed(state[:_SYNCED] + flags + state[_FAILOVER + 1 :])
+            if changed != state:
+                write_file(config.data_dir / "pg_replslot" / name / "state", changed, config.owner)
 
 
 def _checksummed(state: bytes) -> bytes:
@@ -95,17 +98,29 @@ def tracked(config: ServerConfig) -> Tracked:
     """What this member's agents have noted last."""
     try:
         found = json.loads((config.state_dir / TRACKED).read_bytes())
-        return Tracked(frozenset(map(str, found["names"])), int(found["timeline"]))
+        names, foreign = (frozenset(map(str, found[key])) for key in ("names", "foreign"))
+        return Tracked(names, int(found["timeline"]), foreign)
     except (OSError, ValueError, KeyError, TypeError):
         return Tracked()
 
 
 def track(config: ServerConfig, names: Iterable[str], timeline: int = 0) -> None:
     """Note which logical slots the primary has; see Tracked. Raises Refused."""
-    now, before = Tracked(frozenset(names), timeline), tracked(config)
-    if now != before and (now.names or before.names):
-        text = json.dumps({"names": sorted(now.names), "timeline": timeline})
-        write_file(config.state_dir / TRACKED, text + "\n")
+    names, before = frozenset(names), tracked(config)
+    if not (names or before.names):
+        return
+    foreign = frozenset[str]()
+    if not timeline and (config.data_dir / "standby.signal").exists():
+        new = names - before.names - config.decoding_slots.keys()
+        here = _logical_states(config.data_dir)
+        foreign = frozenset(
+            name
+            for name in here.keys() & (new | before.foreign)
+            if config.major < FAILOVER_SINCE or not here[name][_SYNCED]
+        )
+    if Tracked(names, timeline, foreign) != before:
+        found = {"names": sorted(names), "timeline": timeline, "foreign": sorted(foreign)}
+        write_file(config.state_dir / TRACKED, json.dumps(found) + "\n")
 
 
 def note_made(config: ServerConfig, names: Iterable[str]) -> None:

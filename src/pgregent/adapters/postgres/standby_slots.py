@@ -24,7 +24,7 @@ from pgregent.adapters.postgres.render import fsync_dir, refusal, write_file
 from pgregent.adapters.postgres.slot_queries import DecodingSlot
 from pgregent.adapters.postgres.wal import SEGMENT_SIZE
 from pgregent.core.errors import Bug, Refused, Unavailable
-from pgregent.core.types import SLOT_MISSING, Problem
+from pgregent.core.types import SLOT_MISSING, SLOT_UNPROTECTED, Problem
 from pgregent.ports.postgres import Upstream
 
 MOST_SEGMENTS = 64
@@ -67,6 +67,8 @@ class StandbySlots:
         self._why_missing: dict[str, str] = {}
         self._unlisted = frozenset[str]()
         """The other cluster's slots that this standby cluster does not copy."""
+        self._invalidated = frozenset[str]()
+        """The primary's slots of the configuration that cannot be copied any more."""
         self._turn: sql.Connection | None = None
         """A session at the primary: while it lasts, no other standby restarts for a slot."""
         self._holding: asyncio.Task[None] | None = None
@@ -74,20 +76,30 @@ class StandbySlots:
     def status(self, config: ServerConfig, end: int) -> tuple[tuple[str, ...], tuple[Problem, ...]]:
         """The usable copies of a standby whose WAL ends at `end`, and a problem if consumers would
         miss changes after its promotion. Blocks."""
-        wanted = slot_files.tracked(config).names
-        there = slot_files.usable(config.data_dir) if wanted else {}
-        have = {name for name in wanted & there.keys() if there[name] <= end or not end}
-        lacks = (wanted - have) | self._unlisted
-        if not lacks or config.nostream:
-            return tuple(sorted(have)), ()
-        reasons = [f"; {name}: {why}" for name, why in self._why_missing.items() if name in lacks]
-        if self._unlisted:
-            reasons.append("; list them under `slots` or `ignore_slots` of this standby cluster")
-        text = (
-            f"no copy of the logical slots {listed(lacks)}: their consumers would miss changes if "
-            f"this member became the primary{''.join(reasons)}"
-        )
-        return tuple(sorted(have)), (Problem(SLOT_MISSING, text),)
+        tracked, unlisted = slot_files.tracked(config), self._unlisted
+        there = slot_files.usable(config.data_dir) if tracked.names else {}
+        copies = (tracked.names & there.keys()) - tracked.foreign
+        have = tuple(sorted(name for name in copies if there[name] <= end or not end))
+        problems: list[Problem] = []
+        if (lacks := tracked.names.difference(have) | unlisted) and not config.nostream:
+            whys = {
+                **self._why_missing,
+                **dict.fromkeys(tracked.foreign, "a slot of this name was created here: drop it"),
+                **dict.fromkeys(unlisted, "list it under `slots` or `ignore_slots` of this site"),
+            }
+            reasons = "".join(f"; {name}: {whys[name]}" for name in sorted(lacks & whys.keys()))
+            text = (
+                f"no copy of the logical slots {listed(lacks)}: their consumers would miss changes "
+                f"if this member became the primary{reasons}"
+            )
+            problems.append(Problem(SLOT_MISSING, text))
+        if have and config.followed is not None:
+            text = (
+                f"consumers of the logical slots {listed(have)} can be ahead of this site: if it "
+                "is promoted before the other one is demoted, compare their data with the primary's"
+            )
+            problems.append(Problem(SLOT_UNPROTECTED, text))
+        return have, tuple(problems)
 
     async def keep(self, config: ServerConfig, source: Upstream) -> str:
         """Advance the copies to where the slots of the primary `source` are, and drop those that
@@ -105,9 +117,14 @@ class StandbySlots:
                 if newest <= before.timeline:
                     return ""  # A demoted site keeps its slots until the other one is promoted.
             wanted = await self._wanted(config, source, before.names)
-            missing = await self._keep_copies(config, wanted, before.names)
+            await self._files(slot_files.track, config, before.names | wanted.keys())
+            foreign = (await self._files(slot_files.tracked, config)).foreign
+            own = {name: slot for name, slot in wanted.items() if name not in foreign}
+            missing = await self._keep_copies(config, own, before.names - foreign)
             # Without a host, the slots of the configuration are wanted but cannot be copied.
-            names = wanted.keys() if source.host else config.decoding_slots.keys()
+            names = (
+                wanted.keys() | self._invalidated if source.host else config.decoding_slots.keys()
+            )
             await self._files(slot_files.track, config, names)
             await self._files(slot_files.note_made, config, names & config.decoding_slots.keys())
             # A slot that is used for a few seconds is not worth a restart.
@@ -124,15 +141,16 @@ class StandbySlots:
         """The slots at `source` that this member is to have copies of. Copies need
         hot_standby_feedback, which holds back VACUUM at the primary. So a nostream standby can have
         none, and another site copies only what it lists or has had."""
-        self._unlisted = frozenset[str]()
         if not source.host:
             self._why_missing = dict.fromkeys(config.decoding_slots, "standby_cluster has no host")
         if config.nostream or not source.host:
             return {}
         async with restored.visit(config, source) as primary:
-            there = following(config, await slot_queries.decoding_slots(primary.conn))
-        if config.followed is not None:
-            self._unlisted = frozenset(there.keys() - config.decoding_slots.keys() - before)
+            found = await slot_queries.decoding_slots(primary.conn)
+        there, listed_here = following(config, found), config.decoding_slots.keys()
+        self._invalidated = frozenset(n for n in found.keys() & listed_here if found[n].lost)
+        others = there.keys() - listed_here - before
+        self._unlisted = frozenset[str](others if config.followed is not None else ())
         return {name: slot for name, slot in there.items() if name not in self._unlisted}
 
     async def _keep_copies(
@@ -187,7 +205,7 @@ class StandbySlots:
             return False
         try:
             original = await self._find(config, source, slot)
-        except Refused as error:
+        except (Refused, Unavailable) as error:
             self._why_missing[slot.name] = str(error)
             return False
         if original is not None:
