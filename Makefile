@@ -1,7 +1,7 @@
 VENV = .venv
 BIN = $(VENV)/bin
 
-.PHONY: help install dev up check bench race chaos sim sim-nightly mutants
+.PHONY: help install dev up check bench race chaos scenario sim sim-nightly mutants
 .PHONY: test test-all test-sim test-pure test-parts test-cluster test-compose
 .NOTPARALLEL:
 
@@ -16,6 +16,8 @@ help:
 	@echo "make sim-nightly    more of them, until there are SCHEDULES=300000; Ctrl-C to go on later"
 	@echo "make mutants        plant mistakes in a copy of the source, and see each caught"
 	@echo "make chaos          real faults on clusters in network namespaces, as root (ROUNDS=20)"
+	@echo "make scenario       backups, subscribers and a second site under random operations, as root"
+	@echo "                    (POSTGRESQL=15 MODE=sync SEED=1 OPERATIONS=100)"
 
 install: $(VENV)/.installed
 $(VENV)/.installed: pyproject.toml
@@ -100,3 +102,11 @@ ROUNDS = 20
 chaos: dev
 	$(BIN)/python -m tests.cluster.chaos --rounds $(ROUNDS) $(CHAOS)
 	$(BIN)/python -m tests.cluster.chaos --report
+
+POSTGRESQL = 15
+MODE = sync
+SEED = 1
+OPERATIONS = 100
+scenario: dev
+	$(BIN)/python -m tests.scenario --postgresql $(POSTGRESQL) --mode $(MODE) --seed $(SEED) \
+		--operations $(OPERATIONS) $(SCENARIO)

@@ -63,31 +63,28 @@ class Site:
         release."""
         source = {"PYTHONPATH": str(release)} if release is not None else {}
         for name in names or self.names:
-            place = self._write(name)
-            with (place / "agent.log").open("ab") as log:
-                self._agents[name] = subprocess.Popen(
-                    [*COMMAND, "agent", str(self.file(name))],
-                    env=clean_environment(**source),
-                    stdin=subprocess.DEVNULL,
-                    stdout=log,
-                    stderr=log,
-                    start_new_session=True,
-                )
+            self._launch(name, "agent.log", [*COMMAND, "agent"], source)
         return self
 
     def start_patroni(self, *names: str) -> None:
         """Start Patroni with these members' files."""
         for name in names:
-            self._write(name)
-            with (self.base / name / "patroni.log").open("ab") as log:
-                self._agents[name] = subprocess.Popen(
-                    [*as_servers_user(), sys.executable, "-m", "patroni", str(self.file(name))],
-                    env=clean_environment(),
-                    stdin=subprocess.DEVNULL,
-                    stdout=log,
-                    stderr=log,
-                    start_new_session=True,
-                )
+            command = [*as_servers_user(), sys.executable, "-m", "patroni"]
+            self._launch(name, "patroni.log", command, {})
+
+    def _launch(
+        self, name: str, log_name: str, command: Sequence[str], variables: Mapping[str, str]
+    ) -> None:
+        """Start a command that takes the member's file as its last argument."""
+        with (self._write(name) / log_name).open("ab") as log:
+            self._agents[name] = subprocess.Popen(
+                [*command, str(self.file(name))],
+                env=clean_environment(**variables),
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
 
     def _write(self, name: str) -> Path:
         """Write a member's configuration file."""

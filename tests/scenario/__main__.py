@@ -1,0 +1,59 @@
+"""`make scenario`: README.md in this folder describes it."""
+
+import argparse
+import os
+import signal
+import sys
+import tempfile
+from pathlib import Path
+
+from tests import places, releases
+from tests.scenario.operations import OPERATIONS
+from tests.scenario.run import Plan, draw, run
+from tests.suites.needs import why_unmet
+
+
+def _names(text: str) -> list[str]:
+    if unknown := set(text.split(",")) - OPERATIONS.keys():
+        raise argparse.ArgumentTypeError(f"{sorted(unknown)}: choose from {', '.join(OPERATIONS)}")
+    return text.split(",")
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.scenario")
+    add = parser.add_argument
+    add("--postgresql", type=int, choices=(15, 18), default=15)
+    add("--mode", choices=("sync", "async"), default="sync")
+    add("--seed", type=int, default=1)
+    add("--operations", type=int, default=100)
+    add("--only", type=_names, default=list(OPERATIONS), help="draw from these operations: a,b")
+    add("--sequence", type=_names, help="apply exactly these operations: a,b,a")
+    add("--release", metavar="COMMIT", help="run the source of this commit")
+    add("--inline-environment", action="store_true", help="the archive commands set variables")
+    add("--unchecked-slots", default="", metavar="REGEX", help="these slots may stand still")
+    add("--logs", type=Path, help="where to keep the logs of a failure")
+    given = parser.parse_args()
+    needs = ["namespaces", "etcd", *(["postgresql-15", "pgbackrest"] * (given.postgresql == 15))]
+    if unmet := [reason for reason in map(why_unmet, needs) if reason]:
+        parser.error("; ".join(unmet))
+
+    operations = given.sequence or draw(given.seed, given.operations, given.only)
+    logs = given.logs or Path(tempfile.gettempdir()) / f"pgregent-scenario-logs-{os.getpid()}"
+    options = given.inline_environment, given.unchecked_slots
+    plan = Plan(given.postgresql, given.mode == "sync", given.seed, operations, logs, *options)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with tempfile.TemporaryDirectory(prefix="pgregent-scenario-", dir=places.memory()) as scratch:
+        places.scratch = Path(scratch)
+        places.scratch.chmod(0o755)
+        if given.release:
+            os.environ["PYTHONPATH"] = str(releases.source_of(given.release, places.scratch))
+        try:
+            run(plan)
+        except AssertionError as error:
+            print(f"FAILED: {error}")
+            return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

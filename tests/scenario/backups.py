@@ -1,0 +1,132 @@
+"""The archive, the first backup, and restores by stock tools."""
+
+import shutil
+from abc import ABC, abstractmethod
+from pathlib import Path
+
+import psycopg
+
+from tests.cluster.processes import kill_all_of, wait_for
+from tests.cluster.site import HOST
+from tests.ports import free_port
+from tests.scenario.hosts import Machine, directory, last_lines
+
+
+class Backups(ABC):
+    """A backup tool that is configured by environment variables. With `inline`, the commands set
+    these themselves, for releases that do not pass the environment on."""
+
+    _push: str
+    _get: str
+
+    def __init__(self, machine: Machine, inline: bool) -> None:
+        self._machine, self._inline = machine, inline
+        self._host = directory(machine.base / "backup")
+        self._archive = directory(machine.base / "archive")
+
+    @abstractmethod
+    def variables(self, data_dir: Path | str) -> dict[str, str]:
+        """The environment of a host with this data directory."""
+
+    @abstractmethod
+    def take(self, host: Path, port: int) -> None:
+        """Back up the primary, which runs on this host."""
+
+    @abstractmethod
+    def _unpack(self, host: Path) -> None:
+        """Put the backup on this host, ready for recovery."""
+
+    def _command(self, text: str) -> str:
+        given = " ".join(f"{name}={value}" for name, value in self.variables("$PWD").items())
+        return f"export {given}; {text}" if self._inline else text
+
+    @property
+    def archive_command(self) -> str:
+        return self._command(self._push)
+
+    @property
+    def restore_command(self) -> str:
+        return self._command(self._get)
+
+    def has(self, segment: str) -> bool:
+        found = self._archive.rglob(f"{segment}*")
+        return any(path.suffix in ("", ".lz4") for path in found)
+
+    def restored(self, query: str, target_time: str = "") -> set[int]:
+        """Recover to the end of the archive or to a time, and return the query's first column."""
+        host, port = self._machine.base / "restore", free_port()
+        shutil.rmtree(host, ignore_errors=True)
+        self._unpack(directory(host))
+        (host / "hba.conf").write_text("local all all trust\n")
+        (host / "restore.conf").write_text(
+            f"port = {port}\nlisten_addresses = ''\nunix_socket_directories = '{host}'\n"
+            f"hba_file = '{host}/hba.conf'\nhot_standby = off\nshared_buffers = 16MB\n"
+            f"restore_command = '{self._get}'\nrecovery_target_action = promote\n"
+            f"recovery_target_time = '{target_time}'\n"
+        )
+        postgres = [self._machine.bin_dir / "postgres", "-D", host / "data"]
+        command = [*postgres, "-c", f"config_file={host}/restore.conf"]
+        server = self._machine.spawn(host, command, self.variables(host / "data"))
+
+        def connect() -> psycopg.Connection | None:
+            assert server.poll() is None, f"the restore failed:\n{last_lines(host / 'tools.log')}"
+            try:
+                return psycopg.connect(host=str(host), port=port, user="postgres")
+            except psycopg.OperationalError:
+                return None
+
+        try:
+            with wait_for("the end of the recovery", connect, timeout=600, every=0.3) as conn:
+                return {row[0] for row in conn.execute(query.encode())}
+        finally:
+            server.terminate()
+            server.wait(60)
+            kill_all_of(host)
+
+
+class PgBackRest(Backups):
+    _push = "pgbackrest archive-push %p"
+    _get = 'pgbackrest archive-get %f "%p"'
+
+    def variables(self, data_dir: Path | str) -> dict[str, str]:
+        options = {
+            "STANZA": "main",
+            "REPO1_PATH": self._archive,
+            "PG1_PATH": data_dir,
+            "LOCK_PATH": self._host,
+            "LOG_LEVEL_FILE": "off",
+            "COMPRESS_TYPE": "lz4",
+        }
+        return {f"PGBACKREST_{name}": str(value) for name, value in options.items()}
+
+    def take(self, host: Path, port: int) -> None:
+        server = [f"--pg1-port={port}", f"--pg1-socket-path={host}", "--pg1-user=postgres"]
+        for words in (["stanza-create"], ["backup", "--start-fast", "--archive-timeout=30"]):
+            self._machine.run(host, ["pgbackrest", *server, *words], self.variables(host / "data"))
+
+    def _unpack(self, host: Path) -> None:
+        self._machine.run(host, ["pgbackrest", "restore"], self.variables(host / "data"))
+
+
+class BaseBackup(Backups):
+    """pg_basebackup and cp, for versions that Debian's pgBackRest does not support. Like
+    pgBackRest, it archives whole files, and refuses to replace one by different contents."""
+
+    _push = (
+        'to="${WAL_ARCHIVE:?}/%f"; if test -e "$to"; then cmp %p "$to";'
+        ' else cp --sparse=always %p "$to.$$" && mv "$to.$$" "$to"; fi'
+    )
+    _get = 'test -e "${WAL_ARCHIVE:?}/%f" && cp "$WAL_ARCHIVE/%f" "%p"'
+
+    def variables(self, data_dir: Path | str) -> dict[str, str]:
+        return {"WAL_ARCHIVE": str(self._archive)}
+
+    def take(self, host: Path, port: int) -> None:
+        program = self._machine.bin_dir / "pg_basebackup"
+        source = ["-h", HOST, "-p", port, "-U", "standby"]
+        self._machine.run(self._host, [program, *source, "-D", "data", "-c", "fast"])
+
+    def _unpack(self, host: Path) -> None:
+        parts = [self._host / "data", self._host / "tablespace"]
+        self._machine.run(host, ["cp", "-a", *parts, host])
+        self._machine.run(host, ["touch", "data/recovery.signal"])

@@ -1,0 +1,252 @@
+"""What has to hold after every operation. A failure is an AssertionError."""
+
+import random
+import re
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+
+import psycopg
+
+from pgregent.drill.verdict import LOST, lost_or_repeated
+from pgregent.drill.writers import Writers
+from tests.scenario.consumers import TABLE, Consumers, Decoder, Subscriber, segment_number
+from tests.scenario.system import WITHIN_S, System, eventually, say
+
+_KEYS = f"SELECT key FROM {TABLE}"
+_SEGMENT = "SELECT pg_walfile_name(pg_current_wal_lsn())"
+_STIR_S = 5.0
+_KEPT_SEGMENTS = 12
+"""Twice the sum of wal_keep_size and max_wal_size."""
+
+
+class _FailedOverError(Exception):
+    """The primary changed during a check, as it may on an overloaded machine."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Mark:
+    """A marker row, and the rows that were committed before it."""
+
+    key: int
+    before: frozenset[int]
+    time: str
+    lsn: str
+    segment: str
+
+
+def _some(keys: set[int] | frozenset[int]) -> str:
+    return f"{len(keys)} rows, such as {sorted(keys)[:3]}"
+
+
+class Checks:
+    def __init__(
+        self, system: System, consumers: Consumers, writers: Writers, seed: int, unchecked: str
+    ) -> None:
+        self._unchecked = unchecked
+        self._system, self._consumers, self._writers = system, consumers, writers
+        self._random = random.Random(seed)
+        self._marks: list[_Mark] = []
+        self._lost: set[int] = set()
+        """Acknowledged rows whose loss was excused."""
+        self._excuses: dict[str, set[str]] = {}
+        """For each consumer: the warnings that apply to changes which it has not read yet."""
+        self._primary, self._timeline, self._stirred = "", "", 0.0
+
+    def run(self, restore: bool, last: bool = False) -> None:
+        system = self._system
+        for _ in range(5):
+            try:
+                self._run(restore, last)
+            except (_FailedOverError, psycopg.OperationalError) as error:
+                say(f"    checking again: {str(error).splitlines()[0]}")
+            else:
+                system.warned.clear()
+                system.loss_accepted, system.was_asynchronous = False, not system.synchronous
+                return
+        raise AssertionError("the primary does not stay for the length of a check")
+
+    def _run(self, restore: bool, last: bool) -> None:
+        mark = self._mark()
+        self._note_excuses()
+        self._history()
+        self._members(mark)
+        for consumer in (self._consumers.subscriber, self._consumers.decoder):
+            if not consumer.paused:
+                self._consumer(consumer, mark)
+        self._receiver(mark)
+        # Slots get the time of one operation to move.
+        self._slots(mark if last or not self._marks else self._marks[-1])
+        if not (self._system.down or self._consumers.decoder.paused or self._unchecked):
+            self._wal_shrinks(mark)
+        self._until(f"the archive has {mark.segment}", lambda: self._is_archived(mark))
+        if restore:
+            self._restore(mark)
+        self._marks.append(mark)
+
+    def _is_archived(self, mark: _Mark) -> bool:
+        return self._system.backups.has(mark.segment)
+
+    def _sql(self, query: str) -> list[tuple]:
+        return self._system.sql(self._primary, query)
+
+    def _keys(self) -> frozenset[int]:
+        return frozenset(key for (key,) in self._sql(_KEYS))
+
+    def _mark(self) -> _Mark:
+        system = self._system
+        eventually("the primary accepts writes", lambda: system.execute(_SEGMENT))
+        self._primary = system.primary()
+        self._timeline = self._sql(_SEGMENT)[0][0][:8]
+        before, key = self._keys(), -time.time_ns()
+        ((now, lsn),) = self._sql("SELECT clock_timestamp()::text, pg_current_wal_lsn()::text")
+        self._sql(
+            f"INSERT INTO {TABLE} VALUES ({key}, 'marker'); INSERT INTO spaced VALUES ('{key}');"
+            "INSERT INTO scratch VALUES (1)"
+        )
+        ((segment,),) = self._sql("SELECT pg_walfile_name(pg_switch_wal() - 1)")
+        self._stirred = time.monotonic()
+        return _Mark(key, before, now, lsn, segment)
+
+    def _stir(self) -> None:
+        """Do what time does to a production database: checkpoints, and new WAL segments."""
+        if time.monotonic() - self._stirred < _STIR_S:
+            return
+        self._stirred = time.monotonic()
+        try:
+            self._sql("CHECKPOINT")
+            timeline = self._sql("SELECT pg_walfile_name(pg_switch_wal())")[0][0][:8]
+        except psycopg.Error:
+            timeline = ""
+        if timeline != self._timeline:
+            raise _FailedOverError(f"{self._primary} was interrupted as the primary")
+
+    def _until(self, what: str, condition: Callable[[], object]) -> None:
+        def attempt() -> object:
+            self._stir()
+            return condition()
+
+        began = time.monotonic()
+        eventually(what, attempt)
+        if (took := time.monotonic() - began) > 15:
+            say(f"    after {took:.0f} s: {what}")
+
+    def _note_excuses(self) -> None:
+        """A missing slot counts only if the member that is now the primary lacked it."""
+        system = self._system
+        found = system.warned.get(self._primary, set()) & {"slot_missing"}
+        found |= set().union(*system.warned.values()) & {"slot_unprotected"}
+        if system.loss_accepted:
+            found.add("accepted loss")
+        for consumer in self._consumers.all:
+            self._excuses.setdefault(consumer.slot, set()).update(found)
+
+    def _history(self) -> None:
+        """The primary has what the writers were told, and they can write."""
+        began = time.monotonic()
+        self._until("a write is acknowledged", lambda: self._writers.acknowledged_since(began))
+        history = self._writers.history
+        known = {attempt.key for attempt in history}
+        keys = [key for (key,) in self._sql(_KEYS) if key in known]
+        found = lost_or_repeated([a for a in history if a.key not in self._lost], keys)
+        if self._system.loss_accepted or self._system.was_asynchronous:
+            lost = {a.key for a in history if a.outcome == "ok"} - set(keys) - self._lost
+            if lost:
+                say(f"    lost, as the mode or the operator allows: {_some(lost)}")
+            self._lost |= lost
+            found = [violation for violation in found if violation.kind != LOST]
+        assert not found, f"{len(found)} violations of the history, such as {found[0]}"
+
+    def _members(self, mark: _Mark) -> None:
+        query = f"SELECT 1 FROM spaced WHERE token = '{mark.key}'"
+        for name in self._system.running():
+            self._until(f"{name} replays the marker", lambda n=name: self._system.sql(n, query))
+
+    def _consumer(self, consumer: Subscriber | Decoder, mark: _Mark) -> None:
+        self._until(f"{consumer.slot} receives the marker", lambda: consumer.keys()[mark.key])
+        got = consumer.keys()
+        twice = {key for key, count in got.items() if count > 1}
+        assert not twice, f"{consumer.slot} has applied twice: {_some(twice)}"
+        missing, extra = mark.before - got.keys(), self._not_on_primary(set(got))
+        excuses = self._excuses.pop(consumer.slot)
+        if missing:
+            assert "slot_missing" in excuses, f"{consumer.slot} misses {_some(missing)}"
+            lost = any("slot_lost" in s.warnings(n) for s in self._system.sites for n in s.names)
+            assert lost, f"{consumer.slot} misses {_some(missing)}, and no slot is reported lost"
+        if extra:
+            allowed = excuses & {"slot_unprotected", "accepted loss"}
+            assert allowed, f"{consumer.slot} has what a failover discarded: {_some(extra)}"
+        if missing or extra:
+            counts = f"{len(missing)} missing and {len(extra)} extra rows"
+            say(f"    {consumer.slot}: {counts}, excused by {sorted(excuses)}")
+            consumer.repair(missing, extra)
+
+    def _not_on_primary(self, keys: set[int]) -> set[int]:
+        """A commit that waits for a standby is not visible yet, so wait for those under way."""
+        began = time.monotonic()
+        if keys - self._keys():
+            self._until("a write is acknowledged", lambda: self._writers.acknowledged_since(began))
+        return keys - self._keys()
+
+    def _receiver(self, mark: _Mark) -> None:
+        receiver = self._consumers.receiver
+        self._until(f"pg_receivewal has {mark.segment}", lambda: receiver.has(mark.segment))
+        assert not receiver.gaps(), f"pg_receivewal lacks the segments {receiver.gaps()}"
+        receiver.prune()
+
+    def _slots(self, mark: _Mark) -> None:
+        system = self._system
+        idle = system.down | {c.slot for c in self._consumers.all if c.paused}
+        query = (
+            "SELECT slot_name, restart_lsn::text FROM pg_replication_slots"
+            f" WHERE restart_lsn < '{mark.lsn}' OR wal_status = 'lost'"
+        )
+        behind: dict[str, str] = {}
+
+        def moved(name: str) -> bool:
+            behind.clear()
+            for slot, lsn in system.sql(name, query):
+                if slot not in idle and not re.fullmatch(self._unchecked, slot):
+                    behind[slot] = lsn
+            return not behind
+
+        for name in system.running():
+            try:
+                self._until(f"the slots on {name} pass {mark.lsn}", lambda n=name: moved(n))
+            except AssertionError as error:
+                raise AssertionError(f"{error}: {behind}") from None
+
+    def _wal_shrinks(self, mark: _Mark) -> None:
+        query = "SELECT name FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$'"
+
+        def small(name: str) -> bool:
+            oldest = min(segment_number(file) for (file,) in self._system.sql(name, query))
+            if oldest >= segment_number(mark.segment) - _KEPT_SEGMENTS:
+                return True
+            self._system.sql(name, "CHECKPOINT")
+            return False
+
+        for name in self._system.running():
+            self._until(f"pg_wal shrinks on {name}", lambda n=name: small(n))
+
+    def _restore(self, mark: _Mark) -> None:
+        backups = self._system.backups
+        # A former primary may still be archiving its last segments.
+        deadline = time.monotonic() + WITHIN_S / 4
+        while (missing := mark.before - (got := backups.restored(_KEYS))) and (
+            time.monotonic() < deadline
+        ):
+            self._stir()
+        if missing and any("archive_gap" in kinds for kinds in self._system.warned.values()):
+            say(f"    the restore lacks {_some(missing)}, excused by archive_gap")
+            return
+        assert not missing, f"the restore of the oldest backup lacks {_some(missing)}"
+        extra = self._not_on_primary(got)
+        assert not extra, f"the restore has what a failover discarded: {_some(extra)}"
+
+        target = self._random.choice([*self._marks, mark])
+        got = backups.restored(_KEYS, target.time)
+        missing = (target.before & mark.before) - got
+        assert not missing, f"the restore to {target.time} lacks {_some(missing)}"
+        assert target.key not in got, f"the restore to {target.time} went past that time"
+        say(f"    restored {len(mark.before)} rows, and {len(got)} as of {target.time}")

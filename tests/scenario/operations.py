@@ -1,0 +1,245 @@
+"""What operators and failures do to the system. Each operation returns when it is over; the checks
+wait for the recovery."""
+
+import random
+import re
+from collections.abc import Callable
+from contextlib import suppress
+
+from pgregent.adapters import faults
+from tests.cluster.processes import belonging_to, working_in
+from tests.scenario.consumers import TABLE, Consumers
+from tests.scenario.system import SITE_SLOT, TAGS, Cluster, System, eventually, say
+
+_FAILOVER_S = 12.0
+"""How long a fault lasts if no other member takes over."""
+_ABSENCE = 3
+"""For how many further operations a member stays down, or a consumer paused."""
+
+
+class Operations:
+    def __init__(self, system: System, consumers: Consumers, seed: int) -> None:
+        self._system, self._decoder = system, consumers.decoder
+        self._random = random.Random(seed)
+        self._count = self._member_returns = self._consumer_returns = 0
+
+    def apply(self, name: str) -> None:
+        self._count += 1
+        if self._count > self._member_returns:
+            self._start_absent()
+        if self._count > self._consumer_returns:
+            self._resume()
+        self._system.note_warnings()
+        OPERATIONS[name][0](self)
+
+    def end_absences(self) -> None:
+        self._start_absent()
+        self._resume()
+
+    def _start_absent(self) -> None:
+        system = self._system
+        names = sorted(system.down)
+        for name in names:
+            say(f"    {name} returns")
+            system.site_of(name).start(name)
+        system.down.clear()
+        if names:
+            system.wait_replayed(*names)
+
+    def _resume(self) -> None:
+        if self._decoder.paused:
+            say("    pg_recvlogical resumes")
+            self._decoder.start()
+
+    def _site(self) -> Cluster:
+        return self._system.active if self._random.random() < 0.8 else self._system.passive
+
+    def _standbys(self, site: Cluster) -> list[str]:
+        leader = self._system.leader(site)
+        return [name for name in self._system.running(site) if name != leader]
+
+    def _candidates(self, site: Cluster) -> list[str]:
+        return [name for name in self._standbys(site) if "nostream" not in TAGS.get(name, {})]
+
+    def _victim(self) -> tuple[Cluster, str]:
+        """Mostly a leader."""
+        site, leads = self._site(), self._random.random() < 0.7
+        anyone = self._random.choice(site.names)
+        use_leader = leads or anyone in self._system.down
+        return site, self._system.leader(site) if use_leader else anyone
+
+    def _wait_for_successor(self, site: Cluster, name: str) -> None:
+        others = [other for other in self._system.running(site) if other != name]
+
+        def led() -> bool:
+            return any(site.get(other, "/leader")[0] == 200 for other in others)
+
+        with suppress(AssertionError):
+            eventually("another leader", led, _FAILOVER_S)
+
+    def _kill(self, site: Cluster, name: str) -> None:
+        faults.kill_at_once(sorted(belonging_to(site.base / name)))
+        site.kill(name)
+
+    def switchover(self) -> None:
+        site = self._site()
+        if candidates := self._candidates(site):
+            candidate = self._random.choice(candidates)
+            say(f"    to {candidate}")
+            site.command("switchover", "--candidate", candidate)
+
+    def kill(self) -> None:
+        site, name = self._victim()
+        if self._random.random() < 0.3:
+            say(f"    PostgreSQL on {name}")
+            faults.kill_at_once(sorted(working_in(site.base / name / "data")))
+            return
+        say(f"    the host of {name}")
+        self._kill(site, name)
+        self._wait_for_successor(site, name)
+        site.start(name)
+
+    def freeze(self) -> None:
+        site, name = self._victim()
+        say(f"    {name}")
+        with faults.frozen(sorted(belonging_to(site.base / name))):
+            self._wait_for_successor(site, name)
+
+    def restart(self) -> None:
+        site, name = self._victim()
+        say(f"    {name}")
+        site.command("restart", f"site-{name[0]}", name)
+
+    def reinit(self) -> None:
+        site = self._site()
+        if standbys := self._standbys(site):
+            name = self._random.choice(standbys)
+            say(f"    {name}")
+            site.command("reinit", f"site-{name[0]}", name, "--wait")
+
+    def mode(self) -> None:
+        """Change the replication mode, and change it back after a switchover."""
+        system = self._system
+        system.set_mode(not system.synchronous)
+        self.switchover()
+        system.set_mode(not system.synchronous)
+
+    def parameters(self) -> None:
+        """Raise or lower a parameter that standbys need at least as high as the primary."""
+        system = self._system
+        wanted = self._random.choice([60, 80, 100, 120])
+        now = int(system.execute("SHOW max_connections")[0][0])
+        say(f"    max_connections from {now} to {wanted}")
+        self._start_absent()
+        for site in reversed(system.sites) if wanted > now else system.sites:
+            site.configure({"postgresql": {"parameters": {"max_connections": wanted}}})
+            site.command("restart")
+            system.wait_replayed(*system.running())
+
+    def load(self) -> None:
+        """A bulk load, and at once a change of primary."""
+        first = -self._count * 10_000
+        self._system.execute(
+            "TRUNCATE bulk;"
+            "INSERT INTO bulk SELECT repeat('x', 1000) FROM generate_series(1, 20000);"
+            f"INSERT INTO {TABLE} SELECT {first} - i, 'bulk' FROM generate_series(1, 1000) i"
+        )
+        self._system.note_warnings()
+        self._random.choice([self.switchover, self.kill])()
+
+    def down(self) -> None:
+        """Take a standby down for the next operations."""
+        self._start_absent()
+        site = self._site()
+        name = self._random.choice(self._standbys(site))
+        say(f"    {name}")
+        site.stop(name)
+        self._system.down.add(name)
+        self._member_returns = self._count + _ABSENCE
+
+    def pause(self) -> None:
+        """Stop pg_recvlogical for the next operations."""
+        self._decoder.stop()
+        self._consumer_returns = self._count + _ABSENCE
+
+    def loss(self) -> None:
+        """The primary commits alone and dies. The operator promotes a standby that is behind."""
+        self._start_absent()
+        system, site = self._system, self._system.active
+        standbys, primary = self._candidates(site), system.primary()
+        candidate = self._random.choice(standbys)
+        say(f"    {primary} is lost, {candidate} takes over")
+        system.loss_accepted = True
+        for name in standbys:
+            site.stop(name)
+        system.execute(f"INSERT INTO {TABLE} VALUES ({-self._count}, 'doomed')")
+        self._kill(site, primary)
+        site.start(*standbys)
+
+        def promoted() -> bool:
+            if not site.passes("/primary"):
+                system.note_warnings()
+                site.command("failover", "--candidate", candidate, "--accept-loss")
+            return bool(site.passes("/primary"))
+
+        eventually("a primary after the accepted loss", promoted)
+        site.start(primary)
+        if system.by_archive:  # It may have replayed lost WAL, and cannot rewind without a server.
+            system.follow(streaming=True)
+            system.wait_replayed(*system.running(system.passive))
+            system.follow(streaming=False)
+
+    def swap(self) -> None:
+        """The sites change places, as docs/operations.md describes it."""
+        system = self._system
+        old, new = system.sites
+        if system.by_archive:  # The shutdown checkpoint never reaches the archive.
+            system.follow(streaming=True)
+            query = "SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming'"
+            eventually("the second site streams", lambda: new.sql(system.leader(new), query))
+        to = new.address
+        said = old.insist("demote-cluster", "--host", to["host"], "--port", to["port"])
+        lsn = re.findall(r"\b[0-9A-F]+/[0-9A-F]+\b", said)[-1]
+        past = f"SELECT 1 WHERE pg_last_wal_replay_lsn() > '{lsn}'"
+        eventually(f"the second site passes {lsn}", lambda: new.sql(system.leader(new), past))
+        system.note_warnings()
+        new.insist("promote-cluster")
+        system.active, system.passive = new, old
+        old.configure({"slots": {SITE_SLOT: None}})
+        system.follow(streaming=True)
+        if system.by_archive:
+            system.wait_replayed(*system.running(old))
+            system.follow(streaming=False)
+
+    def patroni(self) -> None:
+        """Give the active site back to Patroni, and adopt it again."""
+        self._start_absent()
+        system, site = self._system, self._system.active
+        standbys, primary = self._standbys(site), system.primary()
+        for name in (*standbys, primary):
+            site.stop(name)
+        for name in (primary, *standbys):
+            done = site.on_host(name, "release")
+            assert done.code == 0, f"release on {name}: {done.message}"
+        site.start_patroni(primary)
+        system.primary()
+        site.start_patroni(*standbys)
+        system.adopt([primary, *standbys])
+
+
+OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
+    "switchover": (Operations.switchover, 5),
+    "kill": (Operations.kill, 5),
+    "freeze": (Operations.freeze, 2),
+    "restart": (Operations.restart, 2),
+    "reinit": (Operations.reinit, 2),
+    "mode": (Operations.mode, 1),
+    "parameters": (Operations.parameters, 1),
+    "load": (Operations.load, 2),
+    "down": (Operations.down, 2),
+    "pause": (Operations.pause, 2),
+    "loss": (Operations.loss, 1),
+    "swap": (Operations.swap, 2),
+    "patroni": (Operations.patroni, 1),
+}
+"""Each with its weight."""

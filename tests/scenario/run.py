@@ -1,0 +1,161 @@
+"""One run: build the system, apply the operations, check after each, and clean up."""
+
+import random
+import shutil
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from subprocess import TimeoutExpired
+from tempfile import TemporaryDirectory
+
+from pgregent.adapters.postgres import installation
+from pgregent.drill.writers import Client, Pace, Writers, create_table
+from tests.cluster import servers
+from tests.cluster.plain import reap
+from tests.cluster.processes import kill_all_of
+from tests.conformance import etcd_servers
+from tests.places import make_directory
+from tests.scenario.backups import BaseBackup, PgBackRest
+from tests.scenario.checks import Checks
+from tests.scenario.consumers import TABLE, Consumers
+from tests.scenario.hosts import Machine
+from tests.scenario.operations import OPERATIONS, Operations
+from tests.scenario.system import SITE_SLOT, Cluster, System, eventually, say
+
+_CREATORS = ("the consumer", "Patroni", "pgregent")
+_RESTORE_EVERY = 5
+_PACE = Pace(rate=20, connect_timeout=5, pause_when_refused=0.2)
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    postgresql: int
+    synchronous: bool
+    seed: int
+    operations: Sequence[str]
+    logs: Path
+    """Where the logs are copied after a failure."""
+    inline_environment: bool = False
+    unchecked_slots: str = ""
+
+
+def draw(seed: int, count: int, names: Sequence[str]) -> list[str]:
+    """A random sequence of these operations."""
+    return random.Random(seed).choices(names, [OPERATIONS[name][1] for name in names], k=count)
+
+
+def run(plan: Plan) -> None:
+    """Raises AssertionError at the first check that fails."""
+    with ExitStack() as stack:
+        location = Path(stack.enter_context(TemporaryDirectory(prefix="space-", dir="/tmp")))
+        base = make_directory("pgregent-scenario-")
+        stack.callback(shutil.rmtree, base)
+        stack.callback(reap)
+        stack.callback(kill_all_of, base)
+        programs, owner = servers.bin_dir_of(plan.postgresql), installation.service_owner()
+        machine = Machine(base, installation.reachable_bin_dir(programs, owner, base), location)
+        tool = PgBackRest if plan.postgresql == servers.DEBIAN else BaseBackup
+        backups = tool(machine, plan.inline_environment)
+        etcd = stack.enter_context(etcd_servers.running()).host
+        first, second = (
+            Cluster(names, machine, backups, etcd)
+            for names in (("a1", "a2", "a3", "a4"), ("b1", "b2"))
+        )
+        stack.enter_context(first)
+        stack.enter_context(second)
+        system = System(first, second, plan.seed % 2 == 0, backups)
+        consumers = Consumers(machine, system.conninfo)
+        stack.callback(consumers.stop)
+        how = "the archive" if system.by_archive else "streaming"
+        say(f"PostgreSQL {plan.postgresql}, {tool.__name__}; the second site follows by {how}")
+        try:
+            _build(plan, machine, system, consumers)
+            writers = Writers(TABLE, [Client(1, system.conninfo, pace=_PACE)])
+            _operate(plan, system, consumers, stack.enter_context(writers))
+        except BaseException:
+            _keep_logs(plan.logs, base, system)
+            raise
+
+
+def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -> None:
+    """Two members begin under Patroni; the others join after the adoption."""
+    first, second = system.sites
+    creators = {c: _CREATORS[(plan.seed + n) % 3] for n, c in enumerate(consumers.all)}
+    say("slots: " + ", ".join(f"{c.slot} by {creator}" for c, creator in creators.items()))
+    slots = {c.slot: c.definition for c in consumers.all}
+    patronis = {c.slot: c.definition for c in consumers.all if creators[c] == "Patroni"}
+    mode = {"synchronous_mode": "quorum" if plan.synchronous else False}
+    system.synchronous, system.was_asynchronous = plan.synchronous, not plan.synchronous
+    common = first.dcs
+
+    def wait_for_slot(name: str) -> None:
+        query = f"SELECT 1 FROM pg_replication_slots WHERE slot_name = '{name}'"
+        eventually(f"the slot {name}", lambda: first.sql(system.primary(), query))
+
+    first.dcs = {**common, "slots": patronis}
+    first.start_patroni("a1")
+    for statement in (
+        f"CREATE TABLESPACE space LOCATION '{machine.tablespace}'",
+        create_table(TABLE),
+        "CREATE TABLE spaced (token text) TABLESPACE space",
+        "CREATE TABLE bulk (filler text) TABLESPACE space",
+        "CREATE UNLOGGED TABLE scratch (i int)",
+        f"CREATE PUBLICATION everything FOR TABLE {TABLE}",
+    ):
+        system.execute(statement)
+    for name in patronis:
+        wait_for_slot(name)
+    system.backups.take(first.base / "a1", first.ports["a1"])
+    first.start_patroni("a2")
+    say("Patroni runs the cluster, and it is backed up")
+    system.adopt(["a1", "a2"])
+    system.primary()
+
+    for consumer in consumers.all:
+        if creators[consumer] == "the consumer":
+            consumer.start(create_slot=True)
+    site_slot = {} if system.by_archive else {SITE_SLOT: {"type": "physical"}}
+    first.configure({**mode, "slots": slots | site_slot})
+    for consumer in consumers.all:
+        if creators[consumer] != "the consumer":
+            wait_for_slot(consumer.slot)
+            consumer.start(create_slot=False)
+    say("the cluster is adopted, and the consumers run")
+
+    source = first.address | ({} if system.by_archive else {"primary_slot_name": SITE_SLOT})
+    second.dcs = {**common, **mode, "slots": slots, "standby_cluster": source}
+    first.start("a3", "a4")
+    second.start()
+    for name in system.running():
+        site = system.site_of(name)
+        eventually(f"{name} runs", lambda s=site, n=name: s.get(n, "/health")[0] == 200)
+    if system.by_archive:
+        system.follow(streaming=False)
+    say("all members run")
+
+
+def _operate(plan: Plan, system: System, consumers: Consumers, writers: Writers) -> None:
+    checks = Checks(system, consumers, writers, plan.seed, plan.unchecked_slots)
+    operations = Operations(system, consumers, plan.seed)
+    checks.run(restore=False)
+    for number, name in enumerate(plan.operations, 1):
+        say(f"{number}/{len(plan.operations)} {name} (the primary is {system.primary()})")
+        operations.apply(name)
+        checks.run(restore=number % _RESTORE_EVERY == 0 and number < len(plan.operations))
+    say("the last check")
+    operations.end_absences()
+    checks.run(restore=True, last=True)
+    say("passed")
+
+
+def _keep_logs(to: Path, base: Path, system: System) -> None:
+    to.mkdir(parents=True, exist_ok=True)
+    for site in system.sites:
+        for command in ("list", "why"):
+            with suppress(TimeoutExpired):
+                (to / f"{site.names[0][0]}-{command}.txt").write_text(site.cli(command).message)
+    for place in (base, *(site.base for site in system.sites)):
+        for log in (*place.glob("*/*.log"), *place.glob("*/*/*.log")):
+            shutil.copy(log, to / "-".join(log.relative_to(place).parts))
+    say(f"the logs are in {to}")

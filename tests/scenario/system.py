@@ -1,0 +1,238 @@
+"""Two sites with one archive, as their operator sees them: commands, REST, files and SQL."""
+
+import re
+import time
+import urllib.request
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, TypeVar
+
+import psycopg
+
+from tests.cluster.command import Finished
+from tests.cluster.processes import wait_for
+from tests.cluster.site import HOST, PASSWORD, Site
+from tests.scenario.backups import Backups
+from tests.scenario.hosts import Machine
+
+T = TypeVar("T")
+WITHIN_S = 120.0
+SITE_SLOT = "other_site"
+TAGS = {"a3": {"replicatefrom": "a2"}, "a4": {"nostream": True}}
+_PARAMETERS = {
+    "archive_mode": "on",
+    "wal_level": "logical",
+    "max_replication_slots": 20,
+    "max_wal_senders": 20,
+    "shared_buffers": "16MB",
+    "min_wal_size": "32MB",
+    "max_wal_size": "64MB",
+    "wal_keep_size": "32MB",
+    "wal_receiver_status_interval": "1s",
+}
+_WARNING = re.compile(
+    r"^pgregent_(archive_(?:failing|gap)|slot_(?:missing|lost|unprotected)|failover_lag)"
+    r"(?:\{.*\})? (\S+)$",
+    re.MULTILINE,
+)
+_BEGAN = time.monotonic()
+
+
+def say(text: str) -> None:
+    """Print a progress line, with the time of day for a search in the logs."""
+    print(f"{time.strftime('%H:%M:%S')} {time.monotonic() - _BEGAN:5.0f} s  {text}", flush=True)
+
+
+def eventually(what: str, condition: Callable[[], T | None], timeout: float = WITHIN_S) -> T:
+    """Wait for a condition. A server that does not answer counts as "not yet"."""
+    errors: list[str] = []
+
+    def attempt() -> T | None:
+        errors.clear()
+        try:
+            return condition()
+        except psycopg.Error as error:
+            errors.append(str(error))
+            return None
+
+    try:
+        return wait_for(what, attempt, timeout=timeout, every=0.3)
+    except AssertionError as error:
+        raise AssertionError("; ".join([str(error), *errors])) from None
+
+
+class Cluster(Site):
+    """A site whose members have hosts of their own, and archive with the backup tool."""
+
+    def __init__(self, names: Sequence[str], machine: Machine, backups: Backups, etcd: str) -> None:
+        # The waits are Patroni's, for the times when it runs the cluster.
+        dcs = {"ttl": 20, "loop_wait": 1, "retry_timeout": 9}
+        postgresql = {"parameters": _PARAMETERS, "use_pg_rewind": True}
+        super().__init__(machine.bin_dir, names, {**dcs, "postgresql": postgresql}, TAGS)
+        self.store = {"etcd3": {"host": etcd}}
+        self._machine, self._backups = machine, backups
+
+    def _document(self, name: str, place: Path) -> dict[str, Any]:
+        document = super()._document(name, place)
+        document["scope"] = f"site-{name[0]}"
+        document["restapi"]["connect_address"] = document["restapi"]["listen"]
+        document["bootstrap"]["initdb"] = [{"encoding": "UTF8"}, "data-checksums"]
+        document["postgresql"] |= {
+            "pgpass": str(place / "pgpass"),
+            "pg_hba": [
+                "local all all trust",
+                f"host all all {HOST}/32 scram-sha-256",
+                f"host replication all {HOST}/32 scram-sha-256",
+            ],
+            "recovery_conf": {"restore_command": self._backups.restore_command},
+            "parameters": {
+                "archive_command": self._backups.archive_command,
+                "unix_socket_directories": str(place),
+                "dynamic_shared_memory_type": "mmap",
+            },
+        }
+        return document
+
+    def _launch(
+        self, name: str, log_name: str, command: Sequence[str], variables: Mapping[str, str]
+    ) -> None:
+        host = self.base / name
+        variables = {**variables, **self._backups.variables(host / "data")}
+        super()._launch(name, log_name, [*self._machine.on(host), *command], variables)
+
+    @property
+    def address(self) -> dict[str, str]:
+        """The hosts and ports of all members, as libpq takes them."""
+        ports = [str(port) for port in self.ports.values()]
+        return {"host": ",".join([HOST] * len(ports)), "port": ",".join(ports)}
+
+    def command(self, *words: str) -> Finished:
+        """Run a command that may be refused."""
+        done = self.cli(*words, "--force", timeout=400)
+        if done.code:
+            say(f"    {words[0]}: exit code {done.code}: {done.message.strip()[-300:]}")
+        return done
+
+    def insist(self, *words: str) -> str:
+        """Repeat a command until it succeeds; returns its output."""
+
+        def attempt() -> Finished | None:
+            done = self.command(*words)
+            return None if done.code else done
+
+        return eventually(" ".join(words), attempt).out
+
+    def configure(self, changes: Mapping[str, object]) -> None:
+        """Change the dynamic configuration."""
+
+        def patched(name: str) -> bool:
+            try:
+                return self.patch(name, "/config", changes) == 200
+            except OSError:
+                return False
+
+        eventually(f"PATCH /config {changes}", lambda: any(map(patched, self.names)))
+
+    def warnings(self, name: str) -> set[str]:
+        """The gauges by which a member reports a problem now."""
+        url = f"http://{HOST}:{self.rest[name]}/metrics"
+        with suppress(OSError), urllib.request.urlopen(url, timeout=5) as answer:
+            return {kind for kind, n in _WARNING.findall(answer.read().decode()) if float(n)}
+        return set()
+
+
+class System:
+    """Both sites, and what the operator knows of them."""
+
+    def __init__(self, first: Cluster, second: Cluster, by_archive: bool, backups: Backups) -> None:
+        self.active, self.passive = first, second
+        self.by_archive, self.backups = by_archive, backups
+        self.synchronous = False
+        self.down: set[str] = set()
+        """The members that the operator has taken down."""
+        self.warned: dict[str, set[str]] = {}
+        """What each member reported before the current operation's faults."""
+        self.loss_accepted = False
+        self.was_asynchronous = False
+        """Both: at some time since the last check."""
+
+    @property
+    def sites(self) -> tuple[Cluster, Cluster]:
+        return self.active, self.passive
+
+    @property
+    def conninfo(self) -> str:
+        """Leads a client to the primary, at whichever site."""
+        hosts, ports = (",".join(s.address[key] for s in self.sites) for key in ("host", "port"))
+        login = f"user=postgres password='{PASSWORD}' dbname=postgres connect_timeout=3"
+        return f"host={hosts} port={ports} {login} target_session_attrs=primary"
+
+    def site_of(self, name: str) -> Cluster:
+        return self.active if name in self.active.names else self.passive
+
+    def running(self, *sites: Cluster) -> list[str]:
+        """The members of these sites, or of both, that are meant to run."""
+        return sorted(n for site in sites or self.sites for n in site.names if n not in self.down)
+
+    def primary(self) -> str:
+        return self.active.wait_for("/primary", timeout=WITHIN_S)
+
+    def leader(self, site: Cluster) -> str:
+        if site is self.active:
+            return self.primary()
+        return site.wait_for("/standby-leader", timeout=WITHIN_S)
+
+    def sql(self, name: str, query: str) -> list[tuple[Any, ...]]:
+        return self.site_of(name).sql(name, query)
+
+    def execute(self, query: str) -> list[tuple[Any, ...]]:
+        """Run a statement on the primary, again if that fails."""
+        return eventually(query, lambda: [self.sql(self.primary(), query)])[0]
+
+    def note_warnings(self) -> None:
+        """Call before a fault: only what is reported by then excuses damage."""
+        for name in self.running():
+            self.warned.setdefault(name, set()).update(self.site_of(name).warnings(name))
+
+    def set_mode(self, synchronous: bool) -> None:
+        for site in self.sites:
+            site.configure({"synchronous_mode": "quorum" if synchronous else False})
+        self.synchronous = synchronous
+        self.was_asynchronous = True
+
+    def follow(self, streaming: bool) -> None:
+        """Have the passive site stream, or only read the archive. Only a site that always streams
+        has a slot."""
+        source = self.active.address if streaming else {"host": None, "port": None}
+        if self.by_archive:
+            how = {"restore_command": self.backups.restore_command}
+        else:
+            how = {"primary_slot_name": SITE_SLOT}
+            self.active.configure({"slots": {SITE_SLOT: {"type": "physical"}}})
+        self.passive.configure({"standby_cluster": source | how})
+
+    def wait_replayed(self, *names: str) -> None:
+        """Wait until these members have replayed a new row."""
+        ((token,),) = self.execute("INSERT INTO spaced VALUES (gen_random_uuid()) RETURNING token")
+        self.execute("SELECT pg_switch_wal()")
+        query = f"SELECT 1 FROM spaced WHERE token = '{token}'"
+        for name in names:
+            eventually(f"{name} replays a new row", lambda name=name: self.sql(name, query))
+
+    def adopt(self, names: Sequence[str]) -> None:
+        """Take these members of the active site over from Patroni; the first is the primary."""
+        site = self.active
+        for name in names[1:]:
+            eventually(f"Patroni runs {name}", lambda n=name: site.get(n, "/replica")[0] == 200)
+        self.wait_replayed(*names)
+        site.patch(names[0], "/config", {"pause": True})
+        for name in names:
+            site.wait_json(name, "/patroni", "pause", True)
+        for name in names:
+            site.stop(name)
+        for name in names:
+            done = site.on_host(name, "adopt")
+            assert done.code == 0, f"adopt on {name}: {done.message}"
+            site.start(name)
+            eventually(f"{name} runs", lambda name=name: site.get(name, "/health")[0] == 200)
