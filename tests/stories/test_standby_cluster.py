@@ -6,9 +6,11 @@ import pytest
 
 from pgregent.core.answers import effect_done
 from pgregent.core.durability import make_rule
-from pgregent.core.effects import Clone, Follow, Rewind, Seal, Start, Stop, WriteRegister
+from pgregent.core.effects import Clone, Copy, Follow, Rewind, Seal, Start, Stop, WriteRegister
 from pgregent.core.events import Done, Sealed
-from pgregent.core.standby_cluster import plan_demotion, plan_standby_cluster
+from pgregent.core.reinitialize import begin_reinitialize
+from pgregent.core.standby import GONE
+from pgregent.core.standby_cluster import REMOTE, plan_demotion, plan_standby_cluster
 from pgregent.core.standby_leader import following, led_by
 from pgregent.core.state import State
 from pgregent.core.types import (
@@ -134,3 +136,31 @@ def test_a_promotion_takes_a_term_that_no_site_has_used(
     effect_done(state, Done(Seal(1, read_archive=True), Sealed(1, end, timeline)))
     plan(state)
     assert state.cas is not None and state.cas.register.term == term
+
+
+@pytest.mark.parametrize("paused", [False, True])
+def test_a_silent_server_is_stopped_unless_the_cluster_is_paused(paused: bool) -> None:
+    state = member(led_by(A, 5, 1, "7", ""))
+    state.settings = replace(state.settings, paused=paused)
+    assert plan(state) == ([] if paused else [Stop(immediate=True)])
+
+
+@pytest.mark.parametrize("leader", [A, B])
+@pytest.mark.parametrize("reinit", [False, True])
+def test_a_server_runs_until_its_copy_is_complete(leader: Incarnation, reinit: bool) -> None:
+    """A leader's copy is used even though another member takes the lead when the server stops."""
+    state = member(led_by(leader, 5, 1, "7", ""))
+    state.postgres = Postgres(PgState.STANDBY, Position(1, 100), left_at=0 if reinit else GONE)
+    hear(state, B)
+    if reinit:
+        begin_reinitialize(state, from_leader=False)
+    source = REMOTE if leader == A else B
+    assert plan(state) == [] and state.copy == Copy(source, 0)
+    effect_done(state, Done(Follow(source, 0)))
+    assert plan(state) == []
+    effect_done(state, Done(Copy(source, 0)))
+    assert plan(state) == [Stop(immediate=False)]
+    state.durable = replace(state.durable, register=led_by(B, 6, 1, "7", ""))
+    stopped = Postgres(PgState.STOPPED, disk_timeline=1)
+    effect_done(state, Done(Stop(immediate=False), None, stopped))
+    assert plan(state) == [Clone(source, 0)]

@@ -222,7 +222,7 @@ def effect_failed(state: State, answer: Failed) -> None:
         # Its log may have become longer than its vote says: it has to vote again.
         state.server.vote = None
     if isinstance(answer.effect, Clone):
-        state.copies_primary = True
+        state.copies_primary, state.copied = True, None
     if isinstance(answer.effect, Rewind):
         # A rewind that failed leaves a directory that cannot be used.
         state.durable = replace(state.durable, stage=Stage.CLONE)

@@ -2,6 +2,7 @@
 
 from pgregent.core.effects import Copy
 from pgregent.core.events import Done, Failed
+from pgregent.core.origin import data_origin
 from pgregent.core.relay import relays
 from pgregent.core.state import State
 from pgregent.core.types import Incarnation, Register
@@ -11,11 +12,10 @@ COPY_RETRY = 5.0
 
 
 def copied(state: State, register: Register) -> bool:
-    """Whether a complete copy that can follow the primary is there; begins one if not. The member
+    """Whether a complete copy that can follow the origin is there; begins one if not. The member
     keeps its own data, and goes on as before, until the copy is complete."""
-    wanted = Copy(
-        register.primary, register.term, copy_source(state, register), state.copies_leader
-    )
+    source, of = data_origin(state, register), copy_source(state, register)
+    wanted = Copy(source, register.term, of, state.copies_leader)
     if state.copied == wanted:
         return True
     state.copied = None
@@ -27,9 +27,9 @@ def copied(state: State, register: Register) -> bool:
 
 def copy_source(state: State, register: Register) -> Incarnation:
     """The member whose data directory is copied: a standby that the operator has chosen for this,
-    or else the primary."""
-    if state.copies_primary or state.copies_leader:
-        return register.primary
+    or else the origin."""
+    if state.copies_primary or state.copies_leader or register.follows:
+        return data_origin(state, register)
     for name in sorted(state.peers):
         record = state.told_lately(name)
         if record is not None and record.clone_source and relays(record, register):

@@ -2,6 +2,7 @@
 
 from pgregent.core.copying import copied
 from pgregent.core.effects import Clone, Rewind, Stop
+from pgregent.core.origin import origin_is_away
 from pgregent.core.restart import end_restart
 from pgregent.core.standby import can_be_spared, primary_serves
 from pgregent.core.state import Leaving, Restarting, State
@@ -30,7 +31,7 @@ def reinitialize_refusal(state: State) -> str:
 
 def _not_now(state: State, register: Register) -> str:
     if register.follows:
-        return ""
+        return origin_is_away(state, register)
     if register.electing:
         return f"an election is under way: {register.why}"
     if not primary_serves(state, register):

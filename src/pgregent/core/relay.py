@@ -12,6 +12,7 @@ timeline is that it has received.
 from dataclasses import replace
 
 from pgregent.core.effects import Seal
+from pgregent.core.origin import origin
 from pgregent.core.state import State
 from pgregent.core.types import NOBODY, Incarnation, PgState, Record, Register, Stage
 from pgregent.core.work import do
@@ -31,12 +32,16 @@ def called(state: State, register: Register) -> str:
     peer = state.peers.get(register.primary.name)
     plain = peer is not None and peer.record is not None and peer.record.plain_names
     counts = any(rule.waits_for(state.me) for rule in register.rules)
-    return state.me.name if plain and not counts else state.me.label
+    return state.me.name if register.follows or (plain and not counts) else state.me.label
 
 
 def upstream(state: State, register: Register) -> Incarnation:
     """The member from which this standby streams now."""
     record = relay_named(state, register)
+    if register.follows:
+        if record is not None and _relays_other_cluster(state, record):
+            return record.incarnation
+        return origin(state, register)
     if record is None or state.now < state.relay_avoided_until or _is_needed(state, register):
         return register.primary
     if relays(record, register) and state.heard_lately(record.incarnation.name) is not None:
@@ -46,6 +51,14 @@ def upstream(state: State, register: Register) -> Incarnation:
     stays = now == (record.incarnation, register.term) and state.postgres.streaming
     waits = state.now - state.relay_seen_at < PATIENCE
     return record.incarnation if stays and waits else register.primary
+
+
+def _relays_other_cluster(state: State, relay: Record) -> bool:
+    """Whether this member of a standby cluster streams from that one instead of from the leader."""
+    if state.leads or relay.leaving or state.heard_lately(relay.incarnation.name) is None:
+        return False
+    stays = state.server.upstream == relay.incarnation and state.postgres.streaming
+    return relay.streaming or stays
 
 
 def _is_needed(state: State, register: Register) -> bool:

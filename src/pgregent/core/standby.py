@@ -1,4 +1,8 @@
-"""What a member does that is not the primary: follow the primary, watch it, and elect another."""
+"""What a member does that is not the primary: follow the primary, watch it, and elect another.
+
+The members of a standby cluster run their servers by the same code (`run_standby`); core/origin.py
+and core/relay.py tell whom each follows.
+"""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -38,6 +42,13 @@ from pgregent.core.election import (
 )
 from pgregent.core.history import Rejoin, fork, fork_is_final, rejoin
 from pgregent.core.logical_slots import prefer_slots
+from pgregent.core.origin import (
+    NOBODY_TO_FOLLOW,
+    REMOTE,
+    data_origin,
+    has_origin,
+    origin_is_away,
+)
 from pgregent.core.proved import disown_if_short
 from pgregent.core.relay import avoid_relay, called, examine, is_proven, upstream
 from pgregent.core.slots import look_after_slots
@@ -67,6 +78,8 @@ STUCK_LIMIT = 60.0
 term, and after which it has the primary copied."""
 OUTGROWN_RESTART = 10.0
 """Seconds between restarts of a standby that raise its parameters to its primary's."""
+GONE = -1
+"""See core.types.Postgres.left_at."""
 EARLIER_LIFE = (
     "this member was the primary, but its state or log from then is gone: put that back, or start "
     "another member of the rule"
@@ -77,16 +90,14 @@ def plan_standby(state: State) -> None:
     """Follow the primary of the newest register, or take part in its election."""
     register = state.register
     assert register is not None
-    state.down = False
+    state.down, state.left_at = False, 0
     if _source_was_superseded(state, register):
         state.why = "the primary that it was rewound from is superseded: it has to be cloned"
         state.durable = replace(state.durable, stage=Stage.CLONE)
         do(state, Stop(immediate=True), preempt=True)
         return
     disown_if_promoted_by_hand(state, register)
-    if state.durable.stage is Stage.CLONE and state.postgres.state is PgState.STANDBY:
-        state.why = "its data directory has to be cloned: stopping"
-        do(state, Stop(immediate=False), preempt=True)
+    if _stops_to_be_cloned(state):
         return
     if register.electing:
         seal_and_vote(state, register)
@@ -94,9 +105,18 @@ def plan_standby(state: State) -> None:
         return
     state.server.vote = None
     _watch(state, register)
+    run_standby(state, register)
+
+
+def run_standby(state: State, register: Register) -> None:
+    """Keep the server running as a standby of its origin; rewind or clone it where needed."""
+    if _stops_to_be_cloned(state) or _stops_to_rejoin_other_cluster(state, register):
+        return
     match state.postgres.state:
         case PgState.PRIMARY:
             state.why = f"superseded by {register.primary.name} in term {register.term}: stopping"
+            if register.follows:
+                state.why = "a standby cluster has no primary"
             do(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if state.durable.promoting:
             state.why = "another member became the primary during its promotion: stopping"
@@ -106,25 +126,73 @@ def plan_standby(state: State) -> None:
         case PgState.STARTING if state.postgres.position is not None:
             # It lets nobody in before WAL of a primary comes.
             _follow(state, register)
-        case PgState.STOPPED | PgState.STARTING if _waits_for_an_earlier_primary(state, register):
+        case PgState.STOPPED | PgState.STARTING if _waits_for_an_earlier_origin(state, register):
             state.why = "its PostgreSQL waits for WAL of an earlier primary: restarting it"
+            if register.follows:
+                state.why = "its PostgreSQL waits for WAL of an earlier leader: restarting it"
             do(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
         case PgState.STOPPED:
             _start(state, register)
         case PgState.ABSENT:
             _make_anew(state, register, Rejoin.CLONE, "it has no data")
-        case PgState.STARTING if state.durable.stage is not Stage.REWOUND:
+        case PgState.STARTING if register.follows or state.durable.stage is not Stage.REWOUND:
             state.why = "waiting for its PostgreSQL to finish recovery"
         case PgState.STARTING | PgState.UNKNOWN:
             _unanswered(state, state.settings.primary_start_timeout)
 
 
-def _waits_for_an_earlier_primary(state: State, register: Register) -> bool:
-    """Whether its server, which lets nobody in yet, was told before this term to stream. PostgreSQL
-    may open it only once WAL of a primary comes, and its agent cannot redirect it before."""
+def _stops_to_be_cloned(state: State) -> bool:
+    if state.durable.stage is not Stage.CLONE or state.postgres.state is not PgState.STANDBY:
+        return False
+    state.why = "its data directory has to be cloned: stopping"
+    do(state, Stop(immediate=False), preempt=True)
+    return True
+
+
+def _stops_to_rejoin_other_cluster(state: State, register: Register) -> bool:
+    """Stop a standby cluster's server that cannot follow the other cluster, once it can be rewound
+    or a copy is complete. Until then it serves, and can be promoted."""
+    postgres, stage = state.postgres, state.durable.stage
+    starts = postgres.state is PgState.STARTING
+    if not register.follows or not (starts or postgres.state is PgState.STANDBY):
+        return False
+    never_opens = starts and _is_silent(state, state.settings.primary_start_timeout)
+    left_at = GONE if never_opens and stage is Stage.REWOUND else postgres.left_at
+    if not left_at and state.server.streams and not state.reinitializing:
+        state.copied = None  # It streams again: a copy that was made for it grows old.
+    if not left_at or state.settings.paused or origin_is_away(state, register):
+        return False
+    how, because = _way_back(state, left_at)
+    if how is Rejoin.CLONE and stage is Stage.NONE and not copied(state, register):
+        return False
+    state.left_at, state.why = left_at, f"{because}: stopping"
+    do(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
+    return True
+
+
+def _way_back(state: State, left_at: int) -> tuple[Rejoin, str]:
+    """What a standby cluster's member needs that cannot follow (see Postgres.left_at), and why."""
+    if left_at == GONE:
+        return Rejoin.CLONE, "its upstream lacks the WAL that it needs"
+    how = Rejoin.REWIND if state.settings.use_pg_rewind else Rejoin.CLONE
+    return how, "its log is not a beginning of the other cluster's"
+
+
+def _waits_for_an_earlier_origin(state: State, register: Register) -> bool:
+    """Whether its server, which lets nobody in yet, was told to stream before this term, or from an
+    earlier leader. PostgreSQL may open it only once more WAL comes, and its agent cannot redirect
+    it before."""
     starts = isinstance(state.pg, Start) or state.postgres.state is PgState.STARTING
     earlier = starts and 0 < state.server.told_in < register.term
     lately = state.now - state.register_seen_at < STUCK_RESTART
+    if register.follows:
+        good = (
+            ("", 0),
+            address(state, upstream(state, register)),
+            address(state, register.primary),
+        )
+        earlier = starts and has_origin(state) and state.server.told_at not in good
+        lately = state.now - state.seq_seen_at < STUCK_RESTART
     return earlier and not lately and not state.settings.paused
 
 
@@ -144,10 +212,15 @@ def disown_if_promoted_by_hand(state: State, register: Register) -> None:
         state.durable, state.server.vote = replace(durable, stage=Stage.CLONE), None
 
 
-def _unanswered(state: State, limit: float) -> None:
+def _is_silent(state: State, limit: float) -> bool:
+    """Whether its server has not answered for `limit` seconds, and the agent may act on that."""
     since = max(state.postgres.answered_at, state.attentive_since)
+    return state.now - since > limit and state.pg is None and not state.settings.paused
+
+
+def _unanswered(state: State, limit: float) -> None:
     state.why = "waiting for its PostgreSQL to answer"
-    if state.now - since > limit and state.pg is None and not state.settings.paused:
+    if _is_silent(state, limit):
         state.why = "its PostgreSQL has not answered for too long: stopping it"
         state.start_failures += 1
         do(state, Stop(immediate=True))
@@ -201,36 +274,27 @@ def primary_serves(state: State, register: Register) -> bool:
 
 def _follow(state: State, register: Register) -> None:
     end_catching_up(state, register)
-    position = state.postgres.position
-    if position is None:
-        state.why = "looking where its log ends"
-        return
-    if register.primary.name == state.me.name:
-        state.why = EARLIER_LIFE
-        return
-    needed = rejoin(register, position)
-    if needed is not Rejoin.FOLLOW:
-        state.why = f"its log went past where term {register.term} began: waiting to rewind"
-        if state.settings.paused:
-            state.why += ", once the cluster is no longer paused"
-        elif state.heard_lately(register.primary.name) is None:
-            state.why += f"; {register.primary.name}'s agent is not heard here"
-        elif fork_is_final(register) and primary_serves(state, register):
-            state.needs_rewind, state.needs_clone = register.term, needed is Rejoin.CLONE
-            do(state, Stop(immediate=False))
+    if not register.follows and not _may_follow_primary(state, register):
         return
     if is_outgrown(state):
         state.why = "its parameters are lower than its primary's, so replay has paused: restarting"
         do(state, Stop(immediate=False))
+        return
+    if not has_origin(state):
+        state.why = NOBODY_TO_FOLLOW
         return
     source, name = upstream(state, register), called(state, register)
     if not _was_told(state, source, register.term, name):
         if is_proven(state, register, source):
             what = "primary" if source == register.primary else "a standby"
             state.why = f"turning to {source.name}, {what} of term {register.term}"
+            if register.follows:
+                state.why = f"turning to {source.name}"
             do(state, Follow(source, register.term, name), preempt=isinstance(state.pg, Checkpoint))
         return
-    state.why = f"streaming from {source.name} in term {register.term}"
+    state.why = f"streaming from {source.name}"
+    if not register.follows:
+        state.why = f"streaming from {source.name} in term {register.term}"
     if state.settings.nostream:
         state.why = "replaying WAL from the archive, since it is tagged nostream"
     elif not state.postgres.streaming:
@@ -239,7 +303,34 @@ def _follow(state: State, register: Register) -> None:
         state.why += "; replay paused (parameters lower than the primary's, or by hand)"
     if state.running:
         look_after_slots(state)
-    _clone_if_stuck(state, register)
+    if not register.follows:
+        _clone_if_stuck(state, register)
+    elif state.copy is not None:
+        state.why += f"; copying {state.copy.source.name}'s data directory"
+
+
+def _may_follow_primary(state: State, register: Register) -> bool:
+    """Whether its log is known to be a beginning of the primary's. Stops the server if it has to be
+    rewound."""
+    position = state.postgres.position
+    if position is None:
+        state.why = "looking where its log ends"
+        return False
+    if register.primary.name == state.me.name:
+        state.why = EARLIER_LIFE
+        return False
+    needed = rejoin(register, position)
+    if needed is Rejoin.FOLLOW:
+        return True
+    state.why = f"its log went past where term {register.term} began: waiting to rewind"
+    if state.settings.paused:
+        state.why += ", once the cluster is no longer paused"
+    elif state.heard_lately(register.primary.name) is None:
+        state.why += f"; {register.primary.name}'s agent is not heard here"
+    elif fork_is_final(register) and primary_serves(state, register):
+        state.needs_rewind, state.needs_clone = register.term, needed is Rejoin.CLONE
+        do(state, Stop(immediate=False))
+    return False
 
 
 def _was_told(state: State, source: Incarnation, term: int, name: str) -> bool:
@@ -296,86 +387,112 @@ def _start(state: State, register: Register) -> None:
     if state.pg is not None or unknown:
         state.why = state.why if state.pg else "looking at its data directory (pg_controldata)"
         return
-    if register.primary.name == state.me.name:
-        state.why = EARLIER_LIFE
-        if state.durable.stage is Stage.NONE:
-            # The operator can accept a loss only on a member whose PostgreSQL runs.
-            do(state, Start(register.term, None, None))
-        return
-    if state.now - state.register_seen_at < OPENING_PATIENCE and not primary_serves(
-        state, register
-    ):
-        state.why = f"starting PostgreSQL only once {register.primary.name} serves"
-        return
-    if state.peer(register.primary.name).record is None:
-        state.why = f"waiting to learn the address of {register.primary.name}"
+    if not register.follows and _waits_for_primary(state, register):
         return
     relay, stage = state.durable.relayed.name, state.durable.stage
     reached = max(state.postgres.disk_timeline, state.postgres.newest_history)
+    if state.left_at and stage is Stage.NONE and origin_is_away(state, register):
+        state.left_at = 0  # It serves with the data that it has, and can lead or be promoted.
     if stage is Stage.NONE and not examine(state, reached):
         state.why = f"looking what it has received from {relay}"
-    elif state.reinitializing:
-        _make_anew(state, register, Rejoin.CLONE, "the operator asks for it")
-    elif state.durable.stage is Stage.REWOUND and state.start_failures < START_ATTEMPTS:
-        state.why = f"rewound: starting as a standby of {register.primary.name}"
-        _start_as_standby(state, register)
-    elif state.durable.stage is not Stage.NONE:
-        _make_anew(state, register, Rejoin.CLONE, "its data directory cannot be used")
-    elif state.needs_rewind == register.term and state.needs_clone:
-        why = "its log may be the only copy of commits whose loss the operator accepted"
-        _make_anew(state, register, Rejoin.CLONE, why)
-    elif state.needs_rewind == register.term:
-        how = Rejoin.REWIND if state.settings.use_pg_rewind else Rejoin.CLONE
-        _make_anew(state, register, how, "its log has diverged")
-    elif state.start_failures >= START_ATTEMPTS and not state.clone_unproven:
-        _make_anew(state, register, Rejoin.CLONE, "its data directory does not start")
-    elif state.postgres.disk_timeline == register.term:
-        state.why = f"starting as a standby of {register.primary.name}"
-        _start_as_standby(state, register)
+    elif (needed := _new_data_needed(state, register)) is not None:
+        _make_anew(state, register, *needed)
+    elif not has_origin(state):
+        state.why = NOBODY_TO_FOLLOW
+        do(state, Start(register.term, None, None))
+    elif (
+        register.follows or stage is Stage.REWOUND or state.postgres.disk_timeline == register.term
+    ):
+        source = upstream(state, register) if register.follows else register.primary
+        state.why = f"starting as a standby of {source.name}"
+        if stage is Stage.REWOUND:
+            state.why = f"rewound: starting as a standby of {source.name}"
+        do(state, Start(register.term, None, source, called=called(state, register)))
     else:
         state.why = "starting without an upstream, to see where its log ends"
         do(state, Start(register.term, None, None))
 
 
-def _start_as_standby(state: State, register: Register) -> None:
-    name = called(state, register)
-    do(state, Start(register.term, None, register.primary, called=name))
+def _waits_for_primary(state: State, register: Register) -> bool:
+    """Whether the stopped server cannot be made a standby of the primary yet."""
+    name = register.primary.name
+    opens = state.now - state.register_seen_at < OPENING_PATIENCE
+    if name == state.me.name:
+        state.why = EARLIER_LIFE
+        if state.durable.stage is Stage.NONE:
+            # The operator can accept a loss only on a member whose PostgreSQL runs.
+            do(state, Start(register.term, None, None))
+    elif opens and not primary_serves(state, register):
+        state.why = f"starting PostgreSQL only once {name} serves"
+    elif state.peer(name).record is None:
+        state.why = f"waiting to learn the address of {name}"
+    else:
+        return False
+    return True
+
+
+def _new_data_needed(state: State, register: Register) -> tuple[Rejoin, str] | None:
+    """Whether the stopped server has to be rewound or cloned, and why; None: it can be started."""
+    stage, fails = state.durable.stage, state.start_failures >= START_ATTEMPTS
+    diverged = not register.follows and state.needs_rewind == register.term
+    if state.reinitializing:
+        return Rejoin.CLONE, "the operator asks for it"
+    if stage in (Stage.CLONE, Stage.REWIND) or (stage is Stage.REWOUND and fails):
+        return Rejoin.CLONE, "its data directory cannot be used"
+    if state.left_at:
+        return _way_back(state, state.left_at)
+    if stage is Stage.REWOUND:
+        return None
+    if diverged and state.needs_clone:
+        why = "its log may be the only copy of commits whose loss the operator accepted"
+        return Rejoin.CLONE, why
+    if diverged:
+        how = Rejoin.REWIND if state.settings.use_pg_rewind else Rejoin.CLONE
+        return how, "its log has diverged"
+    if fails and not state.clone_unproven:
+        return Rejoin.CLONE, "its data directory does not start"
+    return None
 
 
 def _make_anew(state: State, register: Register, how: Rejoin, because: str) -> None:
     """Rewind or clone, once nothing that an older rule counts on can be lost by it."""
-    name = register.primary.name
-    state.why = f"{because}: waiting for {name} to serve in term {register.term} to {how.value}"
-    if state.leaving is not Leaving.NO or state.pg is not None:
+    source, term = data_origin(state, register), register.term
+    if register.follows:
+        away = origin_is_away(state, register)
+        state.why, ready = away or because, not away
+    else:
+        state.why = f"{because}: waiting for {source.name} to serve in term {term} to {how.value}"
+        ready = can_be_spared(state, register) and primary_serves(state, register)
+    if not ready or state.leaving is not Leaving.NO or state.pg is not None:
         return
-    if not can_be_spared(state, register) or not primary_serves(state, register):
-        return
-    source, term = register.primary, register.term
     before = state.durable
     keeps = before.stage is Stage.NONE and state.postgres.state is not PgState.ABSENT
     if how is Rejoin.CLONE and keeps and not copied(state, register):
-        state.why = f"{because}: copying {name}'s data directory"
+        state.why = f"{because}: copying {source.name}'s data directory"
         return
-    stage = Stage.REWIND if how is Rejoin.REWIND else Stage.CLONE
+    if how is Rejoin.REWIND:
+        effect = _rewind(state, register)
+        stage, of = Stage.REWIND, effect.source
+    else:
+        stage, of = Stage.CLONE, copy_source(state, register)
+        effect = Clone(source, term, of, state.copies_leader)
     state.durable = remake(before, stage)
-    rewinds = how is Rejoin.REWIND
-    lost_from = _lost_from(state, register)
-    of = copy_source(state, register)
-    clone = Clone(source, term, of, state.copies_leader)
-    effect = Rewind(source, term, lost_from) if rewinds else clone
-    name = name if rewinds else of.name
     if not do(state, effect):
         state.durable = before
         return
-    state.reinitializing = False
-    state.why = f"{because}: {how.value} from {name}"
+    state.reinitializing, state.left_at = False, 0
+    state.why = f"{because}: {how.value} from {of.name}"
     state.announce("rejoin", state.why, how=how.value)
 
 
-def _lost_from(state: State, register: Register) -> int:
-    """From where on this member's log may be the only one with some acknowledged commits."""
+def _rewind(state: State, register: Register) -> Rewind:
+    """The rewind, which needs a primary as its source. It keeps the WAL that may be the only copy
+    of acknowledged commits."""
+    if register.follows:
+        return Rewind(REMOTE, 0, state.left_at)
     left = fork(register, state.postgres.disk_timeline)
-    return left.start if left is not None and left.lossy else 0
+    lost_from = left.start if left is not None and left.lossy else 0
+    return Rewind(register.primary, register.term, lost_from)
 
 
 def seal_and_vote(state: State, register: Register) -> None:
