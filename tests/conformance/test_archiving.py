@@ -6,9 +6,17 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import archive_notes, archive_probe, archive_status, archiving, wal
+from pgregent.adapters.postgres import (
+    archive_notes,
+    archive_probe,
+    archive_status,
+    archiving,
+    inherited,
+    wal,
+)
 from pgregent.adapters.postgres.layout import ARCHIVE_SLOT
 from pgregent.adapters.postgres.server import LocalServer
+from pgregent.core.errors import Unavailable
 from pgregent.core.types import ARCHIVE_GAP
 from tests.conformance import pg
 from tests.conformance.test_copies import NOBODY, directory, follow, give, member
@@ -116,6 +124,31 @@ async def test_a_file_that_the_archive_refuses_blocks_no_other(trio: RealTrio) -
     await promote(n2, 2)
     assert (archive / lacking).exists()
     assert archive_status.is_done(n2.config, there)
+
+
+@pytest.mark.slow
+async def test_a_truncated_segment_is_a_gap_and_a_hanging_probe_keeps_no_wal(
+    trio: RealTrio, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    archive, (short, _) = await backlog(trio, "test ! -f {0}/%f && " + COPY, 2)
+    (archive / short).write_bytes(b"cp was killed")
+    n2 = member(trio, "n2")
+    (archive / f"{wal.segment_name(1, wal.segment_number(short) + 2)}.partial").touch()
+
+    async def times_out(*_: object) -> bool:
+        raise Unavailable("postgres", "the command hangs")
+
+    monkeypatch.setattr(inherited, "_lacks", times_out)
+    await n2.seal(1, NOBODY)
+    await n2.promote(3, "")
+
+    async def done() -> bool:
+        problems = (await n2.observe()).problems
+        gap = any(one.kind == ARCHIVE_GAP and short in one.text for one in problems)
+        slots = await shown(n2, "SELECT slot_name FROM pg_replication_slots")
+        return gap and not slots and not archive_status.waiting(n2.config)
+
+    await pg.eventually("the gap is reported, and no WAL is kept", done, timeout=40, every=0.05)
 
 
 @pytest.mark.slow

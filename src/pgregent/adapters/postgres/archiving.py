@@ -76,7 +76,7 @@ class Archiving:
                 # The watermark is of the WAL before a clone or a rewind.
                 archive_notes.write(config.state_dir, replace(notes, watermark=0))
             elif upstream is not None and upstream.name == FOLLOWED:
-                _offer_shutdown_checkpoint(config)
+                _offer_shutdown_checkpoint(config, notes)
         except (Refused, Unavailable, OSError) as error:
             log.warning("cannot prepare archiving: %s", error)
 
@@ -114,11 +114,12 @@ class Archiving:
         self._passes = self._task = self._pushing = None
 
 
-def _offer_shutdown_checkpoint(config: ServerConfig) -> None:
+def _offer_shutdown_checkpoint(config: ServerConfig, notes: Notes) -> None:
     """Have the last segment of a demoted site's primary archived. PostgreSQL never does, and a site
     that reads only the archive would fork before this server's WAL ends."""
     control = wal.controldata(config.bin_dir, config.data_dir)
-    if control.state == "shut down":
+    # A cold copy of another cluster is shut down too, but its timeline goes on.
+    if control.state == "shut down" and control.system_identifier == notes.system_id:
         number = control.checkpoint_lsn // wal.SEGMENT_SIZE
         archive_status.offer(config, wal.segment_name(control.timeline, number))
 
@@ -164,10 +165,11 @@ class _Passes:
         except Unavailable:
             await self._hang_up()
             return True
-        except (Refused, OSError) as error:
+        except Exception as error:  # Without passes, the slot would keep WAL for ever.
             if str(error) != self._told:
                 self._told = str(error)
-                log.warning("cannot look after the WAL archive: %s", error)
+                bug = not isinstance(error, Refused | OSError)
+                log.warning("cannot look after the WAL archive: %s", error, exc_info=bug)
             return True
         return archives
 
@@ -189,8 +191,13 @@ class _Passes:
             notes = replace(notes, watermark=keep_from)
         else:
             notes, keep_from = replace(notes, watermark=0), 0
-        if notes != stored and (notes.watermark or stored.watermark):
-            await asyncio.to_thread(archive_notes.write, config.state_dir, notes)
+        try:
+            if notes != stored and (notes.watermark or stored.watermark):
+                await asyncio.to_thread(archive_notes.write, config.state_dir, notes)
+        except Refused:
+            # The disk may be full, and only the slot's advance frees it.
+            await archive_slot.keep(conn, config, status, keep_from)
+            raise
         await archive_slot.keep(conn, config, status, keep_from)
         return status.mode != "off"
 

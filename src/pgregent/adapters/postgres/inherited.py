@@ -7,6 +7,7 @@ that is missing, so the archive needs one for each skipped number, too.
 
 import asyncio
 import logging
+import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from itertools import compress
@@ -17,13 +18,15 @@ from pgregent.adapters.postgres.archive_queries import Status
 from pgregent.adapters.postgres.copies import Files
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.wal import SEGMENT_SIZE
-from pgregent.core.errors import Refused
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import ARCHIVE_GAP, Problem
 
 REFUSALS = 2
 """A file counts as archived after so many failures, each followed by a success with another."""
 PROBES = 4
 """History files that are looked for in the archive at the same time."""
+HISTORY_RETRY_S = 60.0
+"""Seconds after which a failed attempt to offer the history files is repeated."""
 
 log = logging.getLogger("pgregent")
 
@@ -45,13 +48,18 @@ class Inherited:
         self.timeline, self._files, self._wake = timeline, files, wake_archiver
         self._offers: dict[str, _Offer] = {}
         self._segments_offered = self._history_offered = False
+        self._history_due_at = float("-inf")
         self.needs_success = False
         """Whether the work goes on only after the archiver has archived another file."""
 
     @property
     def busy(self) -> bool:
-        """Whether work is left."""
-        return bool(self._offers) or not self._history_offered
+        """Whether work is due."""
+        return bool(self._offers) or self._history_due
+
+    @property
+    def _history_due(self) -> bool:
+        return not self._history_offered and time.monotonic() >= self._history_due_at
 
     @property
     def holds_segments(self) -> bool:
@@ -66,8 +74,13 @@ class Inherited:
             self._segments_offered = True
         await self._withdraw_refused(config, status)
         await self._follow_offers(config, status)
-        if not self._history_offered:
-            self._history_offered = await self._offer_history(config, status, notes.history)
+        if self._history_due:
+            try:
+                self._history_offered = await self._offer_history(config, status, notes.history)
+            except (Refused, Unavailable, OSError) as error:
+                # The watermark must move on: the slots of all members follow it.
+                self._history_due_at = time.monotonic() + HISTORY_RETRY_S
+                log.warning("cannot archive the history files of earlier timelines: %s", error)
         if self._history_offered and all(map(archive_status.is_segment, self._offers)):
             notes = replace(notes, history=self.timeline)
         left = [*self._offers, *await asyncio.to_thread(archive_status.waiting, config)]
@@ -147,8 +160,7 @@ class Inherited:
         """Keep an inherited file from blocking all others: a command like `test ! -f … && cp …`
         fails for ever on one that the archive has."""
         name = status.failing_on
-        whole = archive_status.is_segment(name) or name.endswith(".history")
-        if not name or not whole or int(name[:8], 16) >= self.timeline:
+        if not name or int(name[:8], 16) >= self.timeline:
             return
         if name not in await asyncio.to_thread(archive_status.waiting, config):
             return
@@ -176,14 +188,26 @@ class Inherited:
                 if offer.refusals < REFUSALS:
                     again.append(name)
                     continue
-                log.warning(
-                    "archiving fails for %s but works for other files: the archive is taken to "
-                    "have it from an earlier primary",
-                    name,
-                )
+                await self._give_up(config, status, name)
             await self._files(archive_status.finish, config, name)
             del self._offers[name]
         await self._offer(config, again)
+
+    async def _give_up(self, config: ServerConfig, status: Status, name: str) -> None:
+        """Report a file that the archive refuses while it accepts others."""
+        segment = archive_status.is_segment(name)
+        if segment and await archive_probe.is_doubtful(config, status.command, name):
+            text = (
+                f"WAL segment {name} may be missing from the archive, or incomplete there: "
+                "archiving fails for it but works for other files; take a new base backup"
+            )
+            await self._files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
+        else:
+            log.warning(
+                "archiving fails for %s but works for other files: the archive is taken to have "
+                "it from an earlier primary",
+                name,
+            )
 
 
 def _done(config: ServerConfig, names: Sequence[str]) -> list[str]:
