@@ -109,17 +109,20 @@ async def test_the_archive_is_read_without_the_first_site(members: Members) -> N
     sealed = await b2.seal(1, NOBODY, read_archive=True)
     assert (sealed.position.timeline, sealed.newest_history) == (20, 20)
     assert await rows(b2) == [1, 2]
+    assert (await b2.observe()).problems == ()
 
 
-async def test_a_hanging_archive_does_not_prevent_a_promotion(
-    members: Members, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("command", ["sleep 100", "exit 103"])
+async def test_a_failing_archive_is_reported_and_does_not_prevent_a_promotion(
+    members: Members, monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:
     monkeypatch.setattr(behind, "LAST_COMMAND_S", 0.2)
-    b1 = await follower(members, "b1", await first_site(members), restore="sleep 100")
+    b1 = await follower(members, "b1", await first_site(members), restore=command)
     await b1.clone(b1.followed())
     await start(members, b1)
     await b1.seal(1, NOBODY, read_archive=True)
     assert (await b1.promote(18, NOBODY)).timeline == 18
+    assert [problem.kind for problem in (await b1.observe()).problems] == ["archive_gap"]
 
 
 @pytest.mark.slow

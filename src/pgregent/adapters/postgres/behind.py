@@ -12,18 +12,26 @@ import logging
 from dataclasses import replace
 from pathlib import Path
 
-from pgregent.adapters.postgres import followed_archive, hosts, restored, sql, wal
+from pgregent.adapters.postgres import (
+    followed_archive,
+    hosts,
+    incidents,
+    other_cluster,
+    restored,
+    sql,
+    wal,
+)
 from pgregent.adapters.postgres.copies import Files
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.observe import LOOKS_WITHIN, Observer, now
 from pgregent.adapters.postgres.wal import SEGMENT_SIZE
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import Position
+from pgregent.core.types import ARCHIVE_GAP, Position, Problem
 from pgregent.ports.postgres import Upstream
 
 RETRY_S = 1.0
 POLL = 0.02
-MISSING_AFTER = 10.0
+MISSING_AFTER = 60.0
 """Seconds for which restore_command has to fail before the archive counts as lacking a segment."""
 REPLAY_PATIENCE = 15.0
 """Seconds without progress after which replay counts as stuck."""
@@ -31,6 +39,8 @@ READERS_PATIENCE = 2.0
 """Seconds without progress of replay after which, before a promotion, queries are ended."""
 LAST_COMMAND_S = 30.0
 """Seconds that restore_command may take for one file while a promotion waits."""
+ATTEMPTS = 3
+"""How often a promotion tries an archive that fails."""
 LARGEST_GAP = 40
 """Missing history files beyond which a promotion still looks: earlier releases did not archive
 those of skipped timelines."""
@@ -72,7 +82,8 @@ class Feeder:
                 needed = config.followed is None or await self._feed_without_upstream()
             except Refused as error:
                 if not config.nostream:  # Else the segment may only not be archived yet.
-                    self._failing_since = self._failing_since or now()
+                    absent = isinstance(error, restored.NotArchived)
+                    self._failing_since = (absent and self._failing_since) or now()
                     self.archive_lacks = now() - self._failing_since >= MISSING_AFTER
                     if str(error) != told:
                         told = str(error)
@@ -90,10 +101,24 @@ class Feeder:
             timeline = hosts.timeline(status)
             history = await sql.history(conn, timeline)
             lineage = restored.Lineage(status.system_identifier, timeline, history)
+            if config.followed is not None and await self._has_left(lineage):
+                return  # The files of that lineage would hide that this standby needs a rewind.
             if config.nostream:
                 await self._files(restored.keep_history, config, config.data_dir, lineage)
             await self._feed(lineage, None if config.nostream else conn)
         self._failing_since, self.archive_lacks = None, False
+
+    async def _has_left(self, lineage: restored.Lineage) -> bool:
+        """Whether this standby's WAL has diverged from `lineage`."""
+        end = await self._end(await self.until_replayed())
+        ours = (await self._files(wal.history_files, self._config.data_dir)).get(end.timeline, b"")
+        return other_cluster.left_at(end, ours, lineage.timeline, lineage.history) != 0
+
+    async def _end(self, status: sql.PgStatus) -> Position:
+        lsn, data_dir = status.replay_lsn, self._config.data_dir
+        return Position(
+            await self._files(wal.wal_timeline_at, data_dir, lsn) or status.timeline, lsn
+        )
 
     async def _feed_without_upstream(self) -> bool:
         """Get all that the archive has. False if the standby streams, although its agent cannot
@@ -110,10 +135,8 @@ class Feeder:
         """Get all WAL that follows in the archive, along the newest lineage there that this log is
         a beginning of. Raises Refused at the first segment that it cannot get, Unavailable."""
         status = await self.until_replayed()
-        lsn, data_dir = status.replay_lsn, self._config.data_dir
-        timeline = await self._files(wal.wal_timeline_at, data_dir, lsn) or status.timeline
         gap = LARGEST_GAP if self._promoting else 0
-        end = Position(timeline, lsn)
+        end = await self._end(status)
         await self._feed(await self.timelines.lineage(status.system_identifier, end, gap), None)
 
     async def _feed(self, lineage: restored.Lineage, upstream: sql.Connection | None) -> None:
@@ -174,15 +197,28 @@ async def read_to_end(config: ServerConfig, files: Files, observer: Observer) ->
     feeder = Feeder(replace(config, restore_command=command), files, observer, promoting=True)
     # Until recovery has read the new configuration, it may run restore_command itself.
     await asyncio.sleep(LOOKS_WITHIN)
-    try:
-        await feeder.feed_to_end()
-    except Refused as error:
-        log.info("the other cluster's archive is read to its end: %s", error)
-    except Unavailable as error:
-        log.warning("the other cluster's archive may have more WAL than was read: %s", error)
+    if why := await _why_not_read(feeder):
+        text = f"promoted before the other cluster's archive was read to its end: {why}"
+        await files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
     with contextlib.suppress(Refused, Unavailable):
         replayed = 0
         while feeder.placed and replayed < (lsn := (await feeder.until_replayed()).replay_lsn):
             replayed = lsn
             await asyncio.sleep(3 * LOOKS_WITHIN)
     return feeder.timelines.newest
+
+
+async def _why_not_read(feeder: Feeder) -> str:
+    """Read the archive to its end; returns why that failed, else ""."""
+    why = ""
+    for attempt in range(ATTEMPTS):
+        await asyncio.sleep(RETRY_S if attempt else 0.0)
+        try:
+            await feeder.feed_to_end()
+        except restored.NotArchived:
+            return ""
+        except Refused as error:
+            why = str(error)
+        except Unavailable as error:
+            return str(error)
+    return why

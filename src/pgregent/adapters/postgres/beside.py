@@ -215,14 +215,15 @@ def _end_of_wal(data_dir: Path, segment_size: int) -> tuple[int, int]:
 
 
 async def _is_reusable(config: ServerConfig, copied: Copied, source: Upstream) -> bool:
-    """Whether an earlier copy will do. A standby cluster takes it also if `source` has become
-    unreachable: the cluster may be about to be promoted. Raises Unavailable."""
+    """Whether an earlier copy will do. A standby cluster takes a recent one also if `source` has
+    become unreachable: the cluster may be about to be promoted. Raises Unavailable."""
+    recent = time.time() - (config.state_dir / RECORD).stat().st_mtime < RESTORED_COPY_TTL
     if not source.host:
-        return time.time() - (config.state_dir / RECORD).stat().st_mtime < RESTORED_COPY_TTL
+        return recent
     try:
         return await _can_follow(config, copied, source)
     except Unavailable:
-        if config.followed is None:
+        if config.followed is None or not recent:
             raise
         return True
 

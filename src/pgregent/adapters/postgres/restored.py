@@ -25,6 +25,12 @@ COMMAND_S = 300.0
 NOTHING_REPLACED = "0" * 24
 """What %r stands for. PostgreSQL, too, names this file if none may be removed from the archive."""
 _BEGUN = re.compile(r"START WAL LOCATION: (\S+) \(file ([0-9A-F]{8})")
+NOT_FOUND_CODES = (1, 74)
+"""The exit codes by which cp, pgBackRest and Barman, and WAL-G, say that a file is not there."""
+
+
+class NotArchived(Refused):
+    """restore_command says that the archive lacks the file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +139,9 @@ async def fetch(
             timeout=timeout,
         )
     except Refused as error:
-        raise Refused(f"restore_command does not get {name}: {error}") from error
+        absent = isinstance(error, tools.CommandFailed) and error.code in NOT_FOUND_CODES
+        kind = NotArchived if absent else Refused
+        raise kind(f"restore_command does not get {name}: {error}") from error
     return path
 
 

@@ -40,6 +40,14 @@ _LINES_KEPT = 12
 _KILL_WAIT_S = 5.0
 
 
+class CommandFailed(Refused):
+    """The operator's command has ended with the exit code `code`."""
+
+    def __init__(self, text: str, code: int) -> None:
+        super().__init__(text)
+        self.code = code
+
+
 @dataclass(frozen=True, slots=True)
 class NotRequired:
     """pg_rewind found nothing to undo. WAL of a timeline that was received but not replayed is now
@@ -286,7 +294,8 @@ async def run_command(
     ended = await _run(argv, owner=owner, timeout=timeout, env=whole)
     if ended.code != 0:
         write_file(last_words, "".join(f"{line}\n" for line in ended.lines))
-        raise Refused(f"{argv[0]} ended with code {ended.code}; what it said is in {last_words}")
+        text = f"{argv[0]} ended with code {ended.code}; what it said is in {last_words}"
+        raise CommandFailed(text, ended.code)
 
 
 async def run_postgres(
