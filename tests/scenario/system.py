@@ -223,12 +223,17 @@ class System:
     def adopt(self, names: Sequence[str]) -> None:
         """Take these members of the active site over from Patroni; the first is the primary."""
         site = self.active
-        for name in names[1:]:
-            eventually(f"Patroni runs {name}", lambda n=name: site.get(n, "/replica")[0] == 200)
-        self.wait_replayed(*names)
+
+        def wait_for_standbys() -> None:
+            for name in names[1:]:
+                eventually(f"Patroni runs {name}", lambda n=name: site.get(n, "/replica")[0] == 200)
+            self.wait_replayed(*names)
+
+        wait_for_standbys()
         site.patch(names[0], "/config", {"pause": True})
         for name in names:
             site.wait_json(name, "/patroni", "pause", True)
+        wait_for_standbys()  # Patroni may have begun a restart, to copy a logical slot.
         for name in names:
             site.stop(name)
         for name in names:
