@@ -5,7 +5,14 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.adapters.postgres import behind, beside, followed_archive, side_work, wal
+from pgregent.adapters.postgres import (
+    behind,
+    beside,
+    followed_archive,
+    physical_copies,
+    side_work,
+    wal,
+)
 from pgregent.adapters.postgres.other_cluster import GONE
 from pgregent.adapters.postgres.server import LocalServer
 from tests.conformance import pg
@@ -218,3 +225,31 @@ async def test_a_nostream_standby_that_missed_two_timelines(members: Members) ->
     await archive_all(members, a1)
     await a2.start(label("a2"), NOBODY, upstream(a1), True, members.deadline)
     await has(a2, [1])
+
+
+@pytest.mark.slow
+async def test_a_slot_that_both_sites_list_moves_at_both(
+    members: Members, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(physical_copies, "CONSUMER_TIMEOUT", 0.0)
+    a1 = await first_site(members)
+    b1 = await follower(members, "b1", a1)
+    for server in (a1, b1):
+        server.config = replace(server.config, physical_slots=frozenset({"shared", "local"}))
+    await a1.keep_slots(())
+    await b1.clone(b1.followed())
+    await start(members, b1)
+    (b1.config.state_dir / physical_copies.CONSUMERS).write_text("local\n")
+    await b1.keep_slots(())
+    await run(a1, "INSERT INTO public.t VALUES (1)")
+    await has(b1, [1])
+    advance = "pg_replication_slot_advance(slot_name, pg_current_wal_flush_lsn())"
+    await run(a1, f"SELECT {advance} FROM pg_replication_slots WHERE NOT temporary")
+    await a1.keep_slots(())
+
+    async def moved() -> bool:
+        await b1.keep_slots(())
+        return b1.kept_slots.positions["shared"] == a1.kept_slots.positions["shared"]
+
+    await pg.eventually("the copy moves", moved)
+    assert b1.kept_slots.positions["local"] < a1.kept_slots.positions["local"]

@@ -415,3 +415,18 @@ async def test_a_users_slot_on_a_standby_is_not_taken_for_a_copy(trio: RealTrio)
     assert (await confirmed(trio, "n2"))["mine"] == before
     assert (await n2.observe()).logical_slots == ("cdc",)
     assert await problems(n2) == {SLOT_MISSING}
+
+
+@pytest.mark.slow
+async def test_a_nostream_standby_holds_no_slot_but_knows_what_it_lacks(trio: RealTrio) -> None:
+    _, n2 = await with_a_consumers_slot(trio)
+    n2.config = replace(n2.config, nostream=True)
+    await n2.start(label("n2"), NOBODY, publisher(trio, "n1"), True, None)
+    await n2.keep_slots(("n1",), primary=publisher(trio, "n1"))
+    seen = await n2.observe()
+    assert (seen.logical_slots, seen.lacks_slots, seen.problems) == ((), True, ())
+
+    async def released() -> bool:
+        return await query(trio, "n1", "SELECT 1 FROM pg_replication_slots WHERE temporary") == []
+
+    await pg.eventually("the clone's slot is gone", released)

@@ -18,10 +18,11 @@ def look_after_slots(state: State) -> None:
     relayed = {n: r for n, r in heard.items() if r is not None and r.relay}
     names, fed = tuple(heard), tuple[str, ...]()
     ends = tuple((n, r.replay_lsn) for n, r in relayed.items())
+    streaming = tuple(n for n, r in heard.items() if r is None or not r.nostream)
     if state.is_primary:
-        names = tuple(n for n, r in heard.items() if r is None or not r.nostream)
+        names = streaming
     elif state.leads:
-        fed = names
+        fed = streaming
     else:
         fed = tuple(n for n, r in relayed.items() if r.relay == state.me.name)
     wanted = (state.is_primary, names, fed)

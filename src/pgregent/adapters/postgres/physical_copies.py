@@ -1,35 +1,87 @@
 """Keeps copies of the operator's physical slots on a standby, so that whoever reads WAL through
 such a slot can go on at the next primary."""
 
-from pgregent.adapters.postgres import slot_files, slot_queries, sql
+import time
+from contextlib import suppress
+
+from pgregent.adapters.postgres import hosts, slot_files, slot_queries, sql
 from pgregent.adapters.postgres.copies import Files
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.logical_slots import log_in
-from pgregent.ports.postgres import Upstream
+from pgregent.adapters.postgres.render import write_file
+from pgregent.ports.postgres import FOLLOWED, Upstream
+
+CONSUMERS = "slots-read-here"
+"""The file in the state directory that names the slots from which somebody has read at this site
+since it became a standby cluster."""
+CONSUMER_TIMEOUT = 20.0
+"""Seconds for which a standby cluster's leader waits for such a consumer. Then it takes an unread
+slot for a copy of the other cluster's."""
 
 
-async def keep(config: ServerConfig, files: Files, source: Upstream | None) -> None:
-    """Keep copies of the slots that `source` has: the primary, or a standby cluster's leader. That
-    leader itself (None) keeps the originals. Raises Refused, Unavailable."""
-    if not config.permanent_slots:
-        return
-    await files(slot_files.note_made, config, config.permanent_slots)
-    own = await log_in(config)
-    try:
-        for slot in await slot_queries.slots(own):
-            if slot.name in config.permanent_slots and slot.wal_status == "lost":
-                await slot_queries.drop_idle(own, slot.name)
-        if source is None:
-            for name in sorted(config.permanent_slots):
-                await slot_queries.create_slot(own, name)
+class PhysicalCopies:
+    """The copies of one standby."""
+
+    def __init__(self, files: Files) -> None:
+        self._files = files
+        self._idle_since: dict[str, float] = {}
+
+    async def keep(self, config: ServerConfig, source: Upstream) -> None:
+        """Keep copies of the slots that `source` has: the primary, a standby cluster's leader, or
+        the cluster that this leader follows. Raises Refused, Unavailable."""
+        idle_since, self._idle_since = self._idle_since, {}
+        if not config.permanent_slots:
             return
-        there = await sql.connect(sql.Server(source.host, source.port), config.visitor, timeout=5.0)
+        await self._files(slot_files.note_made, config, config.permanent_slots)
+        own = await log_in(config)
         try:
-            await _copy(own, there, config, source.name)
+            for slot in await slot_queries.slots(own):
+                if slot.name in config.permanent_slots and slot.wal_status == "lost":
+                    await slot_queries.drop_idle(own, slot.name)
+            if source.name == FOLLOWED:
+                await self._keep_as_leader(own, config, source, idle_since)
+                return
+            async with hosts.session(config, source) as there:
+                await _copy(own, there, config, source.name)
+                if config.followed is not None:  # This member may lead later.
+                    await self._files(_note_consumers, config, await slot_queries.slots(there))
         finally:
-            await sql.close(there)
-    finally:
-        await sql.close(own)
+            await sql.close(own)
+
+    async def _keep_as_leader(
+        self, own: sql.Connection, config: ServerConfig, source: Upstream, since: dict[str, float]
+    ) -> None:
+        """Both sites may list a slot whose consumer reads at whichever has the primary."""
+        for name in sorted(config.permanent_slots):
+            await slot_queries.create_slot(own, name)
+        here, now = await slot_queries.slots(own), time.monotonic()
+        unread = config.permanent_slots - await self._files(_note_consumers, config, here)
+        self._idle_since = {name: since.get(name, now) for name in unread}
+        due = [s for s in here if now - self._idle_since.get(s.name, now) > CONSUMER_TIMEOUT]
+        if due and source.host:
+            async with hosts.session(config, source) as there:
+                positions = {s.name: s.restart_lsn for s in await slot_queries.slots(there)}
+            for slot in due:
+                await slot_queries.move_idle(own, slot, positions.get(slot.name, 0))
+
+
+def _note_consumers(config: ServerConfig, slots: tuple[slot_queries.Slot, ...]) -> frozenset[str]:
+    """Add those of `slots` that are in use to CONSUMERS; returns all names there."""
+    file, before = config.state_dir / CONSUMERS, frozenset[str]()
+    with suppress(FileNotFoundError):
+        before = frozenset(file.read_text().split())
+    active = config.permanent_slots & {slot.name for slot in slots if slot.active}
+    # Just after a demotion, the other site still reads through the slot that both stream by.
+    names = before | (active - {config.followed.slot if config.followed else ""})
+    if names != before:
+        write_file(file, "".join(f"{name}\n" for name in sorted(names)))
+    return names
+
+
+def forget_consumers(config: ServerConfig) -> None:
+    """Remove CONSUMERS once this is no standby cluster any more."""
+    if config.followed is None:
+        (config.state_dir / CONSUMERS).unlink(missing_ok=True)
 
 
 async def _copy(

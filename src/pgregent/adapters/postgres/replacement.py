@@ -63,7 +63,7 @@ class Replacement:
         self._replaced(config, aside)
 
     async def works(self, config: ServerConfig) -> None:
-        """Note that the server streams: of the old directories only the newest is kept."""
+        """Note that the server follows its upstream: only the newest old directory is kept."""
         if not self._is_proved:
             self._is_proved = True
             await self._let_wal_go()

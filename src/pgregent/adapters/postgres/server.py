@@ -56,7 +56,7 @@ from pgregent.adapters.postgres.replacement import Replacement
 from pgregent.adapters.postgres.side_work import SideWork
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
-from pgregent.core.types import SLOT_MISSING, PgState, Postgres
+from pgregent.core.types import PgState, Postgres
 from pgregent.ports.postgres import FOLLOWED, Answer, KeptSlots, OnExit, Original, Upstream
 
 ARCHIVER_PATIENCE = 0.2
@@ -160,6 +160,7 @@ class LocalServer:
         self.kept_slots = KeptSlots()
         self._standby_slots = standby_slots.StandbySlots(self._files)
         self._logical_slots = logical_slots.LogicalSlots(self._files)
+        self._physical_copies = physical_copies.PhysicalCopies(self._files)
         self._thread = ThreadPoolExecutor(1, "files")
         self._open_to_clients: bool | None = None
         """Whether the server's pg_hba.conf lets clients in; None if an earlier agent wrote it."""
@@ -268,7 +269,9 @@ class LocalServer:
         seen = replace(seen, left_at=self._side_work.left_at if seen.state in RECOVERING else 0)
         in_lineage = self._side_work.in_lineage(self.config, seen)
         self._archiving.begin(self.config, seen, self._origin(), in_lineage)
-        if seen.streaming:
+        source = self._role[2]
+        from_archive = source is not None and (self.config.nostream or not source.host)
+        if seen.streaming or (from_archive and seen.state is PgState.STANDBY):
             await self._replacement.works(self.config)
         if seen.state is PgState.STANDBY:
             await self._choose_hosts()
@@ -280,8 +283,7 @@ class LocalServer:
         config, problems = self.config, self._archiving.problems
         if seen.state is PgState.STANDBY:
             end = max(seen.replay_lsn, seen.position.lsn) if seen.position else 0
-            names, found = self._standby_slots.status(config, end)
-            lacks = any(problem.kind == SLOT_MISSING for problem in found)
+            names, lacks, found = self._standby_slots.status(config, end)
             seen, problems = replace(seen, lacks_slots=lacks), (*problems, *found)
         else:
             names = self._logical_slots.names(config)
@@ -818,6 +820,7 @@ class LocalServer:
             self.kept_slots = await slots.kept(conn, self.config, members)
             if self._role[2] is not None:
                 await self._idle_slots.drop(conn, self.config, set(map(self.config.slot_of, fed)))
+        await self._files(physical_copies.forget_consumers, self.config)
         source = self._role[2]
         if source is None:
             await self._logical_slots.keep(self.config)
@@ -826,8 +829,7 @@ class LocalServer:
         # The upstream may be away; `why` and the alerts report that.
         with contextlib.suppress(Unavailable):
             try:
-                keeper = None if origin.name == FOLLOWED else origin
-                await physical_copies.keep(self.config, self._files, keeper)
+                await self._physical_copies.keep(self.config, origin)
             finally:
                 if why := await self._standby_slots.keep(self.config, self._publisher(origin)):
                     self.wants_restart(why)

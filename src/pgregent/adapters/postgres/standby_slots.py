@@ -73,9 +73,11 @@ class StandbySlots:
         """A session at the primary: while it lasts, no other standby restarts for a slot."""
         self._holding: asyncio.Task[None] | None = None
 
-    def status(self, config: ServerConfig, end: int) -> tuple[tuple[str, ...], tuple[Problem, ...]]:
-        """The usable copies of a standby whose WAL ends at `end`, and a problem if consumers would
-        miss changes after its promotion. Blocks."""
+    def status(
+        self, config: ServerConfig, end: int
+    ) -> tuple[tuple[str, ...], bool, tuple[Problem, ...]]:
+        """The usable copies of a standby whose WAL ends at `end`, whether it lacks others, and
+        what to report. That a nostream standby has no copies is no problem. Blocks."""
         tracked, unlisted = slot_files.tracked(config), self._unlisted
         there = slot_files.usable(config.data_dir) if tracked.names else {}
         copies = (tracked.names & there.keys()) - tracked.foreign
@@ -99,7 +101,7 @@ class StandbySlots:
                 "is promoted before the other one is demoted, compare their data with the primary's"
             )
             problems.append(Problem(SLOT_UNPROTECTED, text))
-        return have, tuple(problems)
+        return have, bool(lacks), tuple(problems)
 
     async def keep(self, config: ServerConfig, source: Upstream) -> str:
         """Advance the copies to where the slots of the primary `source` are, and drop those that
@@ -119,7 +121,8 @@ class StandbySlots:
             wanted = await self._wanted(config, source, before.names)
             await self._files(slot_files.track, config, before.names | wanted.keys())
             foreign = (await self._files(slot_files.tracked, config)).foreign
-            own = {name: slot for name, slot in wanted.items() if name not in foreign}
+            # Copies need hot_standby_feedback, which a nostream standby cannot send.
+            own = {n: s for n, s in wanted.items() if n not in foreign and not config.nostream}
             missing = await self._keep_copies(config, own, before.names - foreign)
             # Without a host, the slots of the configuration are wanted but cannot be copied.
             names = (
@@ -138,12 +141,11 @@ class StandbySlots:
     async def _wanted(
         self, config: ServerConfig, source: Upstream, before: frozenset[str]
     ) -> dict[str, DecodingSlot]:
-        """The slots at `source` that this member is to have copies of. Copies need
-        hot_standby_feedback, which holds back VACUUM at the primary. So a nostream standby can have
-        none, and another site copies only what it lists or has had."""
+        """The slots at `source` that a successor needs. Copies hold back VACUUM at the primary,
+        so another site keeps only those that it lists or has had."""
         if not source.host:
             self._why_missing = dict.fromkeys(config.decoding_slots, "standby_cluster has no host")
-        if config.nostream or not source.host:
+        if not source.host:
             return {}
         async with restored.visit(config, source) as primary:
             found = await slot_queries.decoding_slots(primary.conn)
