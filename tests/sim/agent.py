@@ -52,6 +52,7 @@ from pgregent.core.events import (
     RegisterRead,
     Tick,
 )
+from pgregent.core.origin import REMOTE
 from pgregent.core.publish import serving
 from pgregent.core.state import State
 from pgregent.core.step import step
@@ -317,6 +318,10 @@ class SimAgent:
         return None
 
     def _upstream(self, member: Incarnation) -> str:
+        if member == REMOTE:
+            if not self.state.settings.follows:
+                raise Unavailable("postgres", "no other cluster is configured")
+            return member.name
         peer = self.state.peers.get(member.name)
         if peer is None or peer.record is None:
             raise Unavailable("peer", f"the address of {member.name} is not known yet")

@@ -10,7 +10,7 @@ from pgregent.core.errors import Refused
 from tests.sim.nightly import TALLY, Proof
 from tests.sim.nightly import report as write_report
 from tests.sim.pool import cores, play_on_all_cores
-from tests.sim.schedule import ONE_FAULT, THEMES, Outcome, play, replay
+from tests.sim.schedule import ONE_FAULT, SITES, THEMES, Outcome, play, replay
 from tests.sim.shrink import shrink as shrunk
 from tests.sim.tally import ENOUGH, Tally
 from tests.sim.tape import Tape
@@ -25,10 +25,10 @@ SHRUNK_AT_MOST = 5
 theme_option = click.option(
     "--theme",
     default="",
-    type=click.Choice(["", *THEMES, ONE_FAULT, "anything"]),
+    type=click.Choice(["", *THEMES, SITES, ONE_FAULT, "anything"]),
     show_choices=False,
     metavar="THEME",
-    help=f"Only this kind of trouble: {', '.join([*THEMES, ONE_FAULT, 'anything'])}.",
+    help=f"Only this kind of trouble: {', '.join([*THEMES, SITES, ONE_FAULT, 'anything'])}.",
 )
 jobs_option = click.option(
     "--jobs", type=click.IntRange(1, 1024), default=None, help="Processes. [default: all cores]"

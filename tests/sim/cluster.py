@@ -59,12 +59,16 @@ class Gate:
 class Cluster:
     """A simulated cluster. Names are n1, n2, …"""
 
+    checker_class = Checker
+
     def __init__(self, seed: int | str, nodes: int = 3, **settings: Any) -> None:
         self.world = World(seed)
-        self.checker = Checker(self.world)
+        self.checker = self.checker_class(self.world)
         self.dcs = FakeDcs(self.world, self.checker)
         self.channel = Channel(self)
         self.nodes: dict[str, Node] = {}
+        self.remote: Node | None = None
+        """The primary of the cluster that this one may follow; see sites.py."""
         self.pace = 1.0
         """By what the clients' pauses are multiplied."""
         self.ambient: dict[str, float] = {}
@@ -103,6 +107,10 @@ class Cluster:
 
     def __getitem__(self, name: str) -> Node:
         return self.nodes[name]
+
+    def host(self, name: str) -> Node:
+        """A member's machine, or the other cluster's."""
+        return self.remote if self.remote and name == self.remote.name else self.nodes[name]
 
     def start(self, clients: bool = True) -> None:
         """Start every agent, and the clients."""

@@ -54,8 +54,13 @@ def pause(chaos: Chaos) -> bool:
 
 def _set_paused(chaos: Chaos, paused: bool) -> None:
     chaos.world.say("*", "the cluster is paused" if paused else "the cluster is resumed")
+    change_settings(chaos, paused=paused)
+
+
+def change_settings(chaos: Chaos, **changes: bool) -> None:
+    """Change the dynamic configuration; each member hears of that at a time of its own."""
     for node in chaos.nodes():
-        node.settings = replace(node.settings, paused=paused)
+        node.settings = replace(node.settings, **changes)
         chaos.world.call(chaos.world.between(0.001, 0.5), None, _hear_settings, node)
 
 

@@ -4,10 +4,12 @@ Each method is a generator; it can be abandoned or fail at every `yield`, and wh
 that stays done.
 """
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
+from pgregent.core.standby import GONE
 from pgregent.core.types import PgState, Postgres
 from tests.sim.fake_postgres import Server
 from tests.sim.fake_wal import CATCH_UP, Conf, Disk, extends
@@ -22,6 +24,8 @@ SILENT_AFTER = 4.0
 START_TIMEOUT = 300.0
 UNOPENED_AFTER = 1.5
 """Seconds until the agent has found the end of the log of a standby that lets nobody in."""
+COMPARED_AFTER = 2.0
+"""Seconds until the agent is sure that a standby cluster's member cannot follow."""
 REAPED = 0.01
 """Seconds within which the guard has told of an exit."""
 
@@ -35,12 +39,14 @@ class Port:
         self._made_at = self._answered_at = 0.0
         self._closed_since = float("inf")
         """Since when this agent has seen its server let nobody in, though it has read its log."""
+        self._found = (0, 0.0)
+        """What the comparison with the other cluster finds, and since when."""
 
     # --- looking -------------------------------------------------------------------------------
 
     def gone(self) -> None:
         self._made_at = self._answered_at = 0.0
-        self._closed_since = float("inf")
+        self._closed_since, self._found = float("inf"), (0, 0.0)
 
     def connect_guard(self) -> Work:
         """Without a guard: kill every process of the data directory, then start one."""
@@ -57,14 +63,36 @@ class Port:
             return self._from_disk()
         if server.state is PgState.STARTING:
             end = node.disk.position if self._stays_closed(server) else None
-            return Postgres(PgState.STARTING, end, answered_at=self._answered_at)
+            seen = Postgres(PgState.STARTING, end, answered_at=self._answered_at)
+            return self._compared(server, seen)
         if node.clock() - self._made_at >= FRESH_EVERY:
             silent = node.clock() - self._answered_at >= SILENT_AFTER
             if not server.answers and silent:
                 return Postgres(PgState.UNKNOWN, answered_at=self._answered_at)
             if server.answers:
                 self._made_at = self._answered_at = node.clock()
-        return server.look(self._answered_at)
+        return self._compared(server, server.look(self._answered_at))
+
+    def _compared(self, server: Server, seen: Postgres) -> Postgres:
+        """See adapters/postgres/other_cluster.py."""
+        node, remote = self.node, self.node.cluster_.remote
+        if remote is None or not node.settings.follows or server.upstream is None:
+            return seen
+        log, theirs, found = node.disk.log, remote.disk.log, 0
+        source = node.cluster_.host(server.upstream)
+        if seen.state is PgState.STANDBY and not extends(log, theirs):
+            common = [a.lsn for a, b in zip(log, theirs, strict=False) if a is b]
+            found = max(common, default=1) * self._reaches(remote)
+        elif node.disk.end < source.disk.oldest and self._reaches(source):
+            found = GONE
+        if found != self._found[0]:
+            self._found = found, self.world.now
+        sure = self.world.now - self._found[1] >= COMPARED_AFTER
+        return replace(seen, left_at=found) if sure else seen
+
+    def _reaches(self, other: "Node") -> bool:
+        answers = other.server is not None and other.server.answers
+        return answers and self.world.net.both("sql", self.node.name, other.name)
 
     def _stays_closed(self, server: Server) -> bool:
         """See adapters/postgres/unopened.py."""
@@ -122,6 +150,8 @@ class Port:
             if self.world.now > until:
                 raise Unavailable("postgres", "not started in time")
             if server.state is PgState.STARTING and self._stays_closed(server):
+                return
+            if self._compared(server, Postgres(PgState.STARTING)).left_at:
                 return
             yield 0.02
         self._made_at = self._answered_at = node.clock()
@@ -314,12 +344,14 @@ class Port:
         return system_id
 
     def _source(self, name: str, before: Server | None, *, standby: bool = False) -> Server:
-        server = self.node.cluster[name].server
+        server = self.node.cluster_.host(name).server
         if server is None or (before is not None and server is not before):
             raise Refused("the source ended")
         reachable = self.world.net.both("sql", self.node.name, name)
         is_primary = server.state is PgState.PRIMARY
-        if not server.answers or not reachable or is_primary is standby:
+        register = self.node.store.register
+        fits = is_primary is not standby or (register is not None and register.follows)
+        if not server.answers or not reachable or not fits:
             raise Refused("the source does not answer")
         return server
 
@@ -347,7 +379,7 @@ class Port:
                 raise Refused("pg_rewind: could not find previous WAL record")
         copied = self.world.random.choice((0, 0, 1, 5, 100))
         disk.log = server.disk.log[: max(0, len(server.disk.log) - copied)]
-        disk.needed_lsn = server.disk.end
+        disk.needed_lsn, disk.oldest = server.disk.end, min(disk.oldest, disk.end)
         disk.histories = dict(server.disk.histories)
         disk.control_timeline = server.timeline
         disk.usable, disk.clean, disk.foreign = True, False, False
@@ -362,7 +394,8 @@ class Port:
         yield self.world.between(0.01, 0.1)
         server = self._source(source, None)
         there, disk = self.node.disk.beside, server.disk
-        if there and there.system_id == disk.system_id and extends(there.log, disk.log):
+        follows = there and there.end >= disk.oldest and extends(there.log, disk.log)
+        if there and there.system_id == disk.system_id and follows:
             return
         self.node.disk.beside = None
         of = of or source
@@ -380,6 +413,7 @@ class Port:
             log=list(server.disk.log),
             histories={newest: True} if newest > 1 else {},
             control_timeline=server.disk.position.timeline,
+            oldest=server.disk.end if self.node.cluster_.remote else 0,
         )
 
     def _can_follow(self, copied: Disk, source: str, term: int) -> bool:

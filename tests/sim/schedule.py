@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from tests.sim import faults, operators
+from tests.sim import faults, operators, sites
 from tests.sim.chaos import Chaos
 from tests.sim.cluster import Cluster
 from tests.sim.faults import AMBIENT, COUNTED
@@ -22,7 +22,7 @@ is cut off, a clone, a retry, a stuck standby, the grace of one that does not co
 CALM_PACE = 2.0
 """By what the clients' pauses are multiplied while nothing goes wrong."""
 
-FAULTS: tuple[str, ...] = (*faults.FAULTS, *COUNTED)
+FAULTS: tuple[str, ...] = (*faults.FAULTS, *sites.FAULTS, *COUNTED)
 """The names of all that can strike."""
 
 _CRASHES = ("kill server", "kill node", "kill two nodes", "double strike")
@@ -72,6 +72,20 @@ THEMES: Mapping[str, tuple[str, ...]] = {
     "slow DCS": ("DCS slow", "mute agent", "isolate node", "freeze agent"),
     LOSSES: ("accept a loss", "DCS slow", "mute agent"),
 }
+SITES = "standby cluster"
+"""The theme of a cluster that follows another one, is promoted, and is demoted again."""
+_AT_SITES = (
+    *sites.FAULTS,
+    "kill server",
+    "kill agent",
+    "kill node",
+    "cut replication",
+    "leave",
+    "pause",
+    "restart",
+    "reinitialize",
+    "switchover",
+)
 _SLOW = ("false alarms", "slow DCS")
 """Here a primary that is given up goes on for as long as it can."""
 ONE_FAULT = "one fault"
@@ -124,9 +138,11 @@ class Schedule:
         self.tape = tape
         self.draws = random.Random(f"{tape.seed} strikes")
         """Of what strikes when, while the tape is written."""
+        if "theme" not in tape.choices and tape.choose(SITES, *[False] * 19, True):
+            tape.choices["theme"] = SITES
         self.theme: str = tape.choose("theme", *THEMES, ONE_FAULT, *["anything"] * 4)
         self.is_long: bool = tape.choose("long", *[False] * 15, True)
-        self.cluster = self._cluster(tape, self.is_long)
+        self.cluster = self._cluster(tape, self.is_long, self.theme == SITES)
         self.world = self.cluster.world
         self.chaos = Chaos(self.cluster, tape)
         self.faults = self._faults()
@@ -145,12 +161,14 @@ class Schedule:
             names = [draws.choice(SINGLE)]
         elif self.theme == "anything":
             names = [n for n in faults.FAULTS if draws.random() < 0.3] or [*_CRASHES]
+        elif self.theme == SITES:
+            names = [*_AT_SITES]
         else:
             names = [*THEMES[self.theme]]
         return [(n, draws.choice((1, 1, 2, 5))) for n in names]
 
     @staticmethod
-    def _cluster(tape: Tape, is_long: bool) -> Cluster:
+    def _cluster(tape: Tape, is_long: bool, follows: bool) -> Cluster:
         graces = (60.0, 5.0, 1.0) if is_long else (5.0, 1.0)
         leases = (5.0, 2.0, 1.0) if is_long else (2.0, 1.0)
         nodes: int = tape.choose("nodes", 1, 2, 2, 3, 3, 3, 3, 3, 3, 4, 5)
@@ -164,7 +182,7 @@ class Schedule:
             "suspect_after": tape.choose("suspect_after", 1.0, 0.7),
             "use_pg_rewind": tape.choose("use_pg_rewind", True, True, False),
         }
-        cluster = Cluster(tape.noise_seed, nodes, **settings)
+        cluster = (sites.StandbyCluster if follows else Cluster)(tape.noise_seed, nodes, **settings)
         for name, node in cluster.nodes.items():
             steady = [1.0] * 5
             node.clock_rate = tape.choose(f"clock rate of {name}", *steady, 0.99, 0.999, 1.01)
@@ -227,7 +245,7 @@ class Schedule:
         """With a cluster that was up before, or from nothing; well, or as it is."""
         ways = ("up",) * (2 if self.is_long else 8)
         beginning: str = self.tape.choose("beginning", *ways, "made", "made", "at once")
-        if beginning == "up":
+        if beginning == "up" and self.theme != SITES:
             restore(self.cluster)
         self.cluster.pace = CALM_PACE
         self.cluster.start()
@@ -246,13 +264,13 @@ class Schedule:
         lengths = (10.0, 15.0, 20.0) if self.is_long else (1.5, 3.0, 6.0)
         if len(cluster.nodes) == 1 or self.theme in _SLOW:
             lengths = (6.0, 8.0, 12.0)
-        if self.theme == LOSSES:
+        if self.theme in (LOSSES, SITES):
             lengths = (15.0, 20.0, 30.0)
         self._trouble(tape.choose("seconds", *lengths))
         if cluster.checker.violations:
             return cluster.checker.violations[0]
         whole = {n.name: n for n in chaos.nodes()}
-        with_core = tape.choose("core", False, False, False, True, True)
+        with_core = tape.choose("core", False, False, False, True, True) and self.theme != SITES
         core = self._apart("core", self._core) if with_core else None
         self._apart("heal", lambda: chaos.heal(core or whole))
         problem = cluster.settle(HEAL_LIMIT)
@@ -341,7 +359,8 @@ class Schedule:
         if self.chaos.on:
             self.tape.written.append(Strike(self.world.now, name, seed))
             self.world.say("!", name)
-            self.world.apart(seed, lambda: self.chaos.strike(name, faults.FAULTS[name]))
+            fault = sites.FAULTS.get(name) or faults.FAULTS[name]
+            self.world.apart(seed, lambda: self.chaos.strike(name, fault))
 
 
 def play(seed: int, theme: str = "") -> Outcome:

@@ -13,8 +13,6 @@ from tests.sim.schedule import FAULTS, Outcome
 CORE = Path(__file__).parents[2] / "src/pgregent/core"
 BY_COMMANDS = frozenset({"adoption.py", "release.py", "standby_adoption.py"})
 """Decided once by a command while no agent runs: `step` does not know them."""
-NOT_PLAYED = BY_COMMANDS | {"standby_cluster.py", "standby_leader.py"}
-"""No schedule has a standby cluster."""
 ENOUGH = 2000
 """Schedules after which everything that can strike has to have struck."""
 
@@ -103,7 +101,7 @@ def core_hash(core: Path = CORE) -> str:
     """Of every file of the core that a schedule plays, by name and code: comments and docstrings
     decide nothing."""
     found = hashlib.sha256()
-    for path in sorted(p for p in core.rglob("*.py") if p.name not in NOT_PLAYED):
+    for path in sorted(p for p in core.rglob("*.py") if p.name not in BY_COMMANDS):
         found.update(f"{path.relative_to(core).as_posix()}\0".encode())
         found.update(ast.dump(_Code().visit(ast.parse(path.read_text()))).encode() + b"\0")
     return found.hexdigest()[:16]
