@@ -1,6 +1,7 @@
 """What operators and failures do to the system. Each operation returns when it is over; the checks
 wait for the recovery."""
 
+import itertools
 import random
 import re
 from collections.abc import Callable
@@ -167,8 +168,9 @@ class Operations:
         self._start_absent()
         system, site = self._system, self._system.active
         standbys, primary = self._candidates(site), system.primary()
-        candidate = self._random.choice(standbys)
-        say(f"    {primary} is lost, {candidate} takes over")
+        # Only the standby with the most WAL is accepted.
+        candidates = itertools.cycle([*standbys, *set(self._standbys(site)) - set(standbys)])
+        say(f"    {primary} is lost")
         system.loss_accepted = True
         for name in standbys:
             site.stop(name)
@@ -179,7 +181,7 @@ class Operations:
         def promoted() -> bool:
             if not site.passes("/primary"):
                 system.note_warnings()
-                site.command("failover", "--candidate", candidate, "--accept-loss")
+                site.command("failover", "--candidate", next(candidates), "--accept-loss")
             return bool(site.passes("/primary"))
 
         eventually("a primary after the accepted loss", promoted)
