@@ -76,7 +76,8 @@ class Checks:
                 self._consumer(consumer, mark)
         self._receiver(mark)
         # Slots get the time of one operation to move.
-        self._slots(mark if last or not self._marks else self._marks[-1])
+        if last or self._marks:
+            self._slots(mark if last else self._marks[-1])
         if not (self._system.down or self._consumers.decoder.paused or self._unchecked):
             self._wal_shrinks(mark)
         self._until(f"the archive has {mark.segment}", lambda: self._is_archived(mark))
