@@ -164,3 +164,17 @@ def test_a_server_runs_until_its_copy_is_complete(leader: Incarnation, reinit: b
     stopped = Postgres(PgState.STOPPED, disk_timeline=1)
     effect_done(state, Done(Stop(immediate=False), None, stopped))
     assert plan(state) == [Clone(source, 0)]
+
+
+@pytest.mark.parametrize("lacks_slots", [False, True])
+def test_a_leader_without_logical_slots_lets_an_equal_member_be_promoted(lacks_slots: bool) -> None:
+    state = member(led_by(A, 5, 1, "7", ""))
+    state.settings = replace(state.settings, follows=False, promotes=True)
+    end = Position(1, 100)
+    state.postgres = Postgres(PgState.STANDBY, end, lacks_slots=lacks_slots)
+    hear(state, B)
+    plan(state)
+    effect_done(state, Done(Seal(1, read_archive=True), Sealed(1, end, 1)))
+    plan(state)
+    assert state.cas is not None
+    assert state.cas.register.primary == (B if lacks_slots else A)

@@ -104,17 +104,19 @@ def _promotes(state: State, register: Register) -> bool:
     if vote is None or vote.round != register.round or not state.server.archive_read:
         do(state, Seal(register.round, read_archive=True))
         return True
-    logs = {name: log[:2] for name, log in logs_of(state).items()}
-    end = (vote.position.timeline, vote.position.lsn)
+    # Of equally long logs, one of a member that has the logical slots counts as longer.
+    logs = {name: (*log[:2], log[2] > 0) for name, log in logs_of(state).items()}
+    end = (vote.position.timeline, vote.position.lsn, state.priority > 0)
     furthest = max(sorted(logs), key=lambda n: logs[n], default=state.me.name)
     record = state.peer(furthest).record if furthest != state.me.name else None
     if record is not None and (state.me.name not in logs or logs[furthest] > end):
-        why = f"{furthest} has more WAL, and leads the standby cluster"
+        why = f"{furthest} has more WAL or logical slots, and leads the standby cluster"
         heir = record.incarnation
         write(state, replace(register, seq=register.seq + 1, primary=heir, why=why))
     else:
         write(
-            state, _promoted(state, register, vote, max((n for n, _ in logs.values()), default=0))
+            state,
+            _promoted(state, register, vote, max((log[0] for log in logs.values()), default=0)),
         )
     return True
 

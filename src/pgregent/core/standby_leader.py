@@ -68,7 +68,7 @@ def logs_of(state: State) -> dict[str, tuple[int, int, int]]:
     found: dict[str, tuple[int, int, int]] = {}
     own, settings = state.postgres, state.settings
     if own.state is PgState.STANDBY and own.position is not None and not settings.nofailover:
-        found[state.me.name] = (own.position.timeline, own.position.lsn, settings.priority)
+        found[state.me.name] = (own.position.timeline, own.position.lsn, state.priority)
     for name in state.peers:
         record = state.told_lately(name)
         if record is None or record.position is None or record.state is not PgState.STANDBY:
