@@ -162,7 +162,7 @@ def test_a_member_without_the_wal_that_it_needs_to_open_is_cloned(bin_dir: Path)
 
         second.start("b2").wait_for("/replica", "b2")
         _replay_all(first, second, "b2")
-        assert "cannot be used: clone" in (second.base / "b2/agent.log").read_text()
+        assert "lacks the WAL that it needs: clone" in (second.base / "b2/agent.log").read_text()
 
 
 def _write_segments(site: Site) -> None:
