@@ -11,6 +11,7 @@ import signal
 import subprocess
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from pgregent.adapters.postgres.environment import of_user
@@ -252,7 +253,7 @@ def spawn(
             user=None if owner is None else owner.uid,
             group=None if owner is None else owner.gid,
             extra_groups=None if owner is None else [],
-            preexec_fn=_die_with_parent,  # noqa: PLW1509 (one system call, no lock, no allocation)
+            preexec_fn=partial(_die_with_parent, os.getpid()),  # noqa: PLW1509 (takes no lock)
         )
     except (OSError, subprocess.SubprocessError) as error:
         if isinstance(error, OSError):
@@ -262,9 +263,11 @@ def spawn(
         os.close(given)
 
 
-def _die_with_parent() -> None:
+def _die_with_parent(parent: int) -> None:
     # An orphan would go on writing into a directory that the next agent takes for its own.
     _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+    if os.getppid() != parent:  # It died before that call.
+        os._exit(1)
 
 
 def kill(process: subprocess.Popen[bytes]) -> None:
