@@ -105,9 +105,10 @@ def test_one_promoted_by_hand_is_not_appointed() -> None:
     story.well(60)
 
 
-def test_the_longer_log_of_an_older_term_is_not_the_newer_one() -> None:
+@pytest.mark.parametrize("seed", range(1, 6))
+def test_the_longer_log_of_an_older_term_is_not_the_newer_one(seed: int) -> None:
     """n1's log of term 1 is the longest; n2 and n3 acknowledged in term 2."""
-    story = Story()
+    story = Story(seed=seed)
     server = story["n1"].server
     assert server is not None
     story.block("sql", "n1", "n2")
