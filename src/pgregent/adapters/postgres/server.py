@@ -161,6 +161,8 @@ class LocalServer:
         self._standby_slots = standby_slots.StandbySlots(self._files)
         self._logical_slots = logical_slots.LogicalSlots(self._files)
         self._physical_copies = physical_copies.PhysicalCopies(self._files)
+        self._slots_error = ""
+        """Why the copies could not be kept last time; it is logged once."""
         self._thread = ThreadPoolExecutor(1, "files")
         self._open_to_clients: bool | None = None
         """Whether the server's pg_hba.conf lets clients in; None if an earlier agent wrote it."""
@@ -826,13 +828,18 @@ class LocalServer:
             await self._logical_slots.keep(self.config)
             return
         origin = self._origin() or source
-        # The upstream may be away; `why` and the alerts report that.
-        with contextlib.suppress(Unavailable):
+        try:
             try:
                 await self._physical_copies.keep(self.config, origin)
             finally:
                 if why := await self._standby_slots.keep(self.config, self._publisher(origin)):
                     self.wants_restart(why)
+            self._slots_error = ""
+        except Unavailable as error:
+            # Streaming may work although the agent cannot log in at the primary.
+            if error.reason != self._slots_error:
+                log.warning("cannot keep the copies of the primary's slots: %s", error.reason)
+            self._slots_error = error.reason
 
     def _publisher(self, upstream: Upstream) -> Upstream:
         """The primary that has the logical slots: for a standby cluster, the other cluster's."""
