@@ -1,5 +1,6 @@
 """The operator makes a member primary that lacks commits, because whoever has them is gone."""
 
+from pgregent.api.loss import loss
 from pgregent.core.accepted_loss import loss_refusal, missing_members
 from pgregent.core.events import AcceptLoss
 from tests.stories.story import Story
@@ -175,3 +176,16 @@ def test_all_members_are_restored_from_backups() -> None:
     story.primary_is("n1", within=8.0)
     story.acknowledges("n1")
     assert "the loss of what no member has any more" in story.register.terms[-1].why
+
+
+def test_the_reason_for_giving_up_is_kept_for_the_operator() -> None:
+    story = Story(nodes=2)
+    alone(story)
+    assert ask(story, "n2") == ""
+    story.run(1.0)
+    story["n1"].start_agent()
+    agent = story["n2"].agent
+    assert agent is not None
+    story.until("n2 gives up", lambda: agent.state.accepted_loss is None, 5.0)
+    shown = loss(agent.state)
+    assert shown is not None and "n1" in shown["given_up"]

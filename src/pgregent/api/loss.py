@@ -16,6 +16,7 @@ def loss(state: State) -> dict[str, Any] | None:
     return {
         "refusal": why_no_loss(state),
         "under_way": state.accepted_loss is not None,
+        "given_up": state.loss_given_up,
         **_position(own),
         "replayed_at": state.postgres.replayed_at or None,
         "rules": [f"{r.writer.name}: {r}" for r in unsatisfied_rules(state, register)],

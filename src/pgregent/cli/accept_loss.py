@@ -77,7 +77,8 @@ def _make_primary(target: Target, candidate: str, asked: Mapping[str, object]) -
         if status["primary"] == candidate:
             return bool(status["serving"])
         if progress.has_ended(status["loss"]["under_way"]):
-            raise Unavailable(f"member {candidate}", f"it gave up: {own_why(status)}")
+            why = status["loss"].get("given_up") or own_why(status)
+            raise Unavailable(f"member {candidate}", f"it gave up: {why}")
         return False
 
     seconds = follow(target, candidate, is_over, _TIMEOUT_S)

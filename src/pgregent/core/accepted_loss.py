@@ -156,7 +156,8 @@ def _sign_of_life(state: State, missing: Iterable[str]) -> str:
 
 def begin_accepted_loss(state: State, asked: AcceptLoss) -> None:
     """Begin to make this member the primary, or announce why not."""
-    if refusal := loss_refusal(state, asked):
+    state.loss_given_up = refusal = loss_refusal(state, asked)
+    if refusal:
         state.announce("refused", f"failover: {refusal}")
         return
     state.accepted_loss, state.accepted_loss_since = asked, state.now
@@ -215,7 +216,7 @@ def _why_not_best(state: State, register: Register) -> str:
 
 
 def _give_up(state: State, why: str) -> None:
-    state.accepted_loss = None
+    state.accepted_loss, state.loss_given_up = None, why
     state.announce("refused", f"failover: given up: {why}")
 
 

@@ -289,6 +289,8 @@ class State:
     accepted_loss: AcceptLoss | None = None
     """The operator's request to make this standby the primary despite a loss, while under way."""
     accepted_loss_since: float = float("-inf")
+    loss_given_up: str = ""
+    """Why the last accepted loss did not make this member the primary."""
     restarting: Restarting = Restarting.NO
     restart_stops_at: float = float("inf")
     """When the shutdown for a restart began; inf: not yet."""
