@@ -275,7 +275,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="vote from a directory that is being rewound",
-        file="core/standby.py",
+        file="core/voting.py",
         old="case PgState.STOPPED if state.durable.stage is Stage.NONE:",
         new="case PgState.STOPPED:",
         why="A server is started on what is half one log, half another.",
@@ -377,7 +377,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="vote after a requested promotion without stopping",
-        file="core/standby.py",
+        file="core/voting.py",
         old="""\
             state.why = "an election has begun: stopping, since a promotion cannot be recalled"
             do(state, Stop(immediate=True), preempt=True)""",
@@ -773,7 +773,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="nobody completes its log from an ineligible leader",
-        file="core/standby.py",
+        file="core/voting.py",
         old="if (found := catching_up(counted, cast)) is not None:",
         new="if (found := catching_up(register, {})) is not None:",
         why="The only one with everything may not be primary, and blocks the election.",

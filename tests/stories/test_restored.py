@@ -70,6 +70,7 @@ def test_a_restored_standby_learns_from_its_own_key_what_it_lacks(seed: int) -> 
 def test_a_restored_primary_that_is_cut_off_learns_in_the_dcs_what_it_lacks(seed: int) -> None:
     """Its standbys begin an election. It could win with its own vote alone."""
     story = Story(seed=seed)
+    story.run(1.3 * (seed % 2))  # The standbys' keys may be older than the snapshot.
     snapshot = story["n1"].snapshot()
     story.run(1.0)
     story["n1"].restore(snapshot)

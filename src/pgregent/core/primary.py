@@ -19,9 +19,9 @@ from pgregent.core.logical_slots import sent_by_earlier_primaries
 from pgregent.core.proved import disown_if_short
 from pgregent.core.relay import is_proven
 from pgregent.core.slots import look_after_slots
-from pgregent.core.standby import end_catching_up, seal_and_vote, try_appoint
 from pgregent.core.state import Leaving, Restarting, State
 from pgregent.core.types import Incarnation, PgState, Position, Register, Rule, Stage
+from pgregent.core.voting import WORD_PATIENCE, end_catching_up, seal_and_vote, try_appoint
 from pgregent.core.work import commit_barrier, do, probe, write
 
 SUCCESSION_WAIT = 3.0
@@ -35,6 +35,7 @@ LONG_RECOVERY = 2.0
 which is faster than another start."""
 RECLAIM_LIMIT = 5.0
 """Seconds for which a living primary tries to cancel an election; then it votes."""
+_READING = "reading in the DCS who is the primary, and what the standbys had of its log"
 
 
 def plan_primary(state: State) -> None:
@@ -303,10 +304,13 @@ def _restart(state: State, register: Register) -> None:
         do(state, Start(register.term, None, None))
         return
     if not state.dcs_ok:
-        state.why = "reading in the DCS who is the primary, and what the standbys had of its log"
+        state.why = _READING
         return
     if not (state.whole or state.has_served) and state.me.id in state.proved:
         _check_log(state, register)
+        return
+    if _awaits_standbys(state, register):
+        state.why = _READING
         return
     if state.server.written_seq != register.seq:
         state.why = "confirming in the DCS that it is still the primary before it starts"
@@ -315,6 +319,13 @@ def _restart(state: State, register: Register) -> None:
     state.why = "no other member has taken over: starting as the primary again"
     state.restarted = True
     do(state, Start(register.term, register.rule, None, authority_until(state)))
+
+
+def _awaits_standbys(state: State, register: Register) -> bool:
+    """Whether a new agent still waits to learn how much WAL the standbys have. What they last put
+    into the DCS may be older than a snapshot from which this machine was restored."""
+    unheard = any(state.peer(m.name).heard_at < state.started_at for m in register.rule.members)
+    return unheard and not state.has_served and state.now - state.started_at < WORD_PATIENCE
 
 
 def _check_log(state: State, register: Register) -> None:

@@ -4,44 +4,25 @@ The members of a standby cluster run their servers by the same code (`run_standb
 and core/relay.py tell whom each follows.
 """
 
-from collections.abc import Mapping
 from dataclasses import replace
 
-from pgregent.core.asynchronous import (
-    bearable,
-    can_complete,
-    lacks,
-    present,
-    votes_from_disk,
-)
 from pgregent.core.copying import copied, copy_source
-from pgregent.core.durability import reserves
 from pgregent.core.effects import (
-    CatchUp,
     Checkpoint,
     Clone,
-    CompleteLog,
     Follow,
-    ReadLog,
     Rewind,
-    Seal,
     Start,
     Stop,
 )
 from pgregent.core.election import (
-    appoint,
-    catching_up,
-    choose,
     elect,
     pre_vote,
     rank,
-    renew_eligibility,
     suspicion,
-    votes,
     wants_probe,
 )
 from pgregent.core.history import Rejoin, fork, fork_is_final, rejoin
-from pgregent.core.logical_slots import prefer_slots
 from pgregent.core.origin import (
     NOBODY_TO_FOLLOW,
     REMOTE,
@@ -49,35 +30,30 @@ from pgregent.core.origin import (
     has_origin,
     origin_is_away,
 )
-from pgregent.core.proved import disown_if_short
 from pgregent.core.relay import avoid_relay, called, examine, is_proven, upstream
 from pgregent.core.slots import look_after_slots
 from pgregent.core.state import Leaving, State
-from pgregent.core.types import Incarnation, PgState, Register, Stage, Vote
+from pgregent.core.types import Incarnation, PgState, Register, Stage
+from pgregent.core.voting import (
+    TURN,
+    end_catching_up,
+    is_outgrown,
+    is_silent,
+    seal_and_vote,
+    stop_if_silent,
+    try_appoint,
+)
 from pgregent.core.work import address, do, probe, remake, write
 
-TURN = 0.1
-"""Seconds between the turns of those who could begin an election or make an appointment."""
-WORD_PATIENCE = 2.0
-"""Seconds from the beginning of an election in which the others' votes, and what they know of this
-member's log, come through the DCS if the members do not reach each other."""
-RESERVE_PATIENCE = 0.5
-"""Seconds that an appointment waits for the votes of standbys with a low sync_priority."""
 OPENING_PATIENCE = 2.0
 """Seconds that a stopped member waits for a new primary to open: if they share a machine or its
 disk, recovery here would slow the primary down."""
-VOTE_PATIENCE = 5.0
-"""Seconds without an answer after which a member that should vote stops its server."""
 START_ATTEMPTS = 5
 """Failed starts after which a data directory is set aside, and replaced by a clone."""
-CATCH_UP_TURN = 3.0
-"""Seconds that a voter has to complete its log before the next one tries, too."""
 STUCK_RESTART = 5.0
 STUCK_LIMIT = 60.0
 """Seconds without streaming and without progress after which a standby is started again, once in a
 term, and after which it has the primary copied."""
-OUTGROWN_RESTART = 10.0
-"""Seconds between restarts of a standby that raise its parameters to its primary's."""
 GONE = -1
 """See core.types.Postgres.left_at."""
 EARLIER_LIFE = (
@@ -138,7 +114,7 @@ def run_standby(state: State, register: Register) -> None:
         case PgState.STARTING if register.follows or state.durable.stage is not Stage.REWOUND:
             state.why = "waiting for its PostgreSQL to finish recovery"
         case PgState.STARTING | PgState.UNKNOWN:
-            _unanswered(state, state.settings.primary_start_timeout)
+            stop_if_silent(state, state.settings.primary_start_timeout)
 
 
 def _stops_to_be_cloned(state: State) -> bool:
@@ -156,7 +132,7 @@ def _stops_to_rejoin_other_cluster(state: State, register: Register) -> bool:
     starts = postgres.state is PgState.STARTING
     if not register.follows or not (starts or postgres.state is PgState.STANDBY):
         return False
-    never_opens = starts and _is_silent(state, state.settings.primary_start_timeout)
+    never_opens = starts and is_silent(state, state.settings.primary_start_timeout)
     left_at = GONE if never_opens and stage is Stage.REWOUND else postgres.left_at
     if not left_at and state.server.streams and not state.reinitializing:
         state.copied = None  # It streams again: a copy that was made for it grows old.
@@ -210,20 +186,6 @@ def disown_if_promoted_by_hand(state: State, register: Register) -> None:
     if timeline and timeline not in own and durable.stage is Stage.NONE:
         state.announce("refused", f"it was promoted by hand to timeline {timeline}")
         state.durable, state.server.vote = replace(durable, stage=Stage.CLONE), None
-
-
-def _is_silent(state: State, limit: float) -> bool:
-    """Whether its server has not answered for `limit` seconds, and the agent may act on that."""
-    since = max(state.postgres.answered_at, state.attentive_since)
-    return state.now - since > limit and state.pg is None and not state.settings.paused
-
-
-def _unanswered(state: State, limit: float) -> None:
-    state.why = "waiting for its PostgreSQL to answer"
-    if _is_silent(state, limit):
-        state.why = "its PostgreSQL has not answered for too long: stopping it"
-        state.start_failures += 1
-        do(state, Stop(immediate=True))
 
 
 def _source_was_superseded(state: State, register: Register) -> bool:
@@ -338,12 +300,6 @@ def _was_told(state: State, source: Incarnation, term: int, name: str) -> bool:
     server = state.server
     where = (server.upstream, server.upstream_term, server.told_at)
     return where == (source, term, address(state, source)) and server.called == name
-
-
-def is_outgrown(state: State) -> bool:
-    """Whether a restart would let its replay go on."""
-    lately = state.now - state.server_started_at < OUTGROWN_RESTART
-    return state.postgres.outgrown and not lately
 
 
 def _clone_if_stuck(state: State, register: Register) -> None:
@@ -493,126 +449,3 @@ def _rewind(state: State, register: Register) -> Rewind:
     left = fork(register, state.postgres.disk_timeline)
     lost_from = left.start if left is not None and left.lossy else 0
     return Rewind(register.primary, register.term, lost_from)
-
-
-def seal_and_vote(state: State, register: Register) -> None:
-    """Take no more WAL of earlier terms and say where one's log ends."""
-    if state.server.vote is not None and not state.server.catches_up:
-        disown_if_short(state, state.server.vote.position)
-    voted = state.server.vote is not None and state.server.vote.round == register.round
-    from_disk = votes_from_disk(state, register)
-    starts = state.postgres.state is PgState.STOPPED and not from_disk
-    if voted and not is_outgrown(state) and not starts:
-        renew_eligibility(state)
-        return
-    match state.postgres.state:
-        case PgState.PRIMARY:
-            state.why = "an election has begun: stopping, to vote from what is on disk"
-            do(state, Stop(immediate=True), preempt=True)
-        case PgState.STANDBY if state.durable.stage is Stage.CLONE:
-            state.why = "its data directory has to be cloned: stopping"
-            do(state, Stop(immediate=True), preempt=True)
-        case PgState.STANDBY if state.server.reached and not examine(state, state.server.reached):
-            state.why = f"looking what it has received from {state.durable.relayed.name}"
-        case PgState.STANDBY if state.durable.promoting:
-            state.why = "an election has begun: stopping, since a promotion cannot be recalled"
-            do(state, Stop(immediate=True), preempt=True)
-        case PgState.STANDBY if is_outgrown(state):
-            state.why = "an election has begun: restarting, so that its replay can go on"
-            do(state, Stop(immediate=True), preempt=True)
-        case PgState.STANDBY:
-            state.why = f"sealing for the election of round {register.round}"
-            do(state, Seal(register.round), preempt=not isinstance(state.pg, Stop | Start))
-        case PgState.STOPPED if from_disk:
-            state.why = "an election has begun: looking on its disk where its log ends"
-            do(state, ReadLog(register.round))
-        case PgState.STOPPED if state.durable.stage is Stage.NONE:
-            state.why = "starting sealed, to vote"
-            if state.postgres.disk_timeline:
-                do(state, Start(register.term, None, None))
-        case PgState.UNKNOWN:
-            _unanswered(state, VOTE_PATIENCE)
-        case PgState.STARTING:
-            state.why = "waiting for its PostgreSQL to finish recovery, to vote"
-        case _:
-            state.why = "it has no usable data to vote with"
-
-
-def try_appoint(state: State, register: Register) -> None:
-    """Name the new primary once the votes suffice: the winner at once, the others in turn."""
-    cast = prefer_slots(state, register, present(state, register, votes(state, register)))
-    counted, waits = bearable(state, register, cast)
-    winner = choose(counted, cast)
-    if (found := catching_up(counted, cast)) is not None:
-        completes = found[1] and counted != register and can_complete(state, found[0])
-        if winner is None or completes:
-            _catch_up(state, register, cast, *found)
-            return
-    if winner is None and waits:
-        state.why = waits
-        return
-    if winner is None:
-        if state.server.vote is not None:
-            have = ", ".join(sorted(m.name for m in cast))
-            state.why = f"the votes of {have} do not suffice yet for round {register.round}"
-            if {m.name for m in register.named} <= {m.name for m in cast}:
-                state.why += (
-                    ": all are back, but with less than they had; bring back what they lack, or "
-                    "look what `pgregent failover --accept-loss` would cost"
-                )
-        return
-    if winner == state.me:
-        turn = WORD_PATIENCE if _may_be_short(state, register, cast) else 0.0
-    else:
-        turn = TURN * (2 + rank(state, frozenset(cast)))
-    if any(record.incarnation not in cast for record in reserves(state, register)):
-        turn += RESERVE_PATIENCE
-    if state.now - state.register_seen_at >= turn:
-        why = f"{register.why}; {winner.name} has everything that was acknowledged"
-        if counted != register:
-            behind = lacks(state, register, cast)
-            why = f"{register.why}; {winner.name} lacks {behind} bytes of WAL, as far as is known"
-        write(state, appoint(state, register, winner, cast, why))
-
-
-def _may_be_short(state: State, register: Register, cast: Mapping[Incarnation, Vote]) -> bool:
-    """Whether another member may know that this member's log was longer before: this agent has just
-    started, and has neither heard that member nor seen its vote."""
-    young = state.now - state.started_at < state.settings.startup_grace
-    silent = [m for m in register.named if m not in cast and m != state.me]
-    return young and any(state.peer(m.name).heard_at < state.started_at for m in silent)
-
-
-def _catch_up(
-    state: State,
-    register: Register,
-    cast: Mapping[Incarnation, Vote],
-    source: Incarnation,
-    heirs: tuple[Incarnation, ...],
-) -> None:
-    """Have the furthest eligible voter stream what only an ineligible one has."""
-    vote = cast[source]
-    state.why = f"only {source.name} has all commits, and may not be primary: {vote.reason}"
-    if state.me not in heirs:
-        return
-    turn = heirs.index(state.me) * CATCH_UP_TURN
-    if state.now - state.register_seen_at < turn or state.pg is not None:
-        return
-    record = state.peer(source.name).record
-    if record is None or record.state is not PgState.STOPPED:
-        state.why += f"; streaming the missing WAL from {source.name}"
-        do(state, CatchUp(register.round, source, vote.position.lsn))
-    elif cast[state.me].position.timeline == vote.position.timeline:
-        state.why += f"; taking the missing WAL from the disk of {source.name}"
-        do(state, CompleteLog(register.round, source, vote.position.lsn))
-
-
-def end_catching_up(state: State, register: Register) -> None:
-    """The election is over: what this member still streams from another voter is of no use, and it
-    has to know where its log ends before it follows anybody or is promoted."""
-    if state.postgres.state is PgState.STARTING:
-        # It lets nobody in, so it can neither have been a voter nor be sealed.
-        state.server.catches_up = False
-    if state.server.catches_up:
-        takes_wal = isinstance(state.pg, CatchUp | CompleteLog)
-        do(state, Seal(register.round), preempt=takes_wal)
