@@ -135,10 +135,12 @@ def test_standby_dies_during_the_checkpoint(monkeypatch: pytest.MonkeyPatch) -> 
 def test_server_that_does_not_answer_during_the_checkpoint(monkeypatch: pytest.MonkeyPatch) -> None:
     slow_checkpoints(monkeypatch, 5.0)
     story = Story(nodes=2)
-    server = story["n1"].server
-    assert server is not None
+    server, agent = story["n1"].server, story["n1"].agent
+    assert server is not None and agent is not None
     assert ask(story, "n1", "n2") == ""
     story.run(0.5)
+    answered_at = agent.state.postgres.answered_at
+    story.until("it answers", lambda: agent.state.postgres.answered_at > answered_at, 2.0)
     server.hung = True
     story.run(1.6)
     server.hung = False

@@ -352,7 +352,8 @@ class Agent:
             heard = (state.peer(m.name).heard_at for m in register.rule.members)
             silent = any(self._clock.now() - at > SILENT_AFTER for at in heard)
             return serving(state) and len(register.rules) == 1 and not silent
-        if state.settings.nostream and state.postgres.state is PgState.STANDBY:
+        reads_archive = state.settings.nostream or (state.leads and state.postgres.restores)
+        if reads_archive and state.postgres.state is PgState.STANDBY:
             return True
         if not state.postgres.streaming or register is None:
             return False

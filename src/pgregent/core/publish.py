@@ -9,8 +9,12 @@ from pgregent.core.types import NOBODY, PgState, Position, Record, Register
 
 PUT_EVERY = 5.0
 PUT_EVERY_DECISIVE = 0.3
-"""Seconds between beats in the DCS if less than a majority of the nodes can elect. Such members
-need a second sign that the primary is gone, which is that its beat in the DCS has stopped."""
+"""Seconds between beats in the DCS while another member may not hear this one, if less than a
+majority of the nodes can elect. Such members need a second sign that the primary is gone, which is
+that its beat in the DCS has stopped."""
+UNHEARD_AFTER = 0.45
+"""The part of `suspect_after` after which a member that has confirmed no heartbeat gets them
+through the DCS."""
 PUT_EVERY_SUSPICIOUS = 0.5
 PUT_EVERY_LOST = 1.0
 WORD_PUT_AFTER = 0.1
@@ -127,7 +131,8 @@ def publish(state: State) -> None:
     if len(state.sent_at) > KEEP_BEATS:
         del state.sent_at[next(iter(state.sent_at))]
     state.out.append(Publish(record))
-    every = PUT_EVERY_DECISIVE if _beat_decides(state.register) else PUT_EVERY
+    decisive = _beat_decides(state.register) and _may_be_unheard(state)
+    every = PUT_EVERY_DECISIVE if decisive else PUT_EVERY
     suspicious = state.suspicion is not None
     if suspicious and state.now - state.suspected_at >= WORD_PUT_AFTER:
         every = min(every, PUT_EVERY_SUSPICIOUS)
@@ -157,6 +162,18 @@ def _beat_decides(register: Register | None) -> bool:
     if register is None or not register.rules:
         return register is not None and register.follows
     return 2 * register.rule.electors <= len(register.rule.members) + 1
+
+
+def _may_be_unheard(state: State) -> bool:
+    """Whether a member that may be running has not confirmed a recent heartbeat of this one."""
+    for peer in state.peers.values():
+        if state.now - max(peer.heard_at, peer.beat_changed_at, state.started_at) > 3 * PUT_EVERY:
+            continue  # It is down, or does not reach the DCS either.
+        confirmed = peer.record.heard.get(state.me.name, -1) if peer.record is not None else -1
+        sent = min(state.sent_at.get(confirmed, float("-inf")), peer.heard_at)
+        if state.now - sent > UNHEARD_AFTER * state.settings.suspect_after:
+            return True
+    return False
 
 
 def _has_changed(state: State, last: Record, serves: bool) -> bool:

@@ -41,8 +41,9 @@ def plan_standby_cluster(state: State, register: Register) -> None:
     """Follow the other cluster, or the member that does."""
     state.down, state.suspicion = False, None
     state.demoting = state.holding = False
-    # What came from another standby before, `left_at` tells from the other cluster's log.
-    state.durable = replace(state.durable, relayed=NOBODY, relayed_in=0)
+    if (state.durable.relayed, state.durable.relayed_in) != (NOBODY, 0):
+        # What came from another standby before, `left_at` tells from the other cluster's log.
+        state.durable = replace(state.durable, relayed=NOBODY, relayed_in=0)
     disown_if_promoted_by_hand(state, register)
     if state.switchover is not None:
         _pass_lead(state, register, state.switchover.candidate)

@@ -56,20 +56,21 @@ def wal_timeline_at(data_dir: Path, lsn: int, segment_size: int = SEGMENT_SIZE) 
     ]
     if not timelines:
         return None
-    histories = history_files(data_dir)
-    timeline = max(_with_history(set(timelines), histories))
-    while lineage := parse_history(histories.get(timeline, b"")):
+    timeline = max(_with_history(set(timelines), data_dir))
+    while lineage := parse_history(_history_file(data_dir, timeline)):
         if lsn > lineage[-1].switch_lsn:
             break
         timeline = lineage[-1].timeline
     return timeline
 
 
-def _with_history(timelines: set[int], histories: Mapping[int, bytes]) -> set[int]:
+def _with_history(timelines: set[int], data_dir: Path) -> set[int]:
     """Those of `timelines` that recovery can know of; all, if it knows of none. pg_rewind may leave
     segments of an abandoned timeline, but removes its history file."""
+    if len(timelines) < 2:
+        return timelines  # The usual case must not read a file for each timeline there ever was.
     known = {1}
-    for timeline, content in histories.items():
+    for timeline, content in history_files(data_dir).items():
         if lineage := parse_history(content):
             known.update((timeline, *(entry.timeline for entry in lineage)))
     return timelines & known or timelines
@@ -128,6 +129,16 @@ def history_files(data_dir: Path) -> dict[int, bytes]:
         raise refusal(error, f"cannot read the timeline history in {directory}") from error
 
 
+def _history_file(data_dir: Path, timeline: int) -> bytes:
+    path = data_dir / "pg_wal" / history_name(timeline)
+    try:
+        return path.read_bytes()
+    except FileNotFoundError:
+        return b""
+    except OSError as error:
+        raise refusal(error, f"cannot read {path}") from error
+
+
 def newest_history(data_dir: Path) -> int:
     """The highest timeline with a history file in pg_wal, stubs included; 1 if there is none."""
     names = (_HISTORY.fullmatch(name) for name in _names(data_dir / "pg_wal"))
@@ -172,7 +183,7 @@ def newest_segments(data_dir: Path) -> dict[int, tuple[int, Path]]:
     """Timeline and file of each segment, by number: the highest timeline that has it, abandoned
     ones aside. Raises Refused."""
     timelines = {name: int(name[:8], 16) for name in sorted(segment_names(data_dir))}
-    known = _with_history(set(timelines.values()), history_files(data_dir))
+    known = _with_history(set(timelines.values()), data_dir)
     return {
         segment_number(name): (timeline, data_dir / "pg_wal" / name)
         for name, timeline in timelines.items()
