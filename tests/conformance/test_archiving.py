@@ -2,6 +2,7 @@
 
 import shutil
 from collections.abc import AsyncGenerator, Callable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from pgregent.adapters.postgres import (
     archive_notes,
     archive_probe,
+    archive_slot,
     archive_status,
     archiving,
     inherited,
@@ -22,6 +24,7 @@ from tests.conformance import pg
 from tests.conformance.test_copies import NOBODY, directory, follow, give, member
 from tests.conformance.test_settings import shown
 from tests.conformance.trio import RealTrio, real_trio
+from tests.ports import free_port
 
 COPY = "cp %p {0}/%f"
 REFUSING = "test ! -f {0}/%f && cat %p > {0}/%f"
@@ -149,6 +152,53 @@ async def test_a_truncated_segment_is_a_gap_and_a_hanging_probe_keeps_no_wal(
         return gap and not slots and not archive_status.waiting(n2.config)
 
     await pg.eventually("the gap is reported, and no WAL is kept", done, timeout=40, every=0.05)
+
+
+@pytest.mark.slow
+async def test_a_stub_does_not_replace_a_history_file_that_cannot_be_read_for_a_moment(
+    trio: RealTrio, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    archive, _ = await backlog(trio, COPY, 1)
+    lost = b"1\t0/9000000\ta primary that no member has heard of\n"
+    (archive / "00000002.history").write_bytes(lost)
+    n2 = member(trio, "n2")
+    monkeypatch.setattr(inherited, "HISTORY_RETRY_S", 2.0)
+    with monkeypatch.context() as patch:
+        patch.setattr(archive_probe, "reverse", lambda _: "false")
+        await n2.seal(1, NOBODY)
+        await n2.promote(4, "")
+
+        async def reported() -> bool:
+            return any("history files" in one.text for one in (await n2.observe()).problems)
+
+        await pg.eventually("the failure is reported", reported, timeout=30, every=0.05)
+    await until(n2, "the stub is archived", (archive / "00000003.history").exists)
+    assert (archive / "00000002.history").read_bytes() == lost
+
+
+@pytest.mark.slow
+async def test_a_standby_that_cannot_ask_what_is_archived_says_so(
+    trio: RealTrio, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(archive_slot, "STREAMED_PATIENCE", 0.2)
+    n1, n2 = member(trio, "n1"), member(trio, "n2")
+    for server in (n1, n2):
+        command = COPY.format(directory(trio, f"archive-{server.config.name}"))
+        give(server, {"archive_mode": "on", "archive_command": command})
+    await trio.make_primary("n1")
+    await n1.keep_slots(("n2",))
+    await n2.clone(trio.upstream("n1"))
+    await follow(trio, "n2", "n1")
+    await n2.keep_slots(("n1",), primary=replace(trio.upstream("n1"), port=free_port()))
+
+    async def warns() -> bool:
+        await switch(n1)
+        return (await n2.observe()).problems == (archiving.UNKNOWN,)
+
+    await pg.eventually("the standby warns", warns, timeout=30, every=0.3)
+    await n1.stop(immediate=True)
+    await promote(n2, 2)
+    assert [one.kind for one in (await n2.observe()).problems] == [ARCHIVE_GAP]
 
 
 @pytest.mark.slow

@@ -19,13 +19,16 @@ class Notes:
     """All segments with a lower number are archived."""
     history: int = 0
     """The history files of this timeline and all lower ones are archived."""
+    guessed: bool = False
+    """Whether the upstream could not be asked, so that lower segments may not be archived."""
 
 
 def read(state_dir: Path) -> Notes:
     """The notes; empty ones if the file is missing or damaged."""
     try:
         found = json.loads((state_dir / FILE).read_bytes())
-        return Notes(int(found["system_id"]), int(found["watermark"]), int(found["history"]))
+        numbers = int(found["system_id"]), int(found["watermark"]), int(found["history"])
+        return Notes(*numbers, guessed=bool(found.get("guessed")))
     except (OSError, ValueError, KeyError, TypeError):
         return Notes()
 

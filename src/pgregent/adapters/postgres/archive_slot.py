@@ -2,8 +2,10 @@
 
 import contextlib
 import time
+from dataclasses import replace
 
 from pgregent.adapters.postgres import archive_queries, slot_queries, sql
+from pgregent.adapters.postgres.archive_notes import Notes
 from pgregent.adapters.postgres.archive_queries import Status
 from pgregent.adapters.postgres.layout import ARCHIVE_SLOT, ServerConfig
 from pgregent.adapters.postgres.wal import SEGMENT_SIZE
@@ -29,24 +31,24 @@ class Watermark:
         """The segment in which this standby's WAL ended at the last call."""
 
     async def learn(
-        self, config: ServerConfig, status: Status, upstream: Upstream | None, known: int
-    ) -> int:
-        """The watermark now; `known` is the last one, 0 if there is none."""
+        self, config: ServerConfig, status: Status, upstream: Upstream | None, notes: Notes
+    ) -> Notes:
+        """The notes with the present watermark."""
         before, self._end = self._end, max(status.lsn, status.receive_lsn) // SEGMENT_SIZE
         if upstream is not None and not upstream.host:
-            return self._end  # All of it comes from the archive.
+            return replace(notes, watermark=self._end, guessed=False)  # It reads the archive.
         if upstream is not None:
             with contextlib.suppress(Refused, Unavailable):
                 if found := await self._ask(config, sql.Server(upstream.host, upstream.port)):
                     self._answered_at = time.monotonic()
-                    return found
+                    return replace(notes, watermark=found, guessed=False)
             await self.close()
         # A dead upstream sends no WAL. One that does must not make the slot fill the disk.
         restored = config.restore_command and status.lsn > status.receive_lsn
         patience = RESTORED_PATIENCE if restored else STREAMED_PATIENCE
         if 0 < before < self._end and time.monotonic() - self._answered_at > patience:
-            return self._end
-        return known or self._end
+            return replace(notes, watermark=self._end, guessed=not restored)
+        return replace(notes, watermark=notes.watermark or self._end)
 
     async def _ask(self, config: ServerConfig, server: sql.Server) -> int:
         if self._conn is None or server != self._server:

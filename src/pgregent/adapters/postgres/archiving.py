@@ -47,6 +47,11 @@ STALLED = Problem(
     "WAL waits for the archive, and none has been archived for over a minute: archive_command "
     "hangs, is not found or is not set; see PostgreSQL's log",
 )
+UNKNOWN = Problem(
+    ARCHIVE_FAILING,
+    "cannot ask the upstream server what it has archived, so a failover to this member could leave "
+    "a gap in the archive: let this member's agent log in there (pg_hba.conf, password)",
+)
 
 log = logging.getLogger("pgregent")
 
@@ -138,7 +143,14 @@ class _Passes:
         self._progress_at = self._retried_at = time.monotonic()
         self._switched_at = float("-inf")
         self._told = ""
-        self.problems: tuple[Problem, ...] = ()
+        self._stuck: tuple[Problem, ...] = ()
+        self._guessed = False
+
+    @property
+    def problems(self) -> tuple[Problem, ...]:
+        """What is wrong with archiving now."""
+        inherited = () if self._inherited is None else self._inherited.problems
+        return (*self._stuck, *inherited, *([UNKNOWN] if self._guessed else []))
 
     async def run(self) -> None:
         """Go on until cancelled, or until archive_mode is seen to be off: only a restart changes
@@ -181,16 +193,17 @@ class _Passes:
     async def _pass(self, config: ServerConfig, conn: sql.Connection) -> bool:
         """Returns whether archive_mode is on or always."""
         status = await archive_queries.status(conn)
-        await self._judge(config, status)
+        self._stuck = await self._judge(config, status)
         stored = await asyncio.to_thread(archive_notes.read, config.state_dir)
         notes = stored if stored.system_id == status.system_id else Notes(status.system_id)
         if status.timeline and status.mode != "off":
             notes, keep_from = await self._as_primary(config, conn, status, notes)
         elif status.mode == "on" and not config.nostream:
-            keep_from = await self._watermark.learn(config, status, self.upstream, notes.watermark)
-            notes = replace(notes, watermark=keep_from)
+            notes = await self._watermark.learn(config, status, self.upstream, notes)
+            keep_from = notes.watermark
         else:
-            notes, keep_from = replace(notes, watermark=0), 0
+            notes, keep_from = replace(notes, watermark=0, guessed=False), 0
+        self._guessed = notes.guessed
         try:
             if notes != stored and (notes.watermark or stored.watermark):
                 await asyncio.to_thread(archive_notes.write, config.state_dir, notes)
@@ -218,8 +231,8 @@ class _Passes:
         # A primary keeps .ready segments anyway. The slot tells standbys of withdrawn ones.
         return notes, notes.watermark if self._inherited.holds_segments else 0
 
-    async def _judge(self, config: ServerConfig, status: Status) -> None:
-        """Find out whether the archiver makes progress."""
+    async def _judge(self, config: ServerConfig, status: Status) -> tuple[Problem, ...]:
+        """What to report if the archiver makes no progress."""
         runs = status.mode == "always" or (status.mode == "on" and status.timeline > 0)
         waits = runs and bool(await asyncio.to_thread(archive_status.waiting, config))
         busy = self._inherited is not None and self._inherited.needs_success
@@ -228,12 +241,11 @@ class _Passes:
             self._archived_count, self._progress_at = status.archived_count, now
         stuck_for = now - self._progress_at
         if status.failing_on and stuck_for > FAILING_AFTER:
-            self.problems = (FAILING,)
             if now - self._retried_at > RETRY_EVERY:
                 self._retried_at = now
                 self._wake_archiver()
-        else:
-            self.problems = (STALLED,) if stuck_for > STALLED_AFTER else ()
+            return (FAILING,)
+        return (STALLED,) if stuck_for > STALLED_AFTER else ()
 
     def _wake_archiver(self) -> None:
         if (postmaster := self._observer.postmaster) is not None:

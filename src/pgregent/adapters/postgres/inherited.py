@@ -19,13 +19,13 @@ from pgregent.adapters.postgres.copies import Files
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.wal import SEGMENT_SIZE
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import ARCHIVE_GAP, Problem
+from pgregent.core.types import ARCHIVE_FAILING, ARCHIVE_GAP, Problem
 
 REFUSALS = 2
 """A file counts as archived after so many failures, each followed by a success with another."""
 PROBES = 4
 """History files that are looked for in the archive at the same time."""
-HISTORY_RETRY_S = 60.0
+HISTORY_RETRY_S = 10.0
 """Seconds after which a failed attempt to offer the history files is repeated."""
 
 log = logging.getLogger("pgregent")
@@ -49,6 +49,7 @@ class Inherited:
         self._offers: dict[str, _Offer] = {}
         self._segments_offered = self._history_offered = False
         self._history_due_at = float("-inf")
+        self.problems: tuple[Problem, ...] = ()
         self.needs_success = False
         """Whether the work goes on only after the archiver has archived another file."""
 
@@ -70,7 +71,7 @@ class Inherited:
         """Do what is due; returns the notes as they are then."""
         self.needs_success = False
         if not self._segments_offered:
-            await self._offer_segments(config, status, notes.watermark)
+            await self._offer_segments(config, status, notes)
             self._segments_offered = True
         await self._withdraw_refused(config, status)
         await self._follow_offers(config, status)
@@ -80,12 +81,16 @@ class Inherited:
             except (Refused, Unavailable, OSError) as error:
                 # The watermark must move on: the slots of all members follow it.
                 self._history_due_at = time.monotonic() + HISTORY_RETRY_S
-                log.warning("cannot archive the history files of earlier timelines: %s", error)
+                text = (
+                    "cannot archive the history files of earlier timelines, so a restore may end "
+                    f"before timeline {self.timeline}: {error}"
+                )
+                self.problems = (Problem(ARCHIVE_FAILING, text),)
         if self._history_offered and all(map(archive_status.is_segment, self._offers)):
-            notes = replace(notes, history=self.timeline)
+            notes, self.problems = replace(notes, history=self.timeline), ()
         left = [*self._offers, *await asyncio.to_thread(archive_status.waiting, config)]
         numbers = map(wal.segment_number, filter(archive_status.is_segment, left))
-        return replace(notes, watermark=min([status.lsn // SEGMENT_SIZE, *numbers]))
+        return replace(notes, watermark=min([status.lsn // SEGMENT_SIZE, *numbers]), guessed=False)
 
     async def _offer(self, config: ServerConfig, names: Sequence[str]) -> None:
         if names:
@@ -94,9 +99,16 @@ class Inherited:
                 self._offers.setdefault(name, _Offer()).withdrawn_at = None
             self._wake()
 
-    async def _offer_segments(self, config: ServerConfig, status: Status, watermark: int) -> None:
-        if not watermark or self.timeline == 1:
+    async def _offer_segments(self, config: ServerConfig, status: Status, notes: Notes) -> None:
+        if not (watermark := notes.watermark) or self.timeline == 1:
             return
+        if notes.guessed:
+            text = (
+                f"WAL from before timeline {self.timeline} may be missing from the archive: this "
+                "member could not ask the former primary what it had archived; check the archive, "
+                "or take a new base backup"
+            )
+            await self._files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
         here, gone = await asyncio.to_thread(self._segments, config, status.system_id, watermark)
         if gone:
             text = (
@@ -153,7 +165,10 @@ class Inherited:
         for top in numbers[::-PROBES]:
             batch = {wal.history_name(n): have[n] for n in numbers if top - PROBES < n <= top}
             probes = (_lacks(config, status.command, name, own) for name, own in batch.items())
-            await self._offer(config, [*compress(batch, await asyncio.gather(*probes))])
+            lacking = [*compress(batch, await asyncio.gather(*probes))]
+            if not self.problems and any(wal.is_stub(batch[name]) for name in lacking):
+                await _check_probe(config, status.command, own)
+            await self._offer(config, lacking)
         return True
 
     async def _withdraw_refused(self, config: ServerConfig, status: Status) -> None:
@@ -217,6 +232,14 @@ def _done(config: ServerConfig, names: Sequence[str]) -> list[str]:
 def _offer_unless_done(config: ServerConfig, name: str) -> None:
     if not archive_status.is_done(config, name):
         archive_status.offer(config, name)
+
+
+async def _check_probe(config: ServerConfig, archive_command: str, archived: str) -> None:
+    """Raises Unavailable if the archive cannot be read just now. Only the first attempt checks: a
+    command that never reads must not keep restores from finding the new timeline."""
+    command = archive_probe.reverse(archive_command)
+    if command and not await archive_probe.fetch(config, command, archived):
+        raise Unavailable("archive", f"{archived} is archived, but cannot be read back")
 
 
 async def _lacks(config: ServerConfig, archive_command: str, name: str, own: bytes) -> bool:
