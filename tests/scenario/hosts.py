@@ -27,7 +27,7 @@ class Machine:
     bin_dir: Path
     tablespace: Path
     """The tablespace's location, as every host sees it. It has to be short: pg_basebackup allows
-    99 characters, and a clone adds about 40."""
+    99 characters, and a clone adds 23."""
 
     def on(self, host: Path) -> list[str]:
         """The prefix that runs a command in a mount namespace with this host's tablespace."""

@@ -67,9 +67,7 @@ async def options(config: ServerConfig, source: Upstream) -> tuple[str, ...]:
     stamp = now_as_name()
     conn = await sql.connect(sql.Server(source.host, source.port), config.visitor, timeout=5.0)
     try:
-        moves = [
-            await _move(config, source, conn, space, stamp) for space in await sql.tablespaces(conn)
-        ]
+        moves = [await _move(config, source, conn, space) for space in await sql.tablespaces(conn)]
     finally:
         await sql.close(conn)
     return await asyncio.to_thread(_prepare, config, moves, stamp)
@@ -91,7 +89,7 @@ def _prepare(config: ServerConfig, moves: Sequence[Move], stamp: str) -> tuple[s
 
 
 async def _move(
-    config: ServerConfig, source: Upstream, conn: sql.Connection, space: sql.Tablespace, stamp: str
+    config: ServerConfig, source: Upstream, conn: sql.Connection, space: sql.Tablespace
 ) -> Move:
     """Where the copy of a tablespace goes: below the place where this member has the tablespace
     already, else below the path that it has at the source. Raises Refused, Unavailable."""
@@ -107,7 +105,8 @@ async def _move(
             "write to the same directory: members on one machine cannot share a tablespace; give "
             "each a machine or a mount of its own, or drop the tablespace"
         )
-    return Move(space.location, here / f"{MARK}{config.name}-{stamp}")
+    # The name is short because pg_basebackup fails on a location of over 99 characters.
+    return Move(space.location, here / f"{MARK}{uuid.uuid4().hex[:8]}")
 
 
 def _signed(config: ServerConfig, source: Upstream, space: sql.Tablespace) -> tuple[Path, Path]:
