@@ -249,7 +249,19 @@ async def test_a_slot_that_both_sites_list_moves_at_both(
 
     async def moved() -> bool:
         await b1.keep_slots(())
-        return b1.kept_slots.positions["shared"] == a1.kept_slots.positions["shared"]
+        return b1.slots.kept.positions["shared"] == a1.slots.kept.positions["shared"]
 
     await pg.eventually("the copy moves", moved)
-    assert b1.kept_slots.positions["local"] < a1.kept_slots.positions["local"]
+    assert b1.slots.kept.positions["local"] < a1.slots.kept.positions["local"]
+
+    # The site reads only the archive from now on.
+    assert b1.config.followed is not None
+    await run(a1, "INSERT INTO public.t VALUES (2)")
+    await has(b1, [1, 2])
+    b1.config = replace(b1.config, followed=replace(b1.config.followed, host=""))
+    await b1.follow("", NOBODY, b1.followed())
+    before = b1.slots.kept.positions
+    for _ in range(3):
+        await b1.keep_slots(())
+    assert b1.slots.kept.positions["shared"] > before["shared"]
+    assert b1.slots.kept.positions["local"] == before["local"]

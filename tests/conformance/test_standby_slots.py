@@ -3,19 +3,21 @@
 import asyncio
 from collections.abc import AsyncGenerator, Mapping
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import slot_files, slot_queries, sql
+from pgregent.adapters.postgres import member_slots, slot_files, slot_queries, sql, wal
 from pgregent.adapters.postgres.layout import DecodingSlot
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.wal import SEGMENT_SIZE
 from pgregent.core.types import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
-from tests.conformance.test_copies import NOBODY, follow, member, session
+from tests.conformance.test_copies import NOBODY, follow, give, member, session
 from tests.conformance.trio import RealTrio, label, real_trio
+from tests.ports import free_port
 
 CDC = {"cdc": DecodingSlot("postgres", "pgoutput")}
 
@@ -274,6 +276,85 @@ async def test_a_slot_is_not_created_again_in_silence(trio: RealTrio) -> None:
     assert await query(trio, "n2", in_file) == []
 
 
+@pytest.mark.slow
+async def test_the_next_agent_finishes_a_promotion_for_the_consumers(
+    trio: RealTrio, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    n1, n2 = await with_a_consumers_slot(trio)
+    await n2.start(label("n2"), NOBODY, publisher(trio, "n1"), True, None)
+    await n1.stop(False)
+    sent = (await n2.seal(1, NOBODY)).position.lsn + 2 * SEGMENT_SIZE
+
+    def agent_dies(*_: object) -> None:
+        raise InterruptedError
+
+    with monkeypatch.context() as patch, pytest.raises(InterruptedError):
+        patch.setattr(wal, "correct_fork", agent_dies)
+        await n2.promote(2, "", sent=sent)
+    for _ in range(3):  # The consumer reads on meanwhile, which moves its slot past the fork.
+        await n2.checkpoint()
+        await trio.write("n2")
+        await consume(trio, "n2")
+    await n2.apply_names("", False)
+    seen = await n2.observe()
+    assert seen.position is not None and seen.position.lsn > sent
+    assert seen.logical_slots == ("cdc",)
+    assert not (n2.config.state_dir / slot_files.PROMOTION).exists()
+
+
+@pytest.mark.slow
+async def test_a_copy_that_begins_after_the_standbys_wal_is_reported_lost(trio: RealTrio) -> None:
+    n1, n2 = await with_a_consumers_slot(trio)
+    await follow(trio, "n2", "n1")
+    await n2.stop(False)
+    for _ in range(3):
+        await n1.checkpoint()
+        await trio.write("n1")
+        await consume(trio, "n1")
+    await n2.slots.logical_copies.install(n2.config, publisher(trio, "n1"))
+    await n2.start(label("n2"), NOBODY, None, True, None)
+    await n1.stop(False)
+    await n2.seal(1, NOBODY)
+    await n2.promote(2, "")
+    assert await confirmed(trio, "n2") == {}
+    assert SLOT_LOST in await problems(n2)
+
+
+@pytest.mark.slow
+async def test_a_standby_reports_that_it_cannot_log_in_at_the_primary(
+    trio: RealTrio, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(member_slots, "REPORTED_AFTER", 0.2)
+    _, n2 = await with_a_consumers_slot(trio)
+    await n2.start(label("n2"), NOBODY, publisher(trio, "n1"), True, None)
+
+    async def reports(kinds: set[str], primary: Upstream) -> bool:
+        await n2.keep_slots(("n1",), primary=primary)
+        return await problems(n2) == kinds
+
+    closed = replace(publisher(trio, "n1"), port=free_port())
+    await pg.eventually("it reports", partial(reports, {SLOT_MISSING}, closed))
+    await pg.eventually("the report ends", partial(reports, set(), publisher(trio, "n1")))
+
+
+@pytest.mark.slow
+async def test_the_primary_holds_a_slot_for_a_cascading_standby_only_briefly(
+    trio: RealTrio,
+) -> None:
+    _, n2 = await with_a_consumers_slot(trio)
+    give(n2, {"wal_level": "logical", "wal_receiver_status_interval": "1s"})
+    await query(trio, "n1", "SELECT pg_create_physical_replication_slot('other', true)")
+    # As for a cascading standby, the feedback does not reach a slot of the member's name.
+    await n2.start(label("n2"), NOBODY, replace(publisher(trio, "n1"), slot="other"), True, None)
+    temporary = "SELECT 1 FROM pg_replication_slots WHERE temporary AND plugin IS NOT NULL"
+    assert await query(trio, "n1", temporary)
+
+    async def released() -> bool:
+        return not await query(trio, "n1", temporary)
+
+    await pg.eventually("the slot is released", released, timeout=20)
+
+
 @pytest.mark.postgresql(18)
 @pytest.mark.slow
 async def test_a_copy_that_postgresql_has_synchronized_is_taken_over(trio: RealTrio) -> None:
@@ -427,6 +508,13 @@ async def test_a_nostream_standby_holds_no_slot_but_knows_what_it_lacks(trio: Re
     assert (seen.logical_slots, seen.lacks_slots, seen.problems) == ((), True, ())
 
     async def released() -> bool:
-        return await query(trio, "n1", "SELECT 1 FROM pg_replication_slots WHERE temporary") == []
+        return (
+            await query(
+                trio,
+                "n1",
+                "SELECT 1 FROM pg_replication_slots WHERE temporary AND plugin IS NOT NULL",
+            )
+            == []
+        )
 
     await pg.eventually("the clone's slot is gone", released)

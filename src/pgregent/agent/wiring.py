@@ -348,7 +348,7 @@ async def _serve(
         guard, postmaster = server.processes()
         return {"agent": os.getpid(), "guard": guard, "postmaster": postmaster}
 
-    node = Node(state, config.scope, clock.now, server.version, lambda: server.kept_slots)
+    node = Node(state, config.scope, clock.now, server.version, lambda: server.slots.kept)
     access = _access(config, agent, key, [host for host, _ in known.values()])
     port_tls = server_context(config.restapi)
     taking = Taking(state, node, access, settings_of, port_tls, tls, partial(_renew, key))

@@ -4,13 +4,15 @@ consumers wait for the standbys where PostgreSQL can do that, and reports lost o
 import asyncio
 import logging
 import re
+import time
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
-from pgregent.adapters.postgres import incidents, slot_files, slot_queries, sql
+from pgregent.adapters.postgres import incidents, slot_files, slot_queries, sql, wal
 from pgregent.adapters.postgres.copies import Files
 from pgregent.adapters.postgres.layout import ServerConfig
+from pgregent.adapters.postgres.render import remove_file
 from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
 from pgregent.adapters.postgres.slot_queries import DecodingSlot
 from pgregent.adapters.postgres.wal import SEGMENT_SIZE, format_lsn
@@ -19,6 +21,7 @@ from pgregent.core.types import SLOT_LOST, SLOT_UNPROTECTED, Problem
 
 _OF_TABLE_SYNC = re.compile(r"pg_\d+_sync_\d+_\d+")
 """The short-lived slots by which a subscription copies its tables."""
+REPLAY_TIMEOUT = 5.0
 
 log = logging.getLogger("pgregent")
 
@@ -138,18 +141,25 @@ class LogicalSlots:
                 await sql.close(conn)
         return False
 
-    async def promoted(
-        self, conn: sql.Connection, config: ServerConfig, fork: int, sent: int
-    ) -> None:
-        """Prepare a new primary, which clients cannot write to yet, for the consumers. Its timeline
-        begins at `fork`; the old primary's WAL was last heard to go up to `sent`."""
-        self.problems = ()
+    async def finish_promotion(self, config: ServerConfig) -> None:
+        """Prepare a new primary, which clients cannot write to yet, for the consumers, unless that
+        is done. Raises Refused."""
+        if (noted := await self._files(slot_files.noted_promotion, config)) is None:
+            return
+        self.problems, (timeline, sent) = (), noted
         try:
-            await self._skip_discarded(conn, config, fork, sent)
+            conn = await log_in(config)
+            try:
+                if (await sql.observe(conn)).timeline == timeline:
+                    forks = await self._files(wal.forks, config.data_dir)
+                    await self._skip_discarded(conn, config, forks[timeline].switch_lsn, sent)
+            finally:
+                await sql.close(conn)
             await self.keep(config, timeout=1.0)
         except (Refused, Unavailable) as error:
             text = f"consumers of logical slots may miss commits after a promotion: {error}"
             await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
+        await self._files(remove_file, config.state_dir / slot_files.PROMOTION)
 
     async def _skip_discarded(
         self, conn: sql.Connection, config: ServerConfig, fork: int, sent: int
@@ -158,8 +168,6 @@ class LogicalSlots:
         has received a discarded commit asks for what follows its LSN, and would miss all commits
         that get a lower one."""
         slots = following(config, await slot_queries.decoding_slots(conn))
-        for name in [name for name, slot in slots.items() if slot.restart_lsn > fork]:
-            await slot_queries.drop_slot(conn, name)  # It was copied ahead of this server's WAL.
         # The old primary may have written as much again since its last report.
         ahead = max(0, sent - fork)
         skipped = await slot_queries.skip_wal(conn, fork + 2 * ahead + SEGMENT_SIZE)
@@ -172,6 +180,22 @@ class LogicalSlots:
                 f"it{also}; compare their data with the primary's"
             )
             await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
+
+
+async def drop_copies_beyond_wal(conn: sql.Connection, config: ServerConfig) -> None:
+    """Drop a sealed standby's copies that begin after the end of its WAL. After the promotion they
+    would look like slots whose consumers have read on. Raises Refused, Unavailable."""
+    until = time.monotonic() + REPLAY_TIMEOUT
+    while True:
+        ended = await sql.startup_waits_for_wal(conn) or time.monotonic() > until
+        end = (await sql.observe(conn)).replay_lsn
+        slots = following(config, await slot_queries.decoding_slots(conn))
+        beyond = [name for name, slot in slots.items() if slot.restart_lsn > end]
+        if ended or not beyond:
+            break
+        await asyncio.sleep(0.01)
+    for name in beyond:
+        await slot_queries.drop_copy(conn, name)
 
 
 def are_in_use(config: ServerConfig) -> bool:

@@ -58,7 +58,12 @@ class PhysicalCopies:
         unread = config.permanent_slots - await self._files(_note_consumers, config, here)
         self._idle_since = {name: since.get(name, now) for name in unread}
         due = [s for s in here if now - self._idle_since.get(s.name, now) > CONSUMER_TIMEOUT]
-        if due and source.host:
+        if due and not source.host:
+            # Nobody can tell how far the consumer is. What it lacks is in the archive.
+            replayed = (await sql.observe(own)).replay_lsn
+            for slot in due:
+                await slot_queries.advance(own, slot.name, max(replayed, slot.restart_lsn))
+        elif due:
             async with hosts.session(config, source) as there:
                 positions = {s.name: s.restart_lsn for s in await slot_queries.slots(there)}
             for slot in due:

@@ -23,14 +23,12 @@ from pgregent.adapters.postgres import (
     logical_slots,
     lost_wal,
     missing_wal,
-    physical_copies,
     post_bootstrap,
     roles,
     slot_files,
     slot_queries,
     slots,
     sql,
-    standby_slots,
     start_fault,
     unopened,
     wal,
@@ -47,8 +45,8 @@ from pgregent.adapters.postgres.guard_client import (
     GuardLost,
     Started,
 )
-from pgregent.adapters.postgres.idle_slots import IdleSlots
 from pgregent.adapters.postgres.layout import ServerConfig
+from pgregent.adapters.postgres.member_slots import MemberSlots
 from pgregent.adapters.postgres.observe import Observer
 from pgregent.adapters.postgres.postmaster import children_titled, remember_pid_file
 from pgregent.adapters.postgres.probe import probe
@@ -57,7 +55,7 @@ from pgregent.adapters.postgres.side_work import SideWork
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
 from pgregent.core.types import PgState, Postgres
-from pgregent.ports.postgres import FOLLOWED, Answer, KeptSlots, OnExit, Original, Upstream
+from pgregent.ports.postgres import FOLLOWED, Answer, OnExit, Original, Upstream
 
 ARCHIVER_PATIENCE = 0.2
 """Seconds that a fast shutdown may take before its archiver is looked at, and between looks."""
@@ -156,13 +154,7 @@ class LocalServer:
         """The primary, as of the last request about slots."""
         self.wants_restart: Callable[[str], None] = lambda why: None
         """Called with a reason when the running standby has to be started again."""
-        self._idle_slots = IdleSlots()
-        self.kept_slots = KeptSlots()
-        self._standby_slots = standby_slots.StandbySlots(self._files)
-        self._logical_slots = logical_slots.LogicalSlots(self._files)
-        self._physical_copies = physical_copies.PhysicalCopies(self._files)
-        self._slots_error = ""
-        """Why the copies could not be kept last time; it is logged once."""
+        self.slots = MemberSlots(self._observer, self._files)
         self._thread = ThreadPoolExecutor(1, "files")
         self._open_to_clients: bool | None = None
         """Whether the server's pg_hba.conf lets clients in; None if an earlier agent wrote it."""
@@ -282,16 +274,9 @@ class LocalServer:
         return await asyncio.to_thread(self._with_slots_and_problems, seen)
 
     def _with_slots_and_problems(self, seen: Postgres) -> Postgres:
-        config, problems = self.config, self._archiving.problems
-        if seen.state is PgState.STANDBY:
-            end = max(seen.replay_lsn, seen.position.lsn) if seen.position else 0
-            names, lacks, found = self._standby_slots.status(config, end)
-            seen, problems = replace(seen, lacks_slots=lacks), (*problems, *found)
-        else:
-            names = self._logical_slots.names(config)
-            problems += self._logical_slots.problems if seen.state is PgState.PRIMARY else ()
-        problems += incidents.current(config.state_dir)
-        return replace(seen, logical_slots=names, problems=problems)
+        seen = self.slots.add_to(self.config, seen)
+        past = incidents.current(self.config.state_dir)
+        return replace(seen, problems=(*self._archiving.problems, *seen.problems, *past))
 
     def _origin(self) -> Upstream | None:
         """The primary of a standby, even of a cascading one; in a standby cluster, the server that
@@ -343,7 +328,7 @@ class LocalServer:
         self._archiving.end()
         await self._files(self._archiving.before_start, config, upstream)
         if upstream is not None:
-            await self._standby_slots.install(config, self._publisher(upstream))
+            await self.slots.logical_copies.install(config, self._publisher(upstream))
         raised = await self._files(
             conf_files.prepare_start, config, label, names, upstream, standby, standbys=standbys
         )
@@ -463,7 +448,7 @@ class LocalServer:
         self._side_work.end()
         self._archiving.end()
         await self._observer.close()
-        await self._standby_slots.close()
+        await self.slots.logical_copies.close()
         await self._replacement.close()
         if self._guard is not None:
             await self._guard.close()
@@ -692,18 +677,21 @@ class LocalServer:
             raise Refused(f"a history file of timeline {newest} exists: term {term} is taken")
         await self._files(_fill_history_below, config, term)
         has_consumers = await self._files(logical_slots.are_in_use, config)
+        if has_consumers:
+            sent, self._observer.sent = max(sent, self._observer.sent), 0
+            await self._files(slot_files.note_promotion, config, term, sent)
         await self._reconfigure("", names, None, at_once=True, read_only=has_consumers)
         async with self._observer.connection() as conn:
             await self._finish_replay(conn)
+            if has_consumers:
+                await logical_slots.drop_copies_beyond_wal(conn, config)
             match await sql.promote(conn, timeout=PROMOTE_TIMEOUT):
                 case sql.Promoted(timeline):
                     pass
                 case sql.PromotionPending():
                     raise Unavailable("postgres", "promotion has not completed")
             fork = await self._files(wal.correct_fork, config.data_dir, timeline, config.owner)
-            if has_consumers:
-                sent, self._observer.sent = max(sent, self._observer.sent), 0
-                await self._logical_slots.promoted(conn, config, fork.switch_lsn, sent)
+        await self.slots.logical.finish_promotion(config)
         await slots.begin(self._observer.connection, config, standbys)
         self._observer.forget()
         # Every standby is open to clients, also one that an earlier agent started.
@@ -737,6 +725,7 @@ class LocalServer:
         standbys: tuple[str, ...] = (),
     ) -> None:
         """See the port."""
+        await self.slots.logical.finish_promotion(self.config)  # An earlier agent may have died.
         await self._reconfigure("", names, None, standbys=standbys)
         until = time.monotonic() + 5.0
         while True:
@@ -816,30 +805,12 @@ class LocalServer:
     ) -> None:
         """See the port."""
         self._primary = primary
-        async with self._observer.connection() as conn:
-            of_members = slots.OfMembers(members, fed, relayed)
-            await slots.keep(conn, self.config, of_members, self._files)
-            self.kept_slots = await slots.kept(conn, self.config, members)
-            if self._role[2] is not None:
-                await self._idle_slots.drop(conn, self.config, set(map(self.config.slot_of, fed)))
-        await self._files(physical_copies.forget_consumers, self.config)
-        source = self._role[2]
-        if source is None:
-            await self._logical_slots.keep(self.config)
-            return
-        origin = self._origin() or source
-        try:
-            try:
-                await self._physical_copies.keep(self.config, origin)
-            finally:
-                if why := await self._standby_slots.keep(self.config, self._publisher(origin)):
-                    self.wants_restart(why)
-            self._slots_error = ""
-        except Unavailable as error:
-            # Streaming may work although the agent cannot log in at the primary.
-            if error.reason != self._slots_error:
-                log.warning("cannot keep the copies of the primary's slots: %s", error.reason)
-            self._slots_error = error.reason
+        of_members = slots.OfMembers(members, fed, relayed)
+        await self.slots.keep_for_members(self.config, of_members, self._role[2] is not None)
+        if (origin := self._origin()) is None:
+            await self.slots.logical.keep(self.config)
+        elif why := await self.slots.keep_copies(self.config, origin, self._publisher(origin)):
+            self.wants_restart(why)
 
     def _publisher(self, upstream: Upstream) -> Upstream:
         """The primary that has the logical slots: for a standby cluster, the other cluster's."""

@@ -15,6 +15,8 @@ MADE = "slots"
 """The file in the state directory that names the slots that agents created for the operator."""
 TRACKED = "logical-slots.json"
 """See Tracked. Not part of MADE: an agent drops those slots once `slots` no longer lists them."""
+PROMOTION = "promotion.json"
+"""It exists from the request for a promotion until the new primary is ready for its consumers."""
 FAILOVER_SINCE = 17
 """The first major version of PostgreSQL whose slots have the flags `failover` and `synced`."""
 
@@ -121,6 +123,21 @@ def track(config: ServerConfig, names: Iterable[str], timeline: int = 0) -> None
     if Tracked(names, timeline, foreign) != before:
         found = {"names": sorted(names), "timeline": timeline, "foreign": sorted(foreign)}
         write_file(config.state_dir / TRACKED, json.dumps(found) + "\n")
+
+
+def note_promotion(config: ServerConfig, timeline: int, sent: int) -> None:
+    """Note that this server is promoted to `timeline`, and that consumers may have received WAL up
+    to `sent`. Raises Refused."""
+    write_file(config.state_dir / PROMOTION, json.dumps({"timeline": timeline, "sent": sent}))
+
+
+def noted_promotion(config: ServerConfig) -> tuple[int, int] | None:
+    """The timeline and `sent` of a promotion that is not finished."""
+    try:
+        found = json.loads((config.state_dir / PROMOTION).read_bytes())
+        return int(found["timeline"]), int(found["sent"])
+    except (OSError, ValueError, KeyError, TypeError):
+        return None
 
 
 def note_made(config: ServerConfig, names: Iterable[str]) -> None:

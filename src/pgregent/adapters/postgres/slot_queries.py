@@ -275,6 +275,17 @@ async def protects_catalogs(conn: sql.Connection, name: str, *, timeout: float =
     return bool(rows and rows[0]["told"])
 
 
+async def feedback_interval(conn: sql.Connection, *, timeout: float = 5.0) -> float:
+    """A standby's wal_receiver_status_interval in seconds; 0 if it does not stream. Raises
+    Unavailable."""
+    query = (
+        "SELECT setting FROM pg_settings, pg_stat_wal_receiver"
+        " WHERE name = 'wal_receiver_status_interval' AND status = 'streaming'"
+    )
+    rows = await sql.fetch(conn, query, timeout=timeout)
+    return float(rows[0]["setting"]) if rows else 0.0
+
+
 _TURN = int.from_bytes(b"pgregent")
 
 

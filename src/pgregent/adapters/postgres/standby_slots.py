@@ -34,8 +34,11 @@ RESTART_AFTER, RESTART_AFTER_MAX = 20.0, 600.0
 ADVANCE_STEP = 16 * SEGMENT_SIZE
 """Bytes of WAL that one query reads to advance a copy."""
 HELD_FOR = 60.0
-"""Seconds, at most, for which a new copy's WAL and catalogs are held at the primary. The standby's
-feedback, which takes over from that, comes as soon as the standby streams."""
+"""Seconds, at most, for which a new copy's WAL and catalogs are held at the primary, until the
+standby's feedback takes over."""
+FEEDBACK_HOPS = 3
+"""Servers between a standby and the primary, at most: a cascading member of a second site has its
+own upstream and that site's leader, and may stream from a standby of the first site."""
 INSTALL_WITHIN = 10.0
 """Seconds: an election may need this standby's vote."""
 POLL = 0.2
@@ -344,16 +347,36 @@ async def _advance(
 async def _hold(config: ServerConfig, held: list[sql.Connection]) -> None:
     """Keep the sessions until the primary keeps what the copies need because of this standby's
     feedback."""
-    until = time.monotonic() + HELD_FOR
     try:
-        with suppress(Refused, Unavailable):
-            while time.monotonic() < until:
-                if await slot_queries.protects_catalogs(held[0], config.slot_of(config.name)):
-                    break
-                await asyncio.sleep(POLL)
+        with suppress(Refused, Unavailable, TimeoutError):
+            async with asyncio.timeout(HELD_FOR):
+                await _wait_for_feedback(config, held[0])
     finally:
         for conn in held:
             await sql.close(conn)
+
+
+async def _wait_for_feedback(config: ServerConfig, primary: sql.Connection) -> None:
+    """The primary shows the feedback only of a member that streams from it. On other ways, each
+    server passes it on within its status interval."""
+    until = float("inf")
+    while time.monotonic() < until:
+        if await slot_queries.protects_catalogs(primary, config.slot_of(config.name)):
+            return
+        if until == float("inf") and (interval := await _feedback_interval(config)):
+            until = time.monotonic() + FEEDBACK_HOPS * interval
+        await asyncio.sleep(POLL)
+
+
+async def _feedback_interval(config: ServerConfig) -> float:
+    """The seconds between this standby's reports to its upstream; 0 while it sends none."""
+    with suppress(Refused, Unavailable):
+        conn = await log_in(config)
+        try:
+            return await slot_queries.feedback_interval(conn)
+        finally:
+            await sql.close(conn)
+    return 0.0
 
 
 def _home(config: ServerConfig) -> Path:
