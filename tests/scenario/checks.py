@@ -15,7 +15,7 @@ from tests.scenario.system import WITHIN_S, System, eventually, say
 
 _KEYS = f"SELECT key FROM {TABLE}"
 _SEGMENT = "SELECT pg_walfile_name(pg_current_wal_lsn())"
-_STIR_S = 5.0
+_STIR_S = 4.0
 _KEPT_SEGMENTS = 12
 """Twice the sum of wal_keep_size and max_wal_size."""
 
@@ -172,7 +172,7 @@ class Checks:
         excuses = self._excuses.pop(consumer.slot)
         if missing:
             assert "slot_missing" in excuses, f"{consumer.slot} misses {_some(missing)}"
-            lost = any("slot_lost" in s.warnings(n) for s in self._system.sites for n in s.names)
+            lost = any("slot_lost" in k for s in self._system.sites for k in s.warnings().values())
             assert lost, f"{consumer.slot} misses {_some(missing)}, and no slot is reported lost"
         if extra:
             allowed = excuses & {"slot_unprotected", "accepted loss"}

@@ -199,13 +199,17 @@ class Operations:
             system.follow(streaming=True)
             query = "SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming'"
             eventually("the second site streams", lambda: new.sql(system.leader(new), query))
+        leader = system.leader(new)
+        eventually("it has the slots", lambda: "slot_missing" not in new.warnings().get(leader, ()))
         to = new.address
         said = old.insist("demote-cluster", "--host", to["host"], "--port", to["port"])
         lsn = re.findall(r"\b[0-9A-F]+/[0-9A-F]+\b", said)[-1]
+        say(f"    {old.names[0][0]} is demoted at {lsn}")
         past = f"SELECT 1 WHERE pg_last_wal_replay_lsn() > '{lsn}'"
         eventually(f"the second site passes {lsn}", lambda: new.sql(system.leader(new), past))
         system.note_warnings()
         new.insist("promote-cluster")
+        say(f"    {new.names[0][0]} is promoted")
         system.active, system.passive = new, old
         old.configure({"slots": {SITE_SLOT: None}})
         system.follow(streaming=True)

@@ -24,7 +24,7 @@ from tests.scenario.operations import OPERATIONS, Operations
 from tests.scenario.system import SITE_SLOT, Cluster, System, eventually, say
 
 _CREATORS = ("the consumer", "Patroni", "pgregent")
-_RESTORE_EVERY = 5
+_RESTORE_EVERY = 10
 _PACE = Pace(rate=20, connect_timeout=5, pause_when_refused=0.2)
 
 

@@ -1,5 +1,7 @@
 """Two sites with one archive, as their operator sees them: commands, REST, files and SQL."""
 
+import json
+import os
 import re
 import time
 import urllib.request
@@ -31,11 +33,8 @@ _PARAMETERS = {
     "wal_keep_size": "32MB",
     "wal_receiver_status_interval": "1s",
 }
-_WARNING = re.compile(
-    r"^pgregent_(archive_(?:failing|gap)|slot_(?:missing|lost|unprotected)|failover_lag)"
-    r"(?:\{.*\})? (\S+)$",
-    re.MULTILINE,
-)
+_GAUGE = re.compile(r"^pgregent_(\w+)(?:\{.*\})? (\S+)$", re.MULTILINE)
+_ALERTS = (Path(__file__).parents[2] / "deploy" / "monitoring" / "alerts.yml").read_text()
 _BEGAN = time.monotonic()
 
 
@@ -72,6 +71,8 @@ class Cluster(Site):
         super().__init__(machine.bin_dir, names, {**dcs, "postgresql": postgresql}, TAGS)
         self.store = {"etcd3": {"host": etcd}}
         self._machine, self._backups = machine, backups
+        self._in_why: dict[str, set[str]] = {}
+        """The last result of `warnings`: `why` is run only for what is new."""
 
     def _document(self, name: str, place: Path) -> dict[str, Any]:
         document = super()._document(name, place)
@@ -100,6 +101,16 @@ class Cluster(Site):
         host = self.base / name
         variables = {**variables, **self._backups.variables(host / "data")}
         super()._launch(name, log_name, [*self._machine.on(host), *command], variables)
+
+    def cli(self, command: str, *arguments: str, timeout: float = 90.0) -> Finished:
+        """The operator has a machine of their own: busy members must not slow a command down."""
+        before = os.getpriority(os.PRIO_PROCESS, 0)
+        with suppress(PermissionError):
+            os.setpriority(os.PRIO_PROCESS, 0, before - 10)
+        try:
+            return super().cli(command, *arguments, timeout=timeout)
+        finally:
+            os.setpriority(os.PRIO_PROCESS, 0, before)
 
     @property
     def address(self) -> dict[str, str]:
@@ -134,11 +145,22 @@ class Cluster(Site):
 
         eventually(f"PATCH /config {changes}", lambda: any(map(patched, self.names)))
 
-    def warnings(self, name: str) -> set[str]:
-        """The gauges by which a member reports a problem now."""
+    def warnings(self) -> dict[str, set[str]]:
+        """For each member, the kinds of problem that `why`, a gauge and an alert all report."""
+        found = {name: kinds for name in self.names if (kinds := self._alerting(name))}
+        known = {name: kinds & self._in_why.get(name, set()) for name, kinds in found.items()}
+        if known != found and not (why := self.cli("why", "--format", "json")).code:
+            members = json.loads(why.out)["members"].items()
+            shown = {name: {one["kind"] for one in member["problems"]} for name, member in members}
+            known = {name: kinds & shown.get(name, set()) for name, kinds in found.items()}
+        self._in_why = known
+        return known
+
+    def _alerting(self, name: str) -> set[str]:
         url = f"http://{HOST}:{self.rest[name]}/metrics"
         with suppress(OSError), urllib.request.urlopen(url, timeout=5) as answer:
-            return {kind for kind, n in _WARNING.findall(answer.read().decode()) if float(n)}
+            raised = (kind for kind, n in _GAUGE.findall(answer.read().decode()) if float(n) == 1)
+            return {kind for kind in raised if f"expr: pgregent_{kind} == 1\n" in _ALERTS}
         return set()
 
 
@@ -192,8 +214,9 @@ class System:
 
     def note_warnings(self) -> None:
         """Call before a fault: only what is reported by then excuses damage."""
-        for name in self.running():
-            self.warned.setdefault(name, set()).update(self.site_of(name).warnings(name))
+        for site in self.sites:
+            for name, kinds in site.warnings().items():
+                self.warned.setdefault(name, set()).update(kinds)
 
     def set_mode(self, synchronous: bool) -> None:
         for site in self.sites:

@@ -2,6 +2,7 @@
 
 `@pytest.mark.postgresql(15, 18)` runs a test once for each version. A run on the embedded 16 or 18
 can be a basic test. One on Debian's 15 is extended without a further mark.
+`--bin-dir` replaces Debian's by another installation.
 """
 
 from functools import cache
@@ -21,6 +22,10 @@ def on(version: int, value: object, name: str = "") -> Any:
     """Return a parameter for a test that uses this version."""
     marks = [pytest.mark.needs("postgresql-15")] if version == servers.DEBIAN else []
     return pytest.param(value, id=f"{name}pg{version}", marks=marks)
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--bin-dir", type=Path, help="these programs in place of PostgreSQL 15")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -45,4 +50,5 @@ def reachable(version: int) -> Path:
 
 @pytest.fixture(scope="module")
 def bin_dir(request: pytest.FixtureRequest) -> Path:
-    return reachable(request.param)
+    other = request.config.getoption("--bin-dir")
+    return other if other and request.param == servers.DEBIAN else reachable(request.param)
