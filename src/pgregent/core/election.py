@@ -136,7 +136,8 @@ def _beat_stopped(state: State) -> bool:
     peer = state.peer(register.primary.name)
     if not state.dcs_ok:
         return False
-    since = max(peer.beat_changed_at, state.started_at)
+    # While it is heard over the channel, it beats slowly in the DCS.
+    since = max(peer.beat_changed_at, peer.heard_at, state.started_at)
     return state.now - since >= state.settings.suspect_after
 
 

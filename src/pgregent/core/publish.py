@@ -15,6 +15,8 @@ that its beat in the DCS has stopped."""
 UNHEARD_AFTER = 0.45
 """The part of `suspect_after` after which a member that has confirmed no heartbeat gets them
 through the DCS."""
+DOUBTED_AFTER = 2.0
+"""Seconds without an answer of its PostgreSQL after which a primary expects to be suspected."""
 PUT_EVERY_SUSPICIOUS = 0.5
 PUT_EVERY_LOST = 1.0
 WORD_PUT_AFTER = 0.1
@@ -131,7 +133,9 @@ def publish(state: State) -> None:
     if len(state.sent_at) > KEEP_BEATS:
         del state.sent_at[next(iter(state.sent_at))]
     state.out.append(Publish(record))
-    decisive = _beat_decides(state.register) and _may_be_unheard(state)
+    # Members of 16854a1 and earlier go by the beat in the DCS even while they hear the primary.
+    doubted = state.is_primary and (not serves or record.answered_ago > DOUBTED_AFTER)
+    decisive = _beat_decides(state.register) and (doubted or _may_be_unheard(state))
     every = PUT_EVERY_DECISIVE if decisive else PUT_EVERY
     suspicious = state.suspicion is not None
     if suspicious and state.now - state.suspected_at >= WORD_PUT_AFTER:
@@ -171,7 +175,7 @@ def _may_be_unheard(state: State) -> bool:
             continue  # It is down, or does not reach the DCS either.
         confirmed = peer.record.heard.get(state.me.name, -1) if peer.record is not None else -1
         sent = min(state.sent_at.get(confirmed, float("-inf")), peer.heard_at)
-        if state.now - sent > UNHEARD_AFTER * state.settings.suspect_after:
+        if peer.closed or state.now - sent > UNHEARD_AFTER * state.settings.suspect_after:
             return True
     return False
 
