@@ -8,7 +8,7 @@ from pgregent.adapters.postgres import physical_copies, slots
 from pgregent.adapters.postgres.copies import Files
 from pgregent.adapters.postgres.idle_slots import IdleSlots
 from pgregent.adapters.postgres.layout import ServerConfig
-from pgregent.adapters.postgres.logical_slots import LogicalSlots
+from pgregent.adapters.postgres.logical_slots import LogicalSlots, are_in_use
 from pgregent.adapters.postgres.observe import Observer
 from pgregent.adapters.postgres.standby_slots import StandbySlots
 from pgregent.core.errors import Unavailable
@@ -73,7 +73,8 @@ class MemberSlots:
             return replace(seen, logical_slots=self.logical.names(config), problems=found)
         end = max(seen.replay_lsn, seen.position.lsn) if seen.position else 0
         names, lacks, found = self.logical_copies.status(config, end)
-        if self._error and time.monotonic() - self._failing_since > REPORTED_AFTER:
+        fails = self._error and time.monotonic() - self._failing_since > REPORTED_AFTER
+        if fails and (config.permanent_slots or are_in_use(config)):
             text = (
                 "cannot create or advance the copies of the primary's slots, which keep WAL here "
                 f"meanwhile: {self._error}"

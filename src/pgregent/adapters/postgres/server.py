@@ -678,7 +678,7 @@ class LocalServer:
         await self._files(_fill_history_below, config, term)
         has_consumers = await self._files(logical_slots.are_in_use, config)
         if has_consumers:
-            sent, self._observer.sent = max(sent, self._observer.sent), 0
+            sent = max(sent, self._observer.sent)
             await self._files(slot_files.note_promotion, config, term, sent)
         await self._reconfigure("", names, None, at_once=True, read_only=has_consumers)
         async with self._observer.connection() as conn:
@@ -691,6 +691,7 @@ class LocalServer:
                 case sql.PromotionPending():
                     raise Unavailable("postgres", "promotion has not completed")
             fork = await self._files(wal.correct_fork, config.data_dir, timeline, config.owner)
+        self._observer.sent = 0
         await self.slots.logical.finish_promotion(config)
         await slots.begin(self._observer.connection, config, standbys)
         self._observer.forget()

@@ -128,6 +128,8 @@ def track(config: ServerConfig, names: Iterable[str], timeline: int = 0) -> None
 def note_promotion(config: ServerConfig, timeline: int, sent: int) -> None:
     """Note that this server is promoted to `timeline`, and that consumers may have received WAL up
     to `sent`. Raises Refused."""
+    if (before := noted_promotion(config)) is not None and before[0] == timeline:
+        sent = max(sent, before[1])  # An earlier agent's attempt may have known more.
     write_file(config.state_dir / PROMOTION, json.dumps({"timeline": timeline, "sent": sent}))
 
 
