@@ -120,7 +120,7 @@ class Cluster(Site):
 
     def command(self, *words: str) -> Finished:
         """Run a command that may be refused."""
-        done = self.cli(*words, "--force", timeout=400)
+        done = self.cli(*words, "--force", timeout=2 * WITHIN_S)
         if done.code:
             say(f"    {words[0]}: exit code {done.code}: {done.message.strip()[-300:]}")
         return done

@@ -40,7 +40,7 @@ from pgregent.core.publish import serving
 from pgregent.core.seen import is_anothers
 from pgregent.core.state import State
 from pgregent.core.step import step
-from pgregent.core.types import SLOT_UNPROTECTED, Durable, PgState, Record, Register
+from pgregent.core.types import SLOT_UNPROTECTED, Durable, Record, Register
 from pgregent.ports import peers as channel
 from pgregent.ports.clock import Clock
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs
@@ -352,8 +352,7 @@ class Agent:
             heard = (state.peer(m.name).heard_at for m in register.rule.members)
             silent = any(self._clock.now() - at > SILENT_AFTER for at in heard)
             return serving(state) and len(register.rules) == 1 and not silent
-        reads_archive = state.settings.nostream or (state.leads and state.postgres.restores)
-        if reads_archive and state.postgres.state is PgState.STANDBY:
+        if state.reads_archive:
             return True
         if not state.postgres.streaming or register is None:
             return False

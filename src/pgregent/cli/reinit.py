@@ -23,7 +23,7 @@ _TIMEOUT_S = 86400.0
     "say.",
 )
 @click.option(
-    "--wait", is_flag=True, help="Wait until the copy is complete and the member streams."
+    "--wait", is_flag=True, help="Wait until the copy is complete and the member replicates."
 )
 @click.option("--force", is_flag=True, help="Do not ask.")
 def command(
@@ -56,15 +56,20 @@ def _reinitialize(
     ask_agent(target, name, REINITIALIZE, {"incarnation": old, "from_leader": from_leader})
     click.echo(f"{name}: requested")
 
+    source = "streams"
+
     def is_over(status: Mapping[str, Any]) -> bool:
         if incarnation(status) == old:
             if not status["reinitializing"]:
                 raise Unavailable(f"member {name}", f"it was not rebuilt: {own_why(status)}")
             return not wait
-        return not wait or _own(status)["state"] == "streaming"
+        nonlocal source
+        if status.get("reads_archive"):
+            source = "reads the archive"
+        return not wait or source != "streams" or _own(status)["state"] == "streaming"
 
     seconds = follow(target, name, is_over, _TIMEOUT_S)
-    done = "rebuilt, and streams," if wait else "being rebuilt"
+    done = f"rebuilt, and {source}," if wait else "being rebuilt"
     click.echo(f"{name}: {done} after {seconds:.1f} s")
 
 

@@ -361,6 +361,13 @@ class State:
             self.durable = replace(self.durable, may_start=may_start)
 
     @property
+    def reads_archive(self) -> bool:
+        """Whether this is a running standby that may never stream, but get its WAL from an
+        archive."""
+        by_design = self.settings.nostream or (self.leads and self.postgres.restores)
+        return by_design and self.postgres.state is PgState.STANDBY
+
+    @property
     def priority(self) -> int:
         """Who is promoted of several members with equally long logs: 0, the lowest, if consumers of
         logical slots would miss commits here."""
