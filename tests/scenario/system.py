@@ -1,7 +1,6 @@
 """Two sites with one archive, as their operator sees them: commands, REST, files and SQL."""
 
 import json
-import os
 import re
 import time
 import urllib.request
@@ -101,16 +100,6 @@ class Cluster(Site):
         host = self.base / name
         variables = {**variables, **self._backups.variables(host / "data")}
         super()._launch(name, log_name, [*self._machine.on(host), *command], variables)
-
-    def cli(self, command: str, *arguments: str, timeout: float = 90.0) -> Finished:
-        """The operator has a machine of their own: busy members must not slow a command down."""
-        before = os.getpriority(os.PRIO_PROCESS, 0)
-        with suppress(PermissionError):
-            os.setpriority(os.PRIO_PROCESS, 0, before - 10)
-        try:
-            return super().cli(command, *arguments, timeout=timeout)
-        finally:
-            os.setpriority(os.PRIO_PROCESS, 0, before)
 
     @property
     def address(self) -> dict[str, str]:
