@@ -130,7 +130,8 @@ def _remove_wal(chaos: Chaos) -> bool:
 
 
 def _promote(chaos: Chaos) -> bool:
-    if not chaos.nodes()[0].settings.follows:
+    # promote-cluster refuses a cluster that does not exist yet: it would be created by initdb.
+    if chaos.register is None or not chaos.nodes()[0].settings.follows:
         return False
     change_settings(chaos, follows=False, promotes=True)
     chaos.world.call(GIVES_UP_AFTER, None, _give_up, chaos)
