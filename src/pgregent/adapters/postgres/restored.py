@@ -7,6 +7,7 @@ lineage: of each segment, that of the newest timeline. It has the earlier ones' 
 """
 
 import asyncio
+import contextlib
 import os
 import re
 from collections.abc import AsyncGenerator
@@ -153,9 +154,18 @@ def place(config: ServerConfig, path: Path, name: str, lineage: Lineage) -> None
         archive.check_segment(str(path), name, lineage.system_id)
         if done.parent.is_dir():
             write_file(done, b"", config.owner, durably=False)
+        _overwrite_open_file(path, path.with_name(name))
         with open(path, "rb") as file:
             os.fsync(file.fileno())
         path.replace(path.with_name(name))
         fsync_dir(path.parent)
     except OSError as error:
         raise refusal(error, f"cannot put {name} from the archive into {path.parent}") from error
+
+
+def _overwrite_open_file(source: Path, segment: Path) -> None:
+    """Give an existing segment the content that is about to replace it. A walsender keeps reading
+    the file that it has open, and would send a cascading standby what follows the old end of WAL.
+    Raises OSError."""
+    with contextlib.suppress(FileNotFoundError), segment.open("r+b") as file:
+        file.write(source.read_bytes())
