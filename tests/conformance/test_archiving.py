@@ -14,6 +14,7 @@ from pgregent.adapters.postgres import (
     archive_status,
     archiving,
     inherited,
+    restored,
     wal,
 )
 from pgregent.adapters.postgres.layout import ARCHIVE_SLOT
@@ -127,6 +128,35 @@ async def test_a_file_that_the_archive_refuses_blocks_no_other(trio: RealTrio) -
     await promote(n2, 2)
     assert (archive / lacking).exists()
     assert archive_status.is_done(n2.config, there)
+
+
+@pytest.mark.slow
+async def test_what_follows_a_switch_record_makes_no_gap(trio: RealTrio) -> None:
+    archive, (name, _) = await backlog(trio, "test ! -f {0}/%f && " + COPY, 2)
+    n2 = member(trio, "n2")
+    own = n2.config.data_dir / "pg_wal" / name
+    content = own.read_bytes()
+    (archive / name).write_bytes(content)
+    own.write_bytes(content[:-8] + b"recycled")
+    await promote(n2, 2)
+    assert (await n2.observe()).problems == ()
+    cut = content.rstrip(b"\0")[:-24].ljust(len(content), b"\0")
+    assert not archive_probe.is_same_wal(cut, content)
+
+
+@pytest.mark.slow
+async def test_a_walsender_sees_a_segment_that_comes_from_the_archive(trio: RealTrio) -> None:
+    """It keeps the file open in which its standby's WAL has ended."""
+    _, (name, _) = await backlog(trio, COPY, 2)
+    config = member(trio, "n2").config
+    segment, fetched = (config.data_dir / "pg_wal" / n for n in (name, "RECOVERYXLOG"))
+    content = segment.read_bytes()
+    fetched.write_bytes(content)
+    segment.write_bytes(content[:64].ljust(len(content), b"\0"))
+    system_id = wal.controldata(config.bin_dir, config.data_dir).system_identifier
+    with segment.open("rb") as walsenders:
+        restored.place(config, fetched, name, restored.Lineage(system_id, 1, b""))
+        assert walsenders.read() == content
 
 
 @pytest.mark.slow

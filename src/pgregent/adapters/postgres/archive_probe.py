@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import re
+import struct
 
 from pgregent.adapters.postgres import tools
 from pgregent.adapters.postgres.layout import ServerConfig
@@ -10,6 +11,9 @@ from pgregent.adapters.postgres.restored import NOTHING_REPLACED
 from pgregent.core.errors import Refused, Unavailable
 
 COMMAND_S = 30.0
+_HEADER = struct.Struct("=I12xBB6x")
+"""Of a WAL record: its length, xl_info and resource manager."""
+_SWITCH = (_HEADER.size, 0x40, 0)
 _PATH = r"""["']?(?:[^\s"']*/)?%p["']?"""
 _COPY = re.compile(rf"(?:^|&&)\s*(?:/usr)?(?:/bin/)?cp\s+{_PATH}\s+([^\s;&|]*%f[^\s;&|]*)\s*$")
 _TOOLS = (
@@ -73,5 +77,15 @@ async def _has_same(config: ServerConfig, archive_command: str, name: str) -> bo
     with contextlib.suppress(Unavailable, OSError):
         if found := await fetch(config, reverse(archive_command), name):
             own = config.data_dir / "pg_wal" / name
-            return found == await asyncio.to_thread(own.read_bytes)
+            return is_same_wal(found, await asyncio.to_thread(own.read_bytes))
     return False
+
+
+def is_same_wal(archived: bytes, own: bytes) -> bool:
+    """Whether two files are equal, except after a switch record: a standby may go on in the next
+    segment without having received the zeros that follow it."""
+    end = -(-len(archived.rstrip(b"\0")) // 8) * 8
+    if len(archived) != len(own) or end < _HEADER.size:
+        return archived == own
+    switched = _HEADER.unpack_from(archived, end - _HEADER.size) == _SWITCH
+    return archived[:end] == own[:end] if switched else archived == own
