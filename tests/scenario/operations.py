@@ -199,8 +199,10 @@ class Operations:
             system.follow(streaming=True)
             query = "SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming'"
             eventually("the second site streams", lambda: new.sql(system.leader(new), query))
-        leader = system.leader(new)
-        eventually("it has the slots", lambda: "slot_missing" not in new.warnings().get(leader, ()))
+        eventually(
+            "the second site has the slots",
+            lambda: not any("slot_missing" in kinds for kinds in new.warnings().values()),
+        )
         to = new.address
         said = old.insist("demote-cluster", "--host", to["host"], "--port", to["port"])
         lsn = re.findall(r"\b[0-9A-F]+/[0-9A-F]+\b", said)[-1]

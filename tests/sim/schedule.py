@@ -182,6 +182,9 @@ class Schedule:
             "suspect_after": tape.choose("suspect_after", 1.0, 0.7),
             "use_pg_rewind": tape.choose("use_pg_rewind", True, True, False),
         }
+        if follows:
+            # A rewound member whose source has failed over meanwhile is cloned only after this.
+            settings["primary_start_timeout"] = HEAL_LIMIT / 2
         cluster = (sites.StandbyCluster if follows else Cluster)(tape.noise_seed, nodes, **settings)
         for name, node in cluster.nodes.items():
             steady = [1.0] * 5
