@@ -48,10 +48,10 @@ def test_standbys_get_their_wal_where_their_tags_say(site: Site) -> None:
     asked = (site.base / "archive/asked").read_text()
     rebuilt = site.cli("reinit", "n3", "--from-leader", "--wait", "--force")
     assert rebuilt.code == 0, rebuilt.message
-    rebuilt = site.cli("reinit", "n4", "--wait", "--force")
-    assert "n4: rebuilt, and reads the archive, after " in rebuilt.out, rebuilt.message
     assert "BACKUP FROM: primary" in (site.base / "n3/data/backup_label.old").read_text()
     assert (site.base / "archive/asked").read_text() == asked, "only pg_basebackup is to run"
+    rebuilt = site.cli("reinit", "n4", "--wait", "--force")
+    assert "n4: rebuilt, and reads the archive, after " in rebuilt.out, rebuilt.message
     site.wait_sql("n3", UPSTREAM, [(site.ports["n2"],)])
 
     site.kill("n2")  # The one that streamed from it turns to the primary.
