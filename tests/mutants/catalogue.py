@@ -228,7 +228,7 @@ MUTANTS: tuple[Mutant, ...] = (
         new="term = 1 + newest",
         why="Two timelines with one number.",
         caught_by=ELECTIONS + "test_one_promoted_by_hand_is_not_appointed",
-        says="S1: n2 opens",
+        says="timeline 2 is on n2's disk",
     ),
     Mutant(
         name="a log of a timeline that it cannot have",
