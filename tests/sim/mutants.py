@@ -6,7 +6,17 @@ from typing import Any
 
 import pytest
 
-from pgregent.core import durability, election, primary, publish, seen, standby, step, switchover
+from pgregent.core import (
+    durability,
+    election,
+    primary,
+    publish,
+    seen,
+    standby,
+    step,
+    switchover,
+    voting,
+)
 from pgregent.core.effects import ApplyRule, Follow
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import Sealed
@@ -54,7 +64,7 @@ def older_rules_dropped_at_the_appointment(patch: Patch) -> None:
         register = whole(*args)
         return dataclasses.replace(register, rules=register.rules[-1:])
 
-    patch.setattr(standby, "appoint", appoint)
+    patch.setattr(voting, "appoint", appoint)
 
 
 def rule_replaced(patch: Patch) -> None:
@@ -287,7 +297,7 @@ def ineligible_leader_skipped(patch: Patch) -> None:
 
         return election.choose(register, {m: humble(v) for m, v in cast.items()})
 
-    patch.setattr(standby, "choose", choose)
+    patch.setattr(voting, "choose", choose)
 
 
 def lost_cas_settled_by_a_read(patch: Patch) -> None:
@@ -396,7 +406,7 @@ def shorter_log_counts(patch: Patch) -> None:
         return False
 
     patch.setattr(election, "is_short", never)
-    for module in (primary, standby):
+    for module in (primary, voting):
         patch.setattr(module, "disown_if_short", never)
 
 

@@ -32,6 +32,13 @@ def test_schedules_find(
     assert any(problem.startswith("S") for problem in found)
 
 
+def test_every_mistake_can_be_planted() -> None:
+    """Only long runs look for most of them. This fails if the code that one replaces has moved."""
+    for mutant, _ in (*mutants.BY_THEME, *mutants.BY_SCENE):
+        with pytest.MonkeyPatch.context() as patch:
+            mutant(patch)
+
+
 SCENES = [
     (mutants.vote_without_a_seal, scenes.succession_while_the_primary_works),
     (mutants.vote_before_the_walreceiver_is_gone, scenes.succession_while_the_primary_works),
