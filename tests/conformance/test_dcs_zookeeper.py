@@ -169,8 +169,9 @@ async def test_frozen_and_thawed(server: ZookeeperServer) -> None:
                     await dcs.cas(KEY, version, b"z")
         await next_of(changes)
         await once_available(lambda: dcs.read(PREFIX))
-        # The one in flight was in the server's hands, and lands.
-        assert (await dcs.read(PREFIX))[KEY].value == b"y"
+        # The one in flight may land: the server can also see the closed connection first. The one
+        # that was refused was never sent.
+        assert (await dcs.read(PREFIX))[KEY].value in (b"x", b"y")
 
 
 async def test_close_does_not_wait_for_a_frozen_server(server: ZookeeperServer) -> None:
