@@ -135,12 +135,21 @@ def test_a_site_that_went_on_alone_gives_way(sites: tuple[Site, Site]) -> None:
     assert list(first.base.glob("*/data.lost-*")) or list(first.base.glob("*/data.aside-*"))
 
 
-def test_a_member_without_the_wal_that_it_needs_to_open_is_cloned(bin_dir: Path) -> None:
-    """Its leader has removed that WAL, so its server would wait for ever."""
+@pytest.mark.parametrize("archives", [False, True])
+def test_a_member_without_the_wal_that_it_needs_to_open(bin_dir: Path, archives: bool) -> None:
+    """Its leader has removed that WAL, so it reads the archive, or else is cloned."""
     small = {"postgresql": {"parameters": {"wal_keep_size": 0, "min_wal_size": "32MB"}}}
     with Site(bin_dir, ("a1",), small) as first, Site(bin_dir, ("b1", "b2"), small) as second:
+        follows = {"host": HOST, "port": first.ports["a1"]}
+        if archives:
+            archive = first.base / "archive"
+            archive.mkdir(mode=0o700)
+            own(archive)
+            archiving = {"archive_mode": "on", "archive_command": f"cp %p {archive}/%f"}
+            first.postgresql = {"parameters": archiving}
+            follows["restore_command"] = f"cp {archive}/%f %p"
         first.start().wait_for("/primary")
-        second.dcs = {**small, "standby_cluster": {"host": HOST, "port": first.ports["a1"]}}
+        second.dcs = {**small, "standby_cluster": follows}
         second.start("b1").wait_for("/standby-leader", "b1")
         second.start("b2").wait_for("/replica", "b2")
         first.sql("a1", "CHECKPOINT")
@@ -162,7 +171,8 @@ def test_a_member_without_the_wal_that_it_needs_to_open_is_cloned(bin_dir: Path)
 
         second.start("b2").wait_for("/replica", "b2")
         _replay_all(first, second, "b2")
-        assert "lacks the WAL that it needs: clone" in (second.base / "b2/agent.log").read_text()
+        log = (second.base / "b2/agent.log").read_text()
+        assert ("lacks the WAL that it needs: clone" in log) is not archives
 
 
 def _write_segments(site: Site) -> None:

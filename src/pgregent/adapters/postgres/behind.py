@@ -63,6 +63,7 @@ class Feeder:
         self.archive_lacks = False
         """Whether the archive has long failed to give a segment that the upstream has removed."""
         self._failing_since: float | None = None
+        self._told = ""
 
     async def run(self, source: Upstream) -> None:
         """Get what `source` has removed, whenever recovery waits for it, until `source` has the
@@ -70,7 +71,7 @@ class Feeder:
 
         Do not end this because the standby streams: a walreceiver shows that for a moment, too,
         before it hears that the segment is gone."""
-        told, needed = "", True
+        needed = True
         while needed:
             # The operator may have corrected restore_command meanwhile.
             config = self._config = self.timelines.config = self._observer.config
@@ -82,14 +83,32 @@ class Feeder:
                 needed = config.followed is None or await self._feed_without_upstream()
             except Refused as error:
                 if not config.nostream:  # Else the segment may only not be archived yet.
-                    absent = isinstance(error, restored.NotArchived)
-                    self._failing_since = (absent and self._failing_since) or now()
-                    self.archive_lacks = now() - self._failing_since >= MISSING_AFTER
-                    if str(error) != told:
-                        told = str(error)
-                        text = "%s has removed WAL that this standby needs: %s"
-                        log.warning(text, source.name, told)
+                    self._note_failure(source, error)
             await asyncio.sleep(RETRY_S)
+
+    def _note_failure(self, source: Upstream, error: Refused) -> None:
+        absent = isinstance(error, restored.NotArchived)
+        self._failing_since = (absent and self._failing_since) or now()
+        self.archive_lacks = now() - self._failing_since >= MISSING_AFTER
+        if str(error) != self._told:
+            self._told = str(error)
+            log.warning("%s has removed WAL that this standby needs: %s", source.name, error)
+
+    async def feed_starting(self, source: Upstream, number: int) -> None:
+        """Get the segments from `number` on that `source` has removed, for a server that lets
+        nobody in yet. After a rewind it needs them to become consistent. Raises Unavailable."""
+        config = self._config = self._observer.config
+        try:
+            lineage = await self._files(restored.newest_lineage, config)
+            async with hosts.session(config, source) as upstream:
+                while await _has_removed(upstream, number):
+                    name = lineage.file_of(number)
+                    path = await restored.fetch(config, config.data_dir, name)
+                    await self._files(self._place, path, name, lineage)
+                    self._failing_since, self.archive_lacks = None, False
+                    number += 1
+        except Refused as error:
+            self._note_failure(source, error)
 
     async def _feed_for(self, source: Upstream) -> None:
         """Get the WAL of the lineage of `source` that it no longer has."""

@@ -121,20 +121,22 @@ def _last_bytes(segment: Path, end: int) -> tuple[int, bytes]:
     return first + len(written) - len(last), last
 
 
-async def needs_removed_wal(config: ServerConfig, observer: Observer, source: Upstream) -> bool:
-    """Whether a server that lets nobody in yet waits for WAL that `source` no longer has. Raises
-    Unavailable."""
+async def awaited_removed_segment(
+    config: ServerConfig, observer: Observer, source: Upstream
+) -> int | None:
+    """The number of the segment for which a server waits that lets nobody in yet, if `source` no
+    longer has it. Raises Unavailable."""
     postmaster, awaited = observer.postmaster, set[int | None]()
     for _ in range(LOOKS):
         if postmaster is None:
-            return False
+            return None
         awaited.add(await asyncio.to_thread(unopened.awaited, postmaster, config.owner))
         await asyncio.sleep(LOOK_EVERY)
     number = awaited.pop()
-    if awaited or number is None:
-        return False
-    end = Position(0, number * wal.SEGMENT_SIZE)
-    return postmaster == observer.postmaster and not await _has_next(config, source, end)
+    if awaited or number is None or postmaster != observer.postmaster:
+        return None
+    has_it = await _has_next(config, source, Position(0, number * wal.SEGMENT_SIZE))
+    return None if has_it else number
 
 
 def _streams(own: sql.PgStatus, timeline: int) -> bool:

@@ -113,18 +113,23 @@ class SideWork:
         self._found = found
 
     def check_for_removed_wal(self, config: ServerConfig, source: Upstream | None) -> None:
-        """Find out whether a member of a standby cluster, which lets nobody in yet, waits for WAL
-        that `source` no longer has. An archive may still have that WAL."""
-        if config.followed is None or config.restore_command or source is None or not source.host:
+        """If a member of a standby cluster, which lets nobody in yet, waits for WAL that `source`
+        no longer has: get that WAL from the archive, or note that it is gone."""
+        if config.followed is None or source is None or not source.host:
             return
-        if _has_ended(self._comparing):
-            self._comparing = asyncio.create_task(self._note_removed_wal(config, source))
+        if _has_ended(self._feeding):
+            self._feeding = asyncio.create_task(self._support_starting(config, source))
 
-    async def _note_removed_wal(self, config: ServerConfig, source: Upstream) -> None:
+    async def _support_starting(self, config: ServerConfig, source: Upstream) -> None:
         await asyncio.sleep(COMPARE_AFTER)
         with contextlib.suppress(Refused, Unavailable):
-            removed = await other_cluster.needs_removed_wal(config, self._observer, source)
-            self._note(other_cluster.GONE if removed else 0)
+            number = await other_cluster.awaited_removed_segment(config, self._observer, source)
+            gone = number is not None
+            if number is not None and config.restore_command:
+                self._feeder = self._feeder or behind.Feeder(config, self._files, self._observer)
+                await self._feeder.feed_starting(source, number)
+                gone = self._feeder.archive_lacks
+            self._note(other_cluster.GONE if gone else 0)
 
     def find_end(self, config: ServerConfig) -> None:
         """Find where the log ends, and tell the observer."""

@@ -145,11 +145,17 @@ def newest_history(data_dir: Path) -> int:
     return max((int(match[1], 16) for match in names if match), default=1)
 
 
-def forks(data_dir: Path) -> dict[int, HistoryEntry]:
-    """Where each timeline of the newest lineage began. Raises Refused."""
+def newest_timeline(data_dir: Path) -> tuple[int, bytes]:
+    """The highest timeline whose history file is no stub, and that file. Raises Refused."""
     files = history_files(data_dir)
     newest = max((n for n, content in files.items() if not is_stub(content)), default=1)
-    lineage = parse_history(files[newest]) if newest > 1 else ()
+    return newest, files.get(newest, b"")
+
+
+def forks(data_dir: Path) -> dict[int, HistoryEntry]:
+    """Where each timeline of the newest lineage began. Raises Refused."""
+    newest, history = newest_timeline(data_dir)
+    lineage = parse_history(history)
     children = [*(entry.timeline for entry in lineage[1:]), newest]
     return dict(zip(children, lineage, strict=False))
 
