@@ -1,3 +1,4 @@
+PYTHON = python3
 VENV = .venv
 BIN = $(VENV)/bin
 
@@ -21,13 +22,13 @@ help:
 
 install: $(VENV)/.installed
 $(VENV)/.installed: pyproject.toml
-	python3 -m venv $(VENV)
+	$(PYTHON) -m venv $(VENV)
 	$(BIN)/pip install --quiet --disable-pip-version-check -e '.[embedded,zookeeper]'
 	touch $@
 
 dev: $(VENV)/.installed-dev $(BIN)/pgregent-sim
 $(VENV)/.installed-dev: pyproject.toml
-	python3 -m venv $(VENV)
+	$(PYTHON) -m venv $(VENV)
 	$(BIN)/pip install --quiet --disable-pip-version-check -e '.[embedded,zookeeper,dev]'
 	touch $(VENV)/.installed $@
 

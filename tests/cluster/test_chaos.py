@@ -27,6 +27,8 @@ from tests.sim.tally import core_hash
 ROOT = Path(__file__).resolve().parents[2]
 SECONDS = float(os.environ.get("CHAOS_SECONDS", "150"))
 _CLOSING_S = 150.0
+_SEED = "1605421229"
+"""So that a failure can be repeated. `make chaos` takes a new seed each time."""
 
 
 @pytest.mark.needs(*NEEDS)
@@ -34,7 +36,7 @@ _CLOSING_S = 150.0
 def test_rounds() -> None:
     command = [sys.executable, "-m", "tests.cluster.chaos", "--rounds", "1000", "--no-tally"]
     done = subprocess.run(
-        [*command, "--limit", str(SECONDS)],
+        [*command, "--limit", str(SECONDS), "--seed", _SEED],
         cwd=ROOT,
         stdin=subprocess.DEVNULL,
         capture_output=True,
