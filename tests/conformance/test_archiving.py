@@ -1,6 +1,8 @@
 """The archive is complete after a change of the primary, or the agent says that it is not."""
 
+import os
 import shutil
+import signal
 from collections.abc import AsyncGenerator, Callable
 from dataclasses import replace
 from pathlib import Path
@@ -121,13 +123,43 @@ async def test_a_new_primary_archives_the_backlog_and_skipped_timelines(trio: Re
 
 
 @pytest.mark.slow
-async def test_a_file_that_the_archive_refuses_blocks_no_other(trio: RealTrio) -> None:
+@pytest.mark.parametrize("can_check", [True, False])
+async def test_a_file_that_the_archive_refuses_blocks_no_other(
+    trio: RealTrio, can_check: bool
+) -> None:
     archive, (there, lacking) = await backlog(trio, REFUSING, 2)
     n2 = member(trio, "n2")
-    shutil.copy(n2.config.data_dir / "pg_wal" / there, archive)
+    shutil.copyfile(n2.config.data_dir / "pg_wal" / there, archive / there)
+    n2.config = replace(n2.config, restore_command=f"cp {archive}/%f %p" if can_check else "")
     await promote(n2, 2)
     assert (archive / lacking).exists()
     assert archive_status.is_done(n2.config, there)
+    assert [one.kind for one in (await n2.observe()).problems] == [ARCHIVE_GAP] * (not can_check)
+
+
+@pytest.mark.slow
+async def test_a_promoted_standby_that_crashed_archives_its_backlog_as_a_standby(
+    trio: RealTrio,
+) -> None:
+    """The agent lives through both roles, and never stops the server itself."""
+    archive, _ = await backlog(trio, COPY, 1)
+    n2, n3 = member(trio, "n2"), member(trio, "n3")
+    await until(n2, "it is observed as a standby", lambda: True)
+    await promote(n2, 2)
+    await n2.keep_slots(("n3",))
+    await n3.clone(trio.upstream("n2"))
+    await follow(trio, "n3", "n2")
+    (archive / "down").touch()
+    name = await switch(n2)
+    await trio.acknowledged("n2", 1)
+    await trio.has_all_of("n3", "n2")
+    _, postmaster = n2.processes()
+    assert postmaster is not None
+    os.kill(postmaster, signal.SIGQUIT)
+    await until(n2, "it has ended", lambda: n2.processes()[1] is None)
+    (archive / "down").unlink()
+    await follow(trio, "n2", "n3")
+    await until(n2, "the backlog is archived", (archive / name).exists)
 
 
 @pytest.mark.slow

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from pgregent.adapters.postgres import (
+    archive_notes,
     behind,
     beside,
     followed_archive,
@@ -225,6 +226,14 @@ async def test_a_nostream_standby_that_missed_two_timelines(members: Members) ->
     await archive_all(members, a1)
     await a2.start(label("a2"), NOBODY, upstream(a1), True, members.deadline)
     await has(a2, [1])
+
+    async def knows_what_is_archived() -> bool:
+        seen = await a2.observe()
+        watermark = archive_notes.read(a2.config.state_dir).watermark
+        return watermark == seen.replay_lsn // wal.SEGMENT_SIZE
+
+    # After a promotion it has to archive what other members gave it.
+    await pg.eventually("a2 knows what is archived", knows_what_is_archived)
 
 
 @pytest.mark.slow

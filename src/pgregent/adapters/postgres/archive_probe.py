@@ -62,20 +62,13 @@ async def fetch(config: ServerConfig, restore_command: str, name: str) -> bytes 
 async def is_copied(config: ServerConfig, archive_command: str, name: str) -> bool:
     """Whether archive_command is a cp, and its directory has this file of pg_wal with the same
     content. Backup tools need no such check: they accept a file that they have."""
-    return bool(_COPY.search(archive_command)) and await _has_same(config, archive_command, name)
+    return bool(_COPY.search(archive_command)) and await has_same(config, archive_command, name)
 
 
-async def is_doubtful(config: ServerConfig, archive_command: str, name: str) -> bool:
-    """Whether there is a sign that the archive lacks a file of pg_wal which it refuses, or has
-    other content under that name."""
-    if reverse(archive_command):
-        return not await _has_same(config, archive_command, name)
-    return "wal-archive push" in archive_command  # It accepts a file that it has.
-
-
-async def _has_same(config: ServerConfig, archive_command: str, name: str) -> bool:
+async def has_same(config: ServerConfig, archive_command: str, name: str) -> bool:
+    """Whether the archive can be read, and has this file of pg_wal with the same content."""
     with contextlib.suppress(Unavailable, OSError):
-        if found := await fetch(config, reverse(archive_command), name):
+        if found := await fetch(config, reverse(archive_command) or config.restore_command, name):
             own = config.data_dir / "pg_wal" / name
             return is_same_wal(found, await asyncio.to_thread(own.read_bytes))
     return False

@@ -29,6 +29,8 @@ class Watermark:
         self._answered_at = time.monotonic()
         self._end = 0
         """The segment in which this standby's WAL ended at the last call."""
+        self.refused = False
+        """Whether the upstream did not answer at the last call."""
 
     async def learn(
         self, config: ServerConfig, status: Status, upstream: Upstream | None, notes: Notes
@@ -37,19 +39,19 @@ class Watermark:
         before, self._end = self._end, max(status.lsn, status.receive_lsn) // SEGMENT_SIZE
         if upstream is not None and not upstream.host:
             return replace(notes, watermark=self._end, guessed=False)  # It reads the archive.
-        refused = True
+        self.refused = True
         if upstream is not None:
             with contextlib.suppress(Refused, Unavailable):
                 if found := await self._ask(config, sql.Server(upstream.host, upstream.port)):
                     self._answered_at = time.monotonic()
                     return replace(notes, watermark=found, guessed=False)
-                refused = False  # It is a standby that keeps no WAL for the archive itself.
+                self.refused = False  # It is a standby that keeps no WAL for the archive itself.
             await self.close()
         # A dead upstream sends no WAL. One that does must not make the slot fill the disk.
         restored = config.restore_command and status.lsn > status.receive_lsn
         patience = RESTORED_PATIENCE if restored else STREAMED_PATIENCE
         if 0 < before < self._end and time.monotonic() - self._answered_at > patience:
-            return replace(notes, watermark=self._end, guessed=refused and not restored)
+            return replace(notes, watermark=self._end, guessed=not restored)
         return replace(notes, watermark=notes.watermark or self._end)
 
     async def _ask(self, config: ServerConfig, server: sql.Server) -> int:

@@ -198,12 +198,16 @@ class _Passes:
         notes = stored if stored.system_id == status.system_id else Notes(status.system_id)
         if status.timeline and status.mode != "off":
             notes, keep_from = await self._as_primary(config, conn, status, notes)
-        elif status.mode == "on" and not config.nostream:
+        elif status.mode == "on" and config.nostream:
+            # The archive has what came from it. In an election, more may come from a member.
+            watermark = self._observer.fed // wal.SEGMENT_SIZE or notes.watermark
+            notes, keep_from = replace(notes, watermark=watermark, guessed=False), 0
+        elif status.mode == "on":
             notes = await self._watermark.learn(config, status, self.upstream, notes)
             keep_from = notes.watermark
         else:
             notes, keep_from = replace(notes, watermark=0, guessed=False), 0
-        self._guessed = notes.guessed
+        self._guessed = notes.guessed and self._watermark.refused
         try:
             if notes != stored and (notes.watermark or stored.watermark):
                 await asyncio.to_thread(archive_notes.write, config.state_dir, notes)

@@ -211,11 +211,13 @@ class Inherited:
     async def _give_up(self, config: ServerConfig, status: Status, name: str) -> None:
         """Report a file that the archive refuses while it accepts others."""
         segment = archive_status.is_segment(name)
-        if segment and await archive_probe.is_doubtful(config, status.command, name):
+        if segment and not await archive_probe.has_same(config, status.command, name):
             text = (
                 f"WAL segment {name} may be missing from the archive, or incomplete there: "
                 "archiving fails for it but works for other files; take a new base backup"
             )
+            if not (archive_probe.reverse(status.command) or config.restore_command):
+                text += ", or check that file; with a restore_command, the agent checks it itself"
             await self._files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
         else:
             log.warning(
