@@ -119,7 +119,7 @@ def test_a_lost_site_comes_back_without_taking_writes(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize(
-    ("used", "timeline", "term"), [(0, 1, 18), (18, 1, 19), (1, 1, 34), (1, 18, 35)]
+    ("used", "timeline", "term"), [(0, 1, 26), (26, 1, 27), (1, 1, 50), (1, 26, 51)]
 )
 def test_a_promotion_takes_a_term_that_no_site_has_used(
     used: int, timeline: int, term: int

@@ -32,6 +32,8 @@ from pgregent.core.work import do, write
 
 __all__ = ["REMOTE", "plan_demotion", "plan_standby_cluster"]
 
+SKIPPED_TERMS = BURNED_TERMS + 8
+"""Terms that a promoted site leaves to the other one, whose operator may restore its DCS."""
 SETTINGS_KNOWN = 3.0
 """Seconds after its start, or after the last change of the register, in which a leader waits for
 the newest dynamic configuration before it promotes the cluster."""
@@ -128,9 +130,9 @@ def _promoted(state: State, register: Register, vote: Vote, newest: int) -> Regi
     newest = max(vote.position.timeline, vote.newest_history, newest)
     if newest == register.last_term:
         # That timeline is this site's own. Another site may have been promoted from it, unseen.
-        term = newest + 1 + 2 * BURNED_TERMS
+        term = newest + 1 + 2 * SKIPPED_TERMS
     else:
-        term = max(newest + 1 + BURNED_TERMS, register.last_term + 1)
+        term = max(newest + 1 + SKIPPED_TERMS, register.last_term + 1)
     parent = vote.position
     entry = Term(term, state.me, parent.timeline, parent.lsn, why, state.epoch)
     return Register(

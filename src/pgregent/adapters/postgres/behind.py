@@ -41,7 +41,9 @@ LAST_COMMAND_S = 30.0
 """Seconds that restore_command may take for one file while a promotion waits."""
 ATTEMPTS = 3
 """How often a promotion tries an archive that fails."""
-LARGEST_GAP = 40
+STARTING_BATCH = 16
+"""Segments, at most, that a starting server gets before it has replayed them."""
+LARGEST_GAP = 56
 """Missing history files beyond which a promotion still looks: earlier releases did not archive
 those of skipped timelines."""
 
