@@ -276,6 +276,42 @@ async def test_a_slot_is_not_created_again_in_silence(trio: RealTrio) -> None:
     assert await query(trio, "n2", in_file) == []
 
 
+@pytest.mark.postgresql(18)
+@pytest.mark.slow
+async def test_an_accepted_loss_is_reported_for_a_slot_that_waits_for_standbys(
+    trio: RealTrio,
+) -> None:
+    n1, n2 = await with_a_consumers_slot(trio)
+    await n2.start(label("n2"), NOBODY, publisher(trio, "n1"), True, None)
+    await n1.stop(False)
+    await n2.seal(1, NOBODY)
+    await n2.promote(2, "", accepts_loss=True)
+    assert await query(trio, "n2", "SELECT failover FROM pg_replication_slots") == [(True,)]
+    assert await problems(n2) == {SLOT_LOST}
+
+
+@pytest.mark.postgresql(18)
+@pytest.mark.slow
+async def test_a_cascading_standbys_copy_advances(trio: RealTrio) -> None:
+    _, n2 = await with_a_consumers_slot(trio)
+    n3, primary = member(trio, "n3"), publisher(trio, "n1")
+    give(n3, {"wal_level": "logical"})
+    await n2.start(label("n2"), NOBODY, primary, True, None)
+    await n2.keep_slots(("n1", "n3"), fed=("n3",))
+    await n3.clone(trio.upstream("n1"))
+    await n3.slots.logical_copies.install(n3.config, primary)
+    await follow(trio, "n3", "n2")
+    await trio.write("n1")
+    await consume(trio, "n1")
+    before = (await confirmed(trio, "n3"))["cdc"]
+
+    async def advanced() -> bool:
+        await n3.keep_slots(("n1", "n2"), primary=primary)
+        return (await confirmed(trio, "n3"))["cdc"] > before
+
+    await pg.eventually("the copy advances", advanced)
+
+
 @pytest.mark.slow
 async def test_the_next_agent_finishes_a_promotion_for_the_consumers(
     trio: RealTrio, monkeypatch: pytest.MonkeyPatch

@@ -1,7 +1,10 @@
 """The operator makes a member primary that lacks commits, because whoever has them is gone."""
 
+from typing import Any
+
 from pgregent.api.loss import loss
 from pgregent.core.accepted_loss import loss_refusal, missing_members
+from pgregent.core.effects import Promote
 from pgregent.core.events import AcceptLoss
 from tests.stories.story import Story
 
@@ -44,6 +47,9 @@ def test_the_way_out() -> None:
     story.run(20.0)
     assert not story.serves("n2"), "nobody is made primary with a loss unless that is asked for"
     assert ask(story, "n2") == ""
+    heir: Any = story["n2"].agent
+    story.until("the promotion", lambda: isinstance(heir.state.pg, Promote), 8.0)
+    assert heir.state.pg.accepts_loss
     story.primary_is("n2", within=8.0)
     story.acknowledges("n2")
     assert story.checker.given_up, "nothing was lost: the story shows nothing"

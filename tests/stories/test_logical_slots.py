@@ -73,6 +73,7 @@ def test_a_promotion_knows_how_far_the_old_primary_was() -> None:
     heir: Any = story["n2"].agent
     story.until("a promotion", lambda: isinstance(heir.state.pg, Promote), 10.0)
     assert heir.state.pg.sent >= end > story["n2"].disk.end
+    assert not heir.state.pg.accepts_loss
 
 
 def test_a_standby_that_does_not_stream_looks_after_its_slots() -> None:

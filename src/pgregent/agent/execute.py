@@ -149,8 +149,8 @@ class Executor:
                 await server.follow(called or label, standby_names(), source)
             case Seal() | CatchUp() | ReadLog() | CompleteLog():
                 return await self._vote(effect)
-            case Promote(term, standbys, sent):
-                return await server.promote(term, standby_names(), standbys, sent)
+            case Promote(term, standbys, sent, accepts_loss):
+                return await server.promote(term, standby_names(), standbys, sent, accepts_loss)
             case Admit():
                 await server.admit()
             case ApplyRule(rule, checkpoint, every):

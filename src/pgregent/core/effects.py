@@ -100,6 +100,8 @@ class Promote:
     sent: int = field(default=0, compare=False)
     """The furthest LSN that an earlier primary has reported. Logical consumers may have received
     WAL up to there."""
+    accepts_loss: bool = field(default=False, compare=False)
+    """Whether the operator has accepted the loss of commits, which consumers may have received."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -67,6 +67,11 @@ def _may_be_only_copy(register: Register, timeline: int) -> bool:
         # The term is from a register that was lost with the DCS, too old to be in this one, or from
         # before the backup that the cluster was created from.
         return True
+    return loss_accepted_after(register, timeline)
+
+
+def loss_accepted_after(register: Register, timeline: int) -> bool:
+    """Whether the operator has accepted a loss since that timeline began."""
     return any(is_accepted_loss(t) and t.term > timeline for t in register.terms)
 
 

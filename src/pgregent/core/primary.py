@@ -14,6 +14,7 @@ from pgregent.core.durability import (
 )
 from pgregent.core.effects import Admit, ApplyRule, Checkpoint, Promote, ReadLog, Start, Stop
 from pgregent.core.election import cancel, cannot_be_promoted, elect, vote_is_eligible
+from pgregent.core.history import loss_accepted_after
 from pgregent.core.lease import authority_until, has_authority
 from pgregent.core.logical_slots import sent_by_earlier_primaries
 from pgregent.core.proved import disown_if_short
@@ -240,8 +241,10 @@ def _take_office(state: State, register: Register) -> None:
         state.durable = replace(durable, promoting=register.term)
     state.why = f"named as the primary of term {register.term}: promoting"
     standbys = tuple(member.name for member in register.rule.members)
-    sent = sent_by_earlier_primaries(state, postgres.position.timeline)
-    do(state, Promote(register.term, standbys, sent), preempt=isinstance(state.pg, Checkpoint))
+    timeline = postgres.position.timeline
+    sent = sent_by_earlier_primaries(state, timeline)
+    effect = Promote(register.term, standbys, sent, loss_accepted_after(register, timeline))
+    do(state, effect, preempt=isinstance(state.pg, Checkpoint))
 
 
 def _may_be_promoted(state: State, register: Register) -> bool:

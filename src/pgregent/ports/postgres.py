@@ -145,10 +145,15 @@ class PostgresServer(Protocol):
         ...
 
     async def promote(
-        self, term: int, names: str, standbys: tuple[str, ...] = (), sent: int = 0
+        self,
+        term: int,
+        names: str,
+        standbys: tuple[str, ...] = (),
+        sent: int = 0,
+        accepts_loss: bool = False,
     ) -> Promoted:
         """Finish replay and promote to timeline `term`, and create the slots of `standbys`. See
-        core.effects.Promote for `sent`."""
+        core.effects.Promote for the others."""
         ...
 
     async def apply_names(

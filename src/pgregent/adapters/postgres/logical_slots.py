@@ -146,13 +146,14 @@ class LogicalSlots:
         is done. Raises Refused."""
         if (noted := await self._files(slot_files.noted_promotion, config)) is None:
             return
-        self.problems, (timeline, sent) = (), noted
+        self.problems, (timeline, sent, accepts_loss) = (), noted
         try:
             conn = await log_in(config)
             try:
                 if (await sql.observe(conn)).timeline == timeline:
                     forks = await self._files(wal.forks, config.data_dir)
-                    await self._skip_discarded(conn, config, forks[timeline].switch_lsn, sent)
+                    fork = forks[timeline].switch_lsn
+                    await self._skip_discarded(conn, config, fork, sent, accepts_loss)
             finally:
                 await sql.close(conn)
             await self.keep(config, timeout=1.0)
@@ -162,7 +163,7 @@ class LogicalSlots:
         await self._files(remove_file, config.state_dir / slot_files.PROMOTION)
 
     async def _skip_discarded(
-        self, conn: sql.Connection, config: ServerConfig, fork: int, sent: int
+        self, conn: sql.Connection, config: ServerConfig, fork: int, sent: int, accepts_loss: bool
     ) -> None:
         """Leave the LSNs unused that the old primary may have sent to consumers. A consumer that
         has received a discarded commit asks for what follows its LSN, and would miss all commits
@@ -172,7 +173,14 @@ class LogicalSlots:
         ahead = max(0, sent - fork)
         skipped = await slot_queries.skip_wal(conn, fork + 2 * ahead + SEGMENT_SIZE)
         exposed = [name for name, slot in slots.items() if not (slot.failover and config.use_slots)]
-        if ahead and exposed:
+        if accepts_loss and slots:  # Even `failover` slots wait for nobody while no standby runs.
+            text = (
+                f"the operator accepted the loss of the WAL after {format_lsn(fork)}: the "
+                f"consumers of the logical slots {listed(slots)} may have received commits from "
+                "it, and may miss later ones; compare their data with the primary's"
+            )
+            await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
+        elif ahead and exposed:
             also = "" if skipped > sent else ", and may miss later ones"
             text = (
                 f"a failover discarded the WAL from {format_lsn(fork)} to {format_lsn(sent)}: the "

@@ -666,7 +666,12 @@ class LocalServer:
             await asyncio.sleep(POLL)
 
     async def promote(
-        self, term: int, names: str, standbys: tuple[str, ...] = (), sent: int = 0
+        self,
+        term: int,
+        names: str,
+        standbys: tuple[str, ...] = (),
+        sent: int = 0,
+        accepts_loss: bool = False,
     ) -> Promoted:
         """See the port."""
         config = self.config
@@ -679,7 +684,7 @@ class LocalServer:
         has_consumers = await self._files(logical_slots.are_in_use, config)
         if has_consumers:
             sent = max(sent, self._observer.sent)
-            await self._files(slot_files.note_promotion, config, term, sent)
+            await self._files(slot_files.note_promotion, config, term, sent, accepts_loss)
         await self._reconfigure("", names, None, at_once=True, read_only=has_consumers)
         async with self._observer.connection() as conn:
             await self._finish_replay(conn)

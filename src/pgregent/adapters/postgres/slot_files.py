@@ -125,19 +125,20 @@ def track(config: ServerConfig, names: Iterable[str], timeline: int = 0) -> None
         write_file(config.state_dir / TRACKED, json.dumps(found) + "\n")
 
 
-def note_promotion(config: ServerConfig, timeline: int, sent: int) -> None:
-    """Note that this server is promoted to `timeline`, and that consumers may have received WAL up
-    to `sent`. Raises Refused."""
+def note_promotion(config: ServerConfig, timeline: int, sent: int, accepts_loss: bool) -> None:
+    """Note that this server is promoted to `timeline`; see core.effects.Promote for the others.
+    Raises Refused."""
     if (before := noted_promotion(config)) is not None and before[0] == timeline:
         sent = max(sent, before[1])  # An earlier agent's attempt may have known more.
-    write_file(config.state_dir / PROMOTION, json.dumps({"timeline": timeline, "sent": sent}))
+    noted = {"timeline": timeline, "sent": sent, "accepts_loss": accepts_loss}
+    write_file(config.state_dir / PROMOTION, json.dumps(noted))
 
 
-def noted_promotion(config: ServerConfig) -> tuple[int, int] | None:
-    """The timeline and `sent` of a promotion that is not finished."""
+def noted_promotion(config: ServerConfig) -> tuple[int, int, bool] | None:
+    """What `note_promotion` was told of a promotion that is not finished."""
     try:
         found = json.loads((config.state_dir / PROMOTION).read_bytes())
-        return int(found["timeline"]), int(found["sent"])
+        return int(found["timeline"]), int(found["sent"]), bool(found.get("accepts_loss"))
     except (OSError, ValueError, KeyError, TypeError):
         return None
 
