@@ -195,7 +195,7 @@ class Operations:
         """The sites change places, as docs/operations.md describes it."""
         system = self._system
         old, new = system.sites
-        if system.by_archive:  # The shutdown checkpoint never reaches the archive.
+        if system.by_archive:  # Logical slots are copied only from a host.
             system.follow(streaming=True)
             query = "SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming'"
             eventually("the second site streams", lambda: new.sql(system.leader(new), query))

@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from pgregent.cli.edit_config import read_stored
+from pgregent.cli.problems import warnings
 from pgregent.cli.target import Target, ask, cluster_argument, target_options
 from pgregent.core.errors import Refused, Unavailable
 
@@ -26,8 +27,11 @@ def promote_cluster(target: Target, force: bool) -> None:
     Its leader becomes the primary. First demote the other cluster or stop it: what is committed
     there from then on is not here.
     """
-    if ask(target).standby_leader is None:
+    statuses = ask(target)
+    if statuses.standby_leader is None:
         raise Refused(f"{target.scope} is no standby cluster")
+    for line in warnings(statuses):
+        click.echo(line, err=True)
     _confirm(f"Promote {target.scope}, so that it accepts writes?", force)
     _change(target, {})
     _wait(target, "primary")

@@ -16,7 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres import restored, slot_files, slot_queries, sql, wal
+from pgregent.adapters.postgres import incidents, restored, slot_files, slot_queries, sql, wal
 from pgregent.adapters.postgres.copies import Files
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.logical_slots import are_in_use, following, listed, log_in
@@ -24,7 +24,7 @@ from pgregent.adapters.postgres.render import fsync_dir, refusal, write_file
 from pgregent.adapters.postgres.slot_queries import DecodingSlot
 from pgregent.adapters.postgres.wal import SEGMENT_SIZE
 from pgregent.core.errors import Bug, Refused, Unavailable
-from pgregent.core.types import SLOT_MISSING, SLOT_UNPROTECTED, Problem
+from pgregent.core.types import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED, Problem
 from pgregent.ports.postgres import Upstream
 
 MOST_SEGMENTS = 64
@@ -104,7 +104,18 @@ class StandbySlots:
                 "is promoted before the other one is demoted, compare their data with the primary's"
             )
             problems.append(Problem(SLOT_UNPROTECTED, text))
-        return have, bool(lacks), tuple(problems)
+        return have, bool(lacks - unlisted), tuple(problems)
+
+    def report_unlisted(self, config: ServerConfig) -> None:
+        """Once this site no longer follows the other one, report the slots that it did not copy.
+        Blocks."""
+        if config.followed is None and self._unlisted:
+            text = (
+                f"this site was promoted without the logical slots {listed(self._unlisted)}: their "
+                "consumers miss the changes that they had not read; synchronize them anew"
+            )
+            incidents.add(config.state_dir, Problem(SLOT_LOST, text))
+            self._unlisted = frozenset[str]()
 
     async def keep(self, config: ServerConfig, source: Upstream) -> str:
         """Advance the copies to where the slots of the primary `source` are, and drop those that
@@ -114,7 +125,9 @@ class StandbySlots:
             return ""  # A slot may have far to go.
         async with self._one:
             await self._end_turn()
-            if not await self._has_work(config, source):
+            # The other cluster may have slots of which this site's configuration says nothing.
+            asks = config.followed is not None and bool(source.host)
+            if not asks and not await self._has_work(config, source):
                 return ""
             before = await self._files(slot_files.tracked, config)
             if before.timeline and not source.host:
