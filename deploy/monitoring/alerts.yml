@@ -58,6 +58,14 @@ groups:
           summary: "{{ $labels.scope }}: {{ $labels.name }} does not stream"
           runbook: docs/troubleshooting.md#a-standby-does-not-come-back
 
+      - alert: PgregentStandbyStuck
+        expr: pgregent_standby_stuck == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: {{ $labels.name }} gets no more WAL"
+          runbook: docs/troubleshooting.md#a-standby-gets-no-wal
+
       - alert: PgregentStandbyBehind
         expr: >-
           max by (scope) (patroni_xlog_location)

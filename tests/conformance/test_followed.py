@@ -16,7 +16,9 @@ from pgregent.adapters.postgres import (
 )
 from pgregent.adapters.postgres.other_cluster import GONE
 from pgregent.adapters.postgres.server import LocalServer
+from pgregent.core.types import SLOT_LOST, SLOT_MISSING, STANDBY_STUCK
 from tests.conformance import pg
+from tests.conformance.test_copies import give
 from tests.conformance.test_restored import add, archived, forget_wal, rows, run
 from tests.conformance.test_settings import NOBODY, Members, members, upstream
 from tests.conformance.trio import label
@@ -59,6 +61,10 @@ async def has(server: LocalServer, wanted: list[int]) -> None:
         return await rows(server) == wanted
 
     await pg.eventually(f"{server.config.name} has {wanted}", there)
+
+
+async def kinds(server: LocalServer) -> list[str]:
+    return [problem.kind for problem in (await server.observe()).problems]
 
 
 async def needs_a_clone(server: LocalServer) -> None:
@@ -181,6 +187,56 @@ async def test_two_sites_that_wrote_one_timeline(members: Members, same_fork: bo
     await b1.stop(False)
     await start(members, b1)
     await needs_a_clone(b1)
+
+
+@pytest.mark.slow
+async def test_a_site_that_has_replayed_discarded_wal_from_the_archive_says_so(
+    members: Members,
+) -> None:
+    a1, copy = await first_site(members), f"cp {members.root}/archive/%f %p"
+    a2, b1 = await add(members, "a2", ""), await follower(members, "b1", a1, restore=copy)
+    await b1.clone(b1.followed())
+    await members.start_standby(a2, a1)
+    await a2.seal(1, NOBODY)
+    assert b1.config.followed is not None
+    await b1.reconfigure(replace(b1.config, followed=replace(b1.config.followed, host="")))
+    await start(members, b1)
+    await run(a1, "INSERT INTO public.t VALUES (1)")
+    await archive_all(members, a1)
+    await has(b1, [1])
+    assert await kinds(b1) == []
+    await a1.stop(True)
+    await a2.promote(2, NOBODY)
+
+    async def reports() -> bool:
+        return await kinds(b1) == [STANDBY_STUCK]
+
+    await pg.eventually("b1 reports it", reports, timeout=30)
+
+
+async def test_slots_that_a_site_does_not_list_are_reported_before_and_after_its_promotion(
+    members: Members,
+) -> None:
+    a1 = await add(members, "a1", "")
+    give(a1, {"wal_level": "logical"})
+    await members.start_primary(a1)
+    await run(a1, "SELECT pg_create_logical_replication_slot('cdc', 'pgoutput')")
+    b1 = await follower(members, "b1", a1)
+    await b1.clone(b1.followed())
+    await start(members, b1)
+    await b1.keep_slots(())
+    assert await kinds(b1) == [SLOT_MISSING]
+    await b1.reconfigure(replace(b1.config, followed=None))
+    await b1.seal(1, NOBODY)
+    await b1.promote(26, NOBODY)
+    assert await kinds(b1) == [SLOT_LOST]
+
+
+async def test_a_site_keeps_the_logical_slots_of_its_configuration(members: Members) -> None:
+    slots = {"cdc": {"type": "logical", "database": "postgres", "plugin": "pgoutput"}}
+    dcs = {"standby_cluster": {"host": "127.0.0.1"}, "slots": slots}
+    b1 = await members.add("b1", bootstrap={"dcs": dcs})
+    assert b1.config.decoding_slots.keys() == {"cdc"}
 
 
 @pytest.mark.slow

@@ -127,6 +127,11 @@ CASES: dict[str, tuple[dict[str, str], str, set[str]]] = {
         "11m",
         {"SlotUnprotected"},
     ),
+    "a standby is stuck": (
+        of("pgregent_standby_stuck", NEVER, ALWAYS, NEVER),
+        "2m",
+        {"StandbyStuck"},
+    ),
     "all standbys lag": (of("pgregent_failover_lag", ALWAYS, NEVER, NEVER), "2m", {"FailoverLag"}),
     "a standby copies a new slot": (of("pgregent_slot_missing", NEVER, ALWAYS, NEVER), "2m", set()),
     "a disk is nearly full": (

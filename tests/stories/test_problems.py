@@ -2,7 +2,7 @@
 
 from pgregent.core import reasons
 from pgregent.core.publish import record_of
-from pgregent.core.types import ARCHIVE_FAILING, FAILOVER_LAG, Problem
+from pgregent.core.types import ARCHIVE_FAILING, FAILOVER_LAG, STANDBY_STUCK, Problem
 from tests.stories.story import Story
 
 
@@ -36,3 +36,24 @@ def test_nobody_would_take_over_while_all_standbys_lag() -> None:
     story.heal()
     story.until("it is over", lambda: "n2 or n3 would take over" in fate(), 3.0)
     story.silent("problem")
+
+
+def test_a_standby_that_seems_to_stream_but_gets_no_wal_says_so() -> None:
+    story = Story()
+    stuck, healthy = story["n2"].agent, story["n3"].agent
+    assert stuck is not None and healthy is not None
+    seen = stuck.state.postgres
+    story.observes("n2", streaming=True, position=seen.position, replay_lsn=seen.replay_lsn)
+    took = story.until("it is reported", lambda: bool(record_of(stuck.state).problems), 65.0)
+    assert took > 55.0
+    assert [p.kind for p in record_of(stuck.state).problems] == [STANDBY_STUCK]
+    assert not record_of(healthy.state).problems
+    story.observes("n2")
+    story.until("it is over", lambda: not record_of(stuck.state).problems, 3.0)
+
+
+def test_standbys_of_an_idle_primary_are_not_stuck() -> None:
+    story = Story(clients=False)
+    story.run(65.0)
+    for node in story.cluster.nodes.values():
+        assert node.agent is not None and not record_of(node.agent.state).problems

@@ -8,6 +8,7 @@ from pgregent.core.answers import effect_done
 from pgregent.core.durability import make_rule
 from pgregent.core.effects import Clone, Copy, Follow, Rewind, Seal, Start, Stop, WriteRegister
 from pgregent.core.events import Done, Sealed
+from pgregent.core.problems import note_problems, problems
 from pgregent.core.reinitialize import begin_reinitialize
 from pgregent.core.standby import GONE
 from pgregent.core.standby_cluster import REMOTE, plan_demotion, plan_standby_cluster
@@ -178,3 +179,16 @@ def test_a_leader_without_logical_slots_lets_an_equal_member_be_promoted(lacks_s
     plan(state)
     assert state.cas is not None
     assert state.cas.register.primary == (B if lacks_slots else A)
+
+
+@pytest.mark.parametrize("has_host", [True, False])
+def test_a_leader_that_cannot_stream_from_its_host_says_so(has_host: bool) -> None:
+    state = member(led_by(A, 5, 1, "7", ""))
+    state.settings = replace(state.settings, follows_host=has_host)
+    state.postgres = Postgres(PgState.STANDBY, Position(1, 100), restores=True)
+    state.server.upstream = REMOTE
+    for _ in range(3):
+        state.now += 61.0
+        note_problems(state)
+    assert [p.kind for p in problems(state)] == ["standby_stuck"] * has_host
+    assert state.reads_archive is not has_host

@@ -157,6 +157,7 @@ def settings_of(config: AgentConfig, dynamic: Dcs) -> Settings:
         clone_source=config.tags.clonefrom,
         nostream=config.tags.nostream,
         follows=dynamic.standby_cluster.counts,
+        follows_host=bool(dynamic.standby_cluster.host),
         promotes=dynamic.ends_standby_cluster,
         use_pg_rewind=dynamic.postgresql.use_pg_rewind,
         host=address.host,

@@ -31,6 +31,7 @@ PROBLEMS = {
     types.SLOT_LOST: "1 if a logical consumer missed changes, or received discarded ones.",
     types.SLOT_UNPROTECTED: "1 if a logical consumer can receive commits that no standby has.",
     types.FAILOVER_LAG: "1 if all standbys lag by more than maximum_lag_on_failover.",
+    types.STANDBY_STUCK: "1 if this standby gets no more WAL.",
 }
 """The help text of the gauge pgregent_KIND, for each kind of problem."""
 

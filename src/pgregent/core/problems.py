@@ -1,16 +1,22 @@
 """What endangers backups, consumers or a failover at this member, and when that is announced."""
 
 from pgregent.core.state import State
-from pgregent.core.types import FAILOVER_LAG, PgState, Problem
+from pgregent.core.types import FAILOVER_LAG, STANDBY_STUCK, PgState, Problem
 
 LAG_TOLERATED = 1.0
 """Seconds for which all standbys may lag before that counts as a problem."""
+NO_WAL_TOLERATED = 60.0
+"""Seconds for which a standby may get none of the WAL that its upstream has."""
 FORGOTTEN_AFTER = 3600.0
 """Seconds without a problem after which it is announced again if it comes back."""
 
 
 def problems(state: State) -> tuple[Problem, ...]:
     """The problems that the adapters report, and those that the core sees itself."""
+    upstream = state.server.upstream
+    if upstream is not None and state.now - state.server.without_wal_since > NO_WAL_TOLERATED:
+        text = f"no WAL from {upstream.name} for over a minute; PostgreSQL's log says why"
+        return (*state.postgres.problems, Problem(STANDBY_STUCK, text))
     if state.server.lagged_for <= LAG_TOLERATED or not _all_lag(state):
         return state.postgres.problems
     text = (
@@ -22,8 +28,12 @@ def problems(state: State) -> tuple[Problem, ...]:
 
 
 def note_problems(state: State) -> None:
-    """Take in a new observation: time the standbys' lag, and announce new problems."""
-    server = state.server
+    """Take in a new observation: time the lag, and announce new problems."""
+    server, postgres = state.server, state.postgres
+    end = max(postgres.replay_lsn, postgres.position.lsn if postgres.position else 0)
+    waits = end == server.wal_end and _upstream_has_more(state, end)
+    server.without_wal_since = min(server.without_wal_since, state.now) if waits else float("inf")
+    server.wal_end = end
     server.lags_since = min(server.lags_since, state.now) if _all_lag(state) else float("inf")
     server.lagged_for = max(0.0, state.now - server.lags_since)
     known = {p: at for p, at in state.problems_seen.items() if state.now - at < FORGOTTEN_AFTER}
@@ -32,6 +42,20 @@ def note_problems(state: State) -> None:
             state.announce("problem", problem.text)
         known[problem] = state.now
     state.problems_seen = known
+
+
+def _upstream_has_more(state: State, end: int) -> bool:
+    """Whether this is a standby that should be receiving WAL after `end`. A walreceiver can show
+    "streaming" without getting any."""
+    upstream, postgres = state.server.upstream, state.postgres
+    if upstream is None or postgres.state is not PgState.STANDBY or state.reads_archive:
+        return False
+    if state.leads:
+        return state.settings.follows_host and not state.server.streams
+    record = state.heard_lately(upstream.name)
+    if record is None or record.position is None:
+        return False
+    return (record.position.lsn if record.state is PgState.PRIMARY else record.replay_lsn) > end
 
 
 def _all_lag(state: State) -> bool:

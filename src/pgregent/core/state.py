@@ -141,6 +141,10 @@ class ServerLife:
     a standby streaming for a moment at each attempt, even if the primary has removed its WAL."""
     stuck_lsn: int = -1
     """Where the log of a standby that does not stream ended when it last moved."""
+    wal_end: int = 0
+    without_wal_since: float = float("inf")
+    """Where this standby's WAL ended at the last observation, and since when it has got none
+    although its upstream has more."""
     lags_since: float = float("inf")
     lagged_for: float = 0.0
     """Since when, and for how long by the last observation, all standbys of this asynchronous
@@ -364,8 +368,8 @@ class State:
     def reads_archive(self) -> bool:
         """Whether this is a running standby that may never stream, but get its WAL from an
         archive."""
-        by_design = self.settings.nostream or (self.leads and self.postgres.restores)
-        return by_design and self.postgres.state is PgState.STANDBY
+        has_no_host = self.leads and self.postgres.restores and not self.settings.follows_host
+        return (self.settings.nostream or has_no_host) and self.postgres.state is PgState.STANDBY
 
     @property
     def priority(self) -> int:

@@ -260,6 +260,8 @@ SLOT_UNPROTECTED = "slot_unprotected"
 """The consumer of a logical slot can receive commits that no standby has yet."""
 FAILOVER_LAG = "failover_lag"
 """All standbys lag by more than maximum_lag_on_failover, so none would take over."""
+STANDBY_STUCK = "standby_stuck"
+"""This standby gets no more WAL."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -437,6 +439,8 @@ class Settings:
     """Whether this standby gets its WAL from the archive alone."""
     follows: bool = False
     """Whether this is to be a standby cluster: one of its members streams from another cluster."""
+    follows_host: bool = False
+    """Whether a host of that cluster is configured, and not only its archive."""
     promotes: bool = False
     """Whether the operator promotes this standby cluster, so that it gets a primary."""
     use_pg_rewind: bool = True

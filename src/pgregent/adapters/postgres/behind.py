@@ -65,7 +65,6 @@ class Feeder:
         self.archive_lacks = False
         """Whether the archive has long failed to give a segment that the upstream has removed."""
         self._failing_since: float | None = None
-        self._told = ""
 
     async def run(self, source: Upstream) -> None:
         """Get what `source` has removed, whenever recovery waits for it, until `source` has the
@@ -73,7 +72,7 @@ class Feeder:
 
         Do not end this because the standby streams: a walreceiver shows that for a moment, too,
         before it hears that the segment is gone."""
-        needed = True
+        told, needed = "", True
         while needed:
             # The operator may have corrected restore_command meanwhile.
             config = self._config = self.timelines.config = self._observer.config
@@ -85,32 +84,14 @@ class Feeder:
                 needed = config.followed is None or await self._feed_without_upstream()
             except Refused as error:
                 if not config.nostream:  # Else the segment may only not be archived yet.
-                    self._note_failure(source, error)
+                    absent = isinstance(error, restored.NotArchived)
+                    self._failing_since = (absent and self._failing_since) or now()
+                    self.archive_lacks = now() - self._failing_since >= MISSING_AFTER
+                    if str(error) != told:
+                        told = str(error)
+                        text = "%s has removed WAL that this standby needs: %s"
+                        log.warning(text, source.name, told)
             await asyncio.sleep(RETRY_S)
-
-    def _note_failure(self, source: Upstream, error: Refused) -> None:
-        absent = isinstance(error, restored.NotArchived)
-        self._failing_since = (absent and self._failing_since) or now()
-        self.archive_lacks = now() - self._failing_since >= MISSING_AFTER
-        if str(error) != self._told:
-            self._told = str(error)
-            log.warning("%s has removed WAL that this standby needs: %s", source.name, error)
-
-    async def feed_starting(self, source: Upstream, number: int) -> None:
-        """Get the segments from `number` on that `source` has removed, for a server that lets
-        nobody in yet. After a rewind it needs them to become consistent. Raises Unavailable."""
-        config = self._config = self._observer.config
-        try:
-            lineage = await self._files(restored.newest_lineage, config)
-            async with hosts.session(config, source) as upstream:
-                while await _has_removed(upstream, number):
-                    name = lineage.file_of(number)
-                    path = await restored.fetch(config, config.data_dir, name)
-                    await self._files(self._place, path, name, lineage)
-                    self._failing_since, self.archive_lacks = None, False
-                    number += 1
-        except Refused as error:
-            self._note_failure(source, error)
 
     async def _feed_for(self, source: Upstream) -> None:
         """Get the WAL of the lineage of `source` that it no longer has."""
@@ -206,6 +187,27 @@ async def _has_removed(upstream: sql.Connection, number: int) -> bool:
     if hosts.wal_end(await sql.observe(upstream)) <= start:
         return False
     return not await sql.has_wal(upstream, wal.format_lsn(start + 1))
+
+
+async def feed_starting(
+    config: ServerConfig, files: Files, observer: Observer, source: Upstream, first: int
+) -> None:
+    """Get some segments from `first` on that `source` has removed, for a server that lets nobody in
+    yet. They are of its own timeline: files of a newer one would hide that it needs a rewind.
+    Raises Refused, Unavailable."""
+    control = await files(wal.controldata, config.bin_dir, config.data_dir)
+    timeline = max(control.timeline, control.min_recovery_end_timeline)
+    history = (await files(wal.history_files, config.data_dir)).get(timeline, b"")
+    lineage = restored.Lineage(control.system_identifier, timeline, history)
+    async with hosts.session(config, source) as upstream:
+        for number in range(first, first + STARTING_BATCH):
+            if not observer.is_starting() or not await _has_removed(upstream, number):
+                return
+            name = lineage.file_of(number)
+            path = await restored.fetch(config, config.data_dir, name)
+            observer.fed = (number + 1) * SEGMENT_SIZE
+            await files(restored.place, config, path, name, lineage)
+            observer.fed_at = now()
 
 
 async def read_to_end(config: ServerConfig, files: Files, observer: Observer) -> int:

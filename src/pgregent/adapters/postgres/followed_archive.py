@@ -6,7 +6,7 @@ import time
 from pgregent.adapters.postgres import other_cluster, render, restored, wal
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import Position
+from pgregent.core.types import STANDBY_STUCK, Position, Problem
 
 COMMAND_FILE = "standby_cluster.restore_command"
 """This file in the state directory keeps the command for the promotion, which begins when the
@@ -31,6 +31,22 @@ def command(config: ServerConfig) -> str:
         return (config.state_dir / COMMAND_FILE).read_text()
     except OSError:
         return ""
+
+
+def divergence(config: ServerConfig, end: Position) -> tuple[Problem, ...]:
+    """Whether a server that runs restore_command itself has replayed, up to `end`, WAL that a
+    failover discarded. PostgreSQL keeps the new history file, and stays on its timeline for ever.
+    Raises Refused."""
+    timeline, theirs = wal.newest_timeline(config.data_dir)
+    ours = wal.history_files(config.data_dir).get(end.timeline, b"")
+    if timeline <= end.timeline or not (fork := other_cluster.left_at(end, ours, timeline, theirs)):
+        return ()
+    text = (
+        f"this site has replayed WAL past {wal.format_lsn(fork)}, where the archive's timeline "
+        f"{timeline} forks, and gets no further changes: give standby_cluster a host, so that its "
+        "members are rewound"
+    )
+    return (Problem(STANDBY_STUCK, text),)
 
 
 class Timelines:

@@ -95,6 +95,10 @@ class Observer:
         self.forget()
         self._drop()
 
+    def is_starting(self) -> bool:
+        """Whether the server lets no clients in yet."""
+        return postmaster_status(self.config.data_dir, self.postmaster) == "starting"
+
     def forget(self) -> None:
         """Drop what was seen of the server: it has changed, for instance by a promotion."""
         self._seen = None
@@ -121,7 +125,7 @@ class Observer:
     async def answers(self, within: float = BUSY_LIMIT) -> bool:
         """Whether the server answers a fresh connection in time, if only with a refusal. The new
         connection is kept if there was none to keep."""
-        if postmaster_status(self.config.data_dir, self.postmaster) == "starting":
+        if self.is_starting():
             return False
         self._knocked_at = asked_at = now()
         try:
@@ -196,7 +200,7 @@ class Observer:
         if seen is None or self._hangs():
             if self._seen is not None and now() - self._answered_at < SILENT_AFTER:
                 return replace(self._seen, answered_at=self._answered_at, refusal=self.refusal)
-            starting = postmaster_status(self.config.data_dir, self.postmaster) == "starting"
+            starting = self.is_starting()
             state = PgState.STARTING if starting else PgState.UNKNOWN
             end = self.unopened if starting else None
             return Postgres(state, end, answered_at=self._answered_at, refusal=self.refusal)

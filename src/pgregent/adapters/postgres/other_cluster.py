@@ -135,6 +135,8 @@ async def awaited_removed_segment(
     number = awaited.pop()
     if awaited or number is None or postmaster != observer.postmaster:
         return None
+    if not observer.is_starting():
+        return None
     has_it = await _has_next(config, source, Position(0, number * wal.SEGMENT_SIZE))
     return None if has_it else number
 

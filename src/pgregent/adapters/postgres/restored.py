@@ -116,12 +116,6 @@ def _first_segment(config: ServerConfig, data_dir: Path, primary: Primary) -> in
     return start // SEGMENT_SIZE
 
 
-def newest_lineage(config: ServerConfig) -> Lineage:
-    """The lineage along which this member's recovery reads. Raises Refused."""
-    system_id = wal.controldata(config.bin_dir, config.data_dir).system_identifier
-    return Lineage(system_id, *wal.newest_timeline(config.data_dir))
-
-
 def keep_history(config: ServerConfig, data_dir: Path, lineage: Lineage) -> None:
     """Write the history files by which recovery finds the lineage's timeline. Raises Refused."""
     if not wal.is_stub(lineage.history):

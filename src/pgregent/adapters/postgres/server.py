@@ -276,7 +276,8 @@ class LocalServer:
     def _with_slots_and_problems(self, seen: Postgres) -> Postgres:
         seen = self.slots.add_to(self.config, seen)
         past = incidents.current(self.config.state_dir)
-        return replace(seen, problems=(*self._archiving.problems, *seen.problems, *past))
+        present = (*self._archiving.problems, *self._side_work.problems, *seen.problems)
+        return replace(seen, problems=(*present, *past))
 
     def _origin(self) -> Upstream | None:
         """The primary of a standby, even of a cascading one; in a standby cluster, the server that

@@ -7,9 +7,9 @@ import logging
 from pgregent.adapters.postgres import behind, followed_archive, other_cluster, unopened
 from pgregent.adapters.postgres.copies import Files
 from pgregent.adapters.postgres.layout import ServerConfig
-from pgregent.adapters.postgres.observe import Observer
+from pgregent.adapters.postgres.observe import Observer, now
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import PgState, Postgres
+from pgregent.core.types import PgState, Position, Postgres, Problem
 from pgregent.ports.postgres import Upstream
 
 COMPARE_AFTER = 1.0
@@ -38,6 +38,10 @@ class SideWork:
         self._told = ""
         self._found: int | None = None
         """What the last comparison found; see `left_at`."""
+        self._awaited: int | None = None
+        """The removed segment for which a starting server waits, since `_awaited_since`."""
+        self._awaited_since = 0.0
+        self.problems: tuple[Problem, ...] = ()
         self.left_at = 0
         """See core.types.Postgres."""
         self.no_primary = False
@@ -55,8 +59,13 @@ class SideWork:
     def begin(self, config: ServerConfig, seen: Postgres, source: Upstream | None) -> None:
         """Begin what a server that looks like this, and streams from `source`, needs."""
         self._remember_command(config, seen)
-        if source is not None and source.host and seen.state is PgState.STANDBY:
-            self._support_standby(config, source, seen)
+        if source is not None and seen.state is PgState.STANDBY:
+            if source.host:
+                self.problems = ()
+                self._support_standby(config, source, seen)
+            elif seen.position is not None and _has_ended(self._comparing):
+                end = Position(seen.position.timeline, seen.replay_lsn)
+                self._comparing = asyncio.create_task(self._compare_with_archive(config, end))
         if seen.state is PgState.STARTING and seen.position is None:
             self.find_end(config)
             self.check_for_removed_wal(config, source)
@@ -95,9 +104,7 @@ class SideWork:
         try:
             found = await other_cluster.compare(config, self._observer, there, source, self._last)
         except (Refused, Unavailable) as error:
-            if str(error) != self._told:
-                self._told = str(error)
-                log.warning("cannot compare this standby with the other cluster: %s", error)
+            self._warn(f"cannot compare this standby with the other cluster: {error}")
             return
         self._last, self.no_primary = found, found.no_primary
         archive_lacks = self._feeder is not None and self._feeder.archive_lacks
@@ -105,6 +112,11 @@ class SideWork:
             self._note(other_cluster.GONE)
         elif found.left_at is not None:
             self._note(found.left_at)
+
+    async def _compare_with_archive(self, config: ServerConfig, end: Position) -> None:
+        with contextlib.suppress(Refused):
+            self.problems = await asyncio.to_thread(followed_archive.divergence, config, end)
+        await asyncio.sleep(COMPARE_EVERY)
 
     def _note(self, found: int) -> None:
         """Note what a comparison found. A data directory is replaced only if two in succession say
@@ -122,14 +134,28 @@ class SideWork:
 
     async def _support_starting(self, config: ServerConfig, source: Upstream) -> None:
         await asyncio.sleep(COMPARE_AFTER)
-        with contextlib.suppress(Refused, Unavailable):
+        try:
             number = await other_cluster.awaited_removed_segment(config, self._observer, source)
-            gone = number is not None
-            if number is not None and config.restore_command:
-                self._feeder = self._feeder or behind.Feeder(config, self._files, self._observer)
-                await self._feeder.feed_starting(source, number)
-                gone = self._feeder.archive_lacks
-            self._note(other_cluster.GONE if gone else 0)
+        except (Refused, Unavailable):
+            return
+        if number != self._awaited:
+            self._awaited, self._awaited_since = number, now()
+            if self._found == other_cluster.GONE:
+                self.left_at, self._found = 0, None
+        if number is None:
+            return
+        if not config.restore_command or now() - self._awaited_since >= behind.MISSING_AFTER:
+            self._note(other_cluster.GONE)
+        try:
+            if config.restore_command:
+                await behind.feed_starting(config, self._files, self._observer, source, number)
+        except (Refused, Unavailable) as error:
+            self._warn(f"{source.name} has removed WAL that this standby needs: {error}")
+
+    def _warn(self, text: str) -> None:
+        if text != self._told:
+            self._told = text
+            log.warning("%s", text)
 
     def find_end(self, config: ServerConfig) -> None:
         """Find where the log ends, and tell the observer."""
@@ -141,6 +167,7 @@ class SideWork:
         nobody."""
         self.left_at, self._found = 0, None
         self._feeder, self._last = None, other_cluster.Finding()
+        self._awaited, self.problems = None, ()
         if self._comparing is not None:
             self._comparing.cancel()
             self._comparing = None
