@@ -89,9 +89,9 @@ def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -
     system.synchronous, system.was_asynchronous = plan.synchronous, not plan.synchronous
     common = first.dcs
 
-    def wait_for_slot(name: str) -> None:
+    def wait_for_slot(name: str, member: str = "") -> None:
         query = f"SELECT 1 FROM pg_replication_slots WHERE slot_name = '{name}'"
-        eventually(f"the slot {name}", lambda: first.sql(system.primary(), query))
+        eventually(f"the slot {name}", lambda: first.sql(member or system.primary(), query))
 
     first.dcs = {**common, "slots": patronis}
     first.start_patroni("a1")
@@ -108,6 +108,8 @@ def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -
         wait_for_slot(name)
     system.backups.take(first.base / "a1", first.ports["a1"])
     first.start_patroni("a2")
+    for name in patronis:
+        wait_for_slot(name, "a2")  # Patroni restarts a standby to copy a logical slot.
     say("Patroni runs the cluster, and it is backed up")
     system.adopt(["a1", "a2"])
     system.primary()
