@@ -227,6 +227,7 @@ async def test_slots_that_a_site_does_not_list_are_reported_before_and_after_its
     await b1.keep_slots(())
     assert await kinds(b1) == [SLOT_MISSING]
     await b1.reconfigure(replace(b1.config, followed=None))
+    assert await kinds(b1) == [SLOT_MISSING]
     await b1.seal(1, NOBODY)
     await b1.promote(26, NOBODY)
     assert await kinds(b1) == [SLOT_LOST]

@@ -66,7 +66,8 @@ class MemberSlots:
 
     def add_to(self, config: ServerConfig, seen: Postgres) -> Postgres:
         """`seen` with the usable logical slots, and the problems with slots. Blocks."""
-        self.logical_copies.report_unlisted(config)
+        if seen.state is PgState.PRIMARY:
+            self.logical_copies.report_unlisted(config)
         if not seen.streaming:  # The primary may be down, which is no fault of the slots.
             self._failing_since = time.monotonic()
         if seen.state is not PgState.STANDBY:

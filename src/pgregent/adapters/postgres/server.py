@@ -812,6 +812,8 @@ class LocalServer:
     ) -> None:
         """See the port."""
         self._primary = primary
+        if primary is not None and self.config.followed is None:
+            await self._files(self.slots.logical_copies.report_unlisted, self.config)
         of_members = slots.OfMembers(members, fed, relayed)
         await self.slots.keep_for_members(self.config, of_members, self._role[2] is not None)
         if (origin := self._origin()) is None:

@@ -107,9 +107,8 @@ class StandbySlots:
         return have, bool(lacks - unlisted), tuple(problems)
 
     def report_unlisted(self, config: ServerConfig) -> None:
-        """Once this site no longer follows the other one, report the slots that it did not copy.
-        Blocks."""
-        if config.followed is None and self._unlisted:
+        """This site has a primary now: report the slots that it did not copy. Blocks."""
+        if self._unlisted:
             text = (
                 f"this site was promoted without the logical slots {listed(self._unlisted)}: their "
                 "consumers miss the changes that they had not read; synchronize them anew"
@@ -125,9 +124,12 @@ class StandbySlots:
             return ""  # A slot may have far to go.
         async with self._one:
             await self._end_turn()
-            # The other cluster may have slots of which this site's configuration says nothing.
-            asks = config.followed is not None and bool(source.host)
-            if not asks and not await self._has_work(config, source):
+            if not await self._has_work(config, source):
+                if config.followed is not None and source.host:
+                    # The other cluster may have slots of which this site's configuration says
+                    # nothing. It may also admit only the replication role.
+                    with suppress(Refused, Unavailable):
+                        await self._wanted(config, source, frozenset[str]())
                 return ""
             before = await self._files(slot_files.tracked, config)
             if before.timeline and not source.host:
