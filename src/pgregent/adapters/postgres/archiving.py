@@ -198,9 +198,11 @@ class _Passes:
         notes = stored if stored.system_id == status.system_id else Notes(status.system_id)
         if status.timeline and status.mode != "off":
             notes, keep_from = await self._as_primary(config, conn, status, notes)
-        elif status.mode == "on" and config.nostream:
+        elif status.mode == "on" and config.nostream and (not self.upstream or self.upstream.host):
             # The archive has what came from it. In an election, more may come from a member.
-            watermark = self._observer.fed // wal.SEGMENT_SIZE or notes.watermark
+            watermark = notes.watermark or status.lsn // wal.SEGMENT_SIZE
+            if name := self._observer.restored:
+                watermark = wal.segment_number(name) + 1
             notes, keep_from = replace(notes, watermark=watermark, guessed=False), 0
         elif status.mode == "on":
             notes = await self._watermark.learn(config, status, self.upstream, notes)

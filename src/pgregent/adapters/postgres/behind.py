@@ -161,7 +161,7 @@ class Feeder:
     def _place(self, path: Path, name: str, lineage: restored.Lineage) -> None:
         restored.keep_history(self._config, self._config.data_dir, lineage)
         restored.place(self._config, path, name, lineage)
-        self._observer.fed_at = now()
+        self._observer.fed_at, self._observer.restored = now(), name
 
     async def until_replayed(self) -> sql.PgStatus:
         """The standby's status once recovery waits for more WAL. Raises Unavailable, also if replay
@@ -193,14 +193,21 @@ async def feed_starting(
     config: ServerConfig, files: Files, observer: Observer, source: Upstream, first: int
 ) -> None:
     """Get some segments from `first` on that `source` has removed, for a server that lets nobody in
-    yet. They are of its own timeline: files of a newer one would hide that it needs a rewind.
-    Raises Refused, Unavailable."""
+    yet. They are of its own timeline, unless its replay is surely before the fork of a newer one:
+    files of that would hide that it needs a rewind. Raises Refused, Unavailable."""
     control = await files(wal.controldata, config.bin_dir, config.data_dir)
     timeline = max(control.timeline, control.min_recovery_end_timeline)
     history = (await files(wal.history_files, config.data_dir)).get(timeline, b"")
     lineage = restored.Lineage(control.system_identifier, timeline, history)
     async with hosts.session(config, source) as upstream:
-        for number in range(first, first + STARTING_BATCH):
+        newer, end = hosts.timeline(await sql.observe(upstream)), first + STARTING_BATCH
+        theirs = await sql.history(upstream, newer)
+        fork = wal.fork_point(theirs, timeline) or 0
+        if first < fork // SEGMENT_SIZE and control.min_recovery_end_lsn <= fork:
+            lineage = restored.Lineage(control.system_identifier, newer, theirs)
+            await files(restored.keep_history, config, config.data_dir, lineage)
+            end += end == fork // SEGMENT_SIZE  # The next batch could not tell, if it began there.
+        for number in range(first, end):
             if not observer.is_starting() or not await _has_removed(upstream, number):
                 return
             name = lineage.file_of(number)

@@ -43,8 +43,8 @@ def divergence(config: ServerConfig, end: Position) -> tuple[Problem, ...]:
         return ()
     text = (
         f"this site has replayed WAL past {wal.format_lsn(fork)}, where the archive's timeline "
-        f"{timeline} forks, and gets no further changes: give standby_cluster a host, so that its "
-        "members are rewound"
+        f"{timeline} forks, and cannot follow that timeline: give standby_cluster a host, so that "
+        "its members are rewound"
     )
     return (Problem(STANDBY_STUCK, text),)
 

@@ -64,7 +64,9 @@ class Observer:
         self.sent = 0
         """How far the log of the primary that this standby streams from was last heard to go."""
         self.fed = 0
-        """Up to where WAL from an archive has come into pg_wal: bytes."""
+        """Up to where WAL from an archive has come into pg_wal, or is about to: bytes."""
+        self.restored = ""
+        """The last segment that has come from there, and was whole."""
         self.fed_at = float("-inf")
         self._conn: sql.Connection | None = None
         self._in_use: sql.Connection | None = None
@@ -90,7 +92,7 @@ class Observer:
 
     def gone(self) -> None:
         """Note that the server has ended."""
-        self.postmaster, self.refusal, self.unopened = None, "", None
+        self.postmaster, self.refusal, self.unopened, self.restored = None, "", None, ""
         self._answered_at, self._silent_to_new, self.fed = 0.0, False, 0
         self.forget()
         self._drop()

@@ -138,12 +138,12 @@ class SideWork:
             number = await other_cluster.awaited_removed_segment(config, self._observer, source)
         except (Refused, Unavailable):
             return
-        if number != self._awaited:
-            self._awaited, self._awaited_since = number, now()
-            if self._found == other_cluster.GONE:
-                self.left_at, self._found = 0, None
+        if number != self._awaited and self._found == other_cluster.GONE:
+            self.left_at, self._found = 0, None
         if number is None:
             return
+        if number != self._awaited:
+            self._awaited, self._awaited_since = number, now()
         if not config.restore_command or now() - self._awaited_since >= behind.MISSING_AFTER:
             self._note(other_cluster.GONE)
         try:
