@@ -19,6 +19,7 @@ import pytest
 from pgregent.drill.history import acknowledged
 from tests.cluster.faults import HeldSession
 from tests.cluster.processes import command_line, wait_for
+from tests.cluster.production import backup
 from tests.cluster.production.demo import DATA_DIR, Applications, Demo, agent
 from tests.cluster.production.hosts import NEEDS, Host, Hosts, what_is_missing
 from tests.cluster.production.page import DOCS, Block, blocks, other_than_shown
@@ -121,6 +122,20 @@ def test_the_pages(demo: Demo) -> None:
     violations = applications.violations()
     assert not violations, "\n".join(violations[:20])
     assert {block.text.strip() for block in demo.not_run} == {*chain(*ELSEWHERE.values())}
+
+
+@pytest.mark.needs(*NEEDS, "pgbackrest")
+@pytest.mark.timeout(600)
+def test_a_backup_from_before_a_failover_is_restored(demo: Demo) -> None:
+    demo.wait_whole()
+    backup.back_up(demo)
+    backup.insert(demo, 500)
+    old = demo.primary()
+    old.off()
+    demo.wait_another_primary(old)
+    comes_back(demo, old)
+    backup.insert(demo, 500)
+    assert backup.restored_rows(demo) == backup.rows(demo) >= 1000
 
 
 def promises_of_the_hosts(demo: Demo) -> None:

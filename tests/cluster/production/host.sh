@@ -19,6 +19,9 @@ mount -t tmpfs tmpfs usr/lib/systemd/system-generators
 mount --bind local usr/local
 show "$checkout" root/pgregent
 show "$packages" opt/packages
+# A file system that all hosts share.
+mkdir -p ../backup backup
+mount --bind ../backup backup
 
 mount -t proc proc proc
 mount --bind proc/sys proc/sys

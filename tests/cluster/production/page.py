@@ -67,6 +67,16 @@ def blocks(page: Path) -> list[Block]:
     return found
 
 
+def unmarked_blocks(page: Path, *sections: str) -> list[str]:
+    """Return the blocks of these sections, for a page whose text says where each is run."""
+    text = page.read_text()
+    return [
+        textwrap.dedent(match["text"]) + "\n"
+        for match in _BLOCK.finditer(text)
+        if not match["above"] and ["", *_HEADING.findall(text, 0, match.start())][-1] in sections
+    ]
+
+
 def other_than_shown(shown: str, said: str) -> list[str]:
     """Return the lines that a page shows and a command did not say, and, unless the page leaves out
     lines, the other way round. Their order, names and numbers differ from run to run."""

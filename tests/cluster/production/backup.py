@@ -1,0 +1,47 @@
+"""The pgBackRest recipe of docs/backup.md, on the cluster of docs/install.md."""
+
+import re
+import shlex
+
+from tests.cluster.production.demo import Demo
+from tests.cluster.production.hosts import Host
+from tests.cluster.production.page import DOCS, blocks, unmarked_blocks
+
+_PAGE = DOCS / "backup.md"
+
+
+def _as_postgres(host: Host, script: str) -> str:
+    return host.sh(f"su - postgres -c {shlex.quote(f'bash -ec {shlex.quote(script)}')}")
+
+
+def back_up(demo: Demo) -> None:
+    """Set up archiving, and take a backup."""
+    conf, keys, turn_on, backup = unmarked_blocks(_PAGE, "pgBackRest")
+    for host in demo.hosts.values():
+        host.sh("chown postgres: /backup; install -d -o postgres /var/log/pgbackrest")
+        host.write("/etc/pgbackrest.conf", conf)
+        host.write("/tmp/keys", keys.removeprefix("postgresql:\n"))
+        host.sh("sed -i '/^postgresql:/r /tmp/keys' /etc/pgregent/{agent.yml.in,db?.yml}")
+    demo.standby().sh(blocks(DOCS / "install.md")[-1].shell + turn_on)
+    demo.wait_whole()
+    _as_postgres(demo.primary(), backup)
+
+
+def insert(demo: Demo, rows: int) -> None:
+    """Add rows to the table of docs/install.md."""
+    statement = f"INSERT INTO drill SELECT FROM generate_series(1, {rows})"
+    _as_postgres(demo.primary(), f"psql -c '{statement}'")
+
+
+def rows(demo: Demo) -> int:
+    """Return how many rows the primary has in that table."""
+    return int(_as_postgres(demo.primary(), "psql -Atc 'SELECT count(*) FROM drill'"))
+
+
+def restored_rows(demo: Demo) -> int:
+    """Restore the backup beside a standby, and return how many rows that table has there."""
+    restore, look, remove = unmarked_blocks(_PAGE, "Restore and check a pgBackRest backup")
+    _as_postgres(demo.primary(), "pgbackrest --stanza=main check")
+    said = _as_postgres(demo.standby(), restore + look + remove)
+    assert "accepting connections" in said and "last completed transaction" in said, said
+    return int(re.findall(r"(?m)^ +(\d+) \| \d{4}-", said)[-1])
