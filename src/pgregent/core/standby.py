@@ -138,12 +138,25 @@ def _stops_to_rejoin_other_cluster(state: State, register: Register) -> bool:
         state.copied = None  # It streams again: a copy that was made for it grows old.
     if not left_at or state.settings.paused or origin_is_away(state, register):
         return False
+    if _leader_has_diverged_too(state, register, left_at):
+        return False
     how, because = _way_back(state, left_at)
     if how is Rejoin.CLONE and stage is Stage.NONE and not copied(state, register):
         return False
     state.left_at, state.why = left_at, f"{because}: stopping"
     do(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
     return True
+
+
+def _leader_has_diverged_too(state: State, register: Register, left_at: int) -> bool:
+    """The leader is rewound first. Else this member would get the history files of the abandoned
+    timelines from it again, and might need WAL that the leader lacks after its own rewind."""
+    record, own = state.heard_lately(register.primary.name), state.postgres.position
+    if state.leads or left_at == GONE:
+        return False
+    if own is None or record is None or record.position is None:
+        return True
+    return record.position.timeline == own.timeline and record.position.lsn > left_at
 
 
 def _way_back(state: State, left_at: int) -> tuple[Rejoin, str]:
