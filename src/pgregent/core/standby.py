@@ -156,7 +156,9 @@ def _leader_has_diverged_too(state: State, register: Register, left_at: int) -> 
         return False
     if own is None or record is None or record.position is None:
         return True
-    return record.position.timeline == own.timeline and record.position.lsn > left_at
+    # The other cluster goes on neither with this member's timeline nor with this site's last one.
+    ended = record.position.timeline in (own.timeline, register.last_term)
+    return ended and record.position.lsn > left_at
 
 
 def _way_back(state: State, left_at: int) -> tuple[Rejoin, str]:
