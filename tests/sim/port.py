@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 POLL = 0.005
 FRESH_EVERY = 1.0
 SILENT_AFTER = 4.0
-START_TIMEOUT = 300.0
 UNOPENED_AFTER = 1.5
 """Seconds until the agent has found the end of the log of a standby that lets nobody in."""
 COMPARED_AFTER = 2.0
@@ -142,7 +141,7 @@ class Port:
             disk.hole = -1
         disk.standby = standby
         server = node.run_server(deadline)
-        until = self.world.now + START_TIMEOUT
+        until = self.world.now + node.settings.primary_start_timeout
         while not server.answers:
             if not server.alive:
                 yield 5.0

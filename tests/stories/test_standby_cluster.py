@@ -192,3 +192,15 @@ def test_a_leader_that_cannot_stream_from_its_host_says_so(has_host: bool) -> No
         note_problems(state)
     assert [p.kind for p in problems(state)] == ["standby_stuck"] * has_host
     assert state.reads_archive is not has_host
+
+
+@pytest.mark.parametrize(
+    ("leaders", "stops"),
+    [(Position(1, 90), False), (Position(26, 120), False), (Position(2, 120), True)],
+)
+def test_a_leader_that_has_diverged_is_rewound_first(leaders: Position, stops: bool) -> None:
+    state = member(replace(led_by(B, 5, 1, "7", ""), last_term=26))
+    state.postgres = Postgres(PgState.STANDBY, Position(1, 100), left_at=50)
+    hear(state, B)
+    state.peer("b").record = Record(B, 1, PgState.STANDBY, position=leaders, host="b", port=5432)
+    assert plan(state) == [Stop(immediate=False)] * stops
