@@ -134,7 +134,9 @@ async def test_a_file_that_the_archive_refuses_blocks_no_other(
     await promote(n2, 2)
     assert (archive / lacking).exists()
     assert archive_status.is_done(n2.config, there)
-    assert [one.kind for one in (await n2.observe()).problems] == [ARCHIVE_GAP] * (not can_check)
+    found = (await n2.observe()).problems
+    assert {one.kind for one in found} == (set() if can_check else {ARCHIVE_GAP}), found
+    assert can_check or any(there in one.text for one in found)
 
 
 @pytest.mark.slow

@@ -92,7 +92,9 @@ class Archiving:
         a standby cluster the server that this one streams from. `in_lineage`: this standby's WAL is
         known to be a beginning of the upstream's."""
         promoted = self._standby and seen.state is PgState.PRIMARY
-        if promoted or self._observer.postmaster is None:
+        # Passes that know of the promotion go on: new ones would offer its files a second time.
+        unaware = promoted and not (self._passes is not None and self._passes.as_primary)
+        if unaware or self._observer.postmaster is None:
             self.end()  # A standby's pass may be waiting for its dead upstream.
         if self._observer.postmaster is None or seen.state not in _ANSWERING:
             return
@@ -151,6 +153,11 @@ class _Passes:
         """What is wrong with archiving now."""
         inherited = () if self._inherited is None else self._inherited.problems
         return (*self._stuck, *inherited, *([UNKNOWN] if self._guessed else []))
+
+    @property
+    def as_primary(self) -> bool:
+        """Whether a pass has found the server to be a primary."""
+        return self._inherited is not None
 
     async def run(self) -> None:
         """Go on until cancelled, or until archive_mode is seen to be off: only a restart changes
