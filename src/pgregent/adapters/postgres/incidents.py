@@ -3,6 +3,7 @@ day, also across restarts of the agent."""
 
 import json
 import logging
+import threading
 import time
 from pathlib import Path
 
@@ -15,18 +16,22 @@ FILE = "incidents.json"
 REPORTED_FOR = 86400.0
 MOST = 10
 
+_ADDING = threading.Lock()
+"""At a promotion, several threads add incidents."""
+
 log = logging.getLogger("pgregent")
 
 
 def add(state_dir: Path, problem: Problem) -> None:
     """Report `problem` from now on. Only the newest MOST are kept."""
-    others = [entry for entry in _read(state_dir) if entry[0] != problem]
-    entries = [*others, (problem, time.time())][-MOST:]
-    text = json.dumps([{"kind": p.kind, "text": p.text, "at": at} for p, at in entries], indent=1)
-    try:
-        write_file(state_dir / FILE, text + "\n")
-    except Refused as error:
-        log.error("%s (%s)", problem.text, error)
+    with _ADDING:
+        others = [entry for entry in _read(state_dir) if entry[0] != problem]
+        entries = [*others, (problem, time.time())][-MOST:]
+        stored = [{"kind": p.kind, "text": p.text, "at": at} for p, at in entries]
+        try:
+            write_file(state_dir / FILE, json.dumps(stored, indent=1) + "\n")
+        except Refused as error:
+            log.error("%s (%s)", problem.text, error)
 
 
 def current(state_dir: Path) -> tuple[Problem, ...]:

@@ -1,0 +1,15 @@
+"""Damage stays reported."""
+
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+
+from pgregent.adapters.postgres import incidents
+from pgregent.core.types import SLOT_LOST, Problem
+
+
+def test_incidents_that_threads_add_at_once_are_all_kept(tmp_path: Path) -> None:
+    problems = {Problem(SLOT_LOST, f"slot {n}") for n in range(incidents.MOST)}
+    with ThreadPoolExecutor(len(problems)) as pool:
+        list(pool.map(partial(incidents.add, tmp_path), problems))
+    assert set(incidents.current(tmp_path)) == problems
