@@ -465,21 +465,23 @@ def test_restart_is_of_those_where_parameters_wait_for_it(cluster: Cluster) -> N
     name = cluster.standbys()[0]
     assert "There is no member to restart" in cluster.cli("restart", "--pending", "--force").out
     as_the_manual_says(cluster, "pgregent edit-config --pg max_connections=250 --force")
-
-    def waits() -> bool:
-        return all(row.get("Pending restart") == "*" for row in cluster.listed())
-
-    wait_for("all wait for a restart", waits, timeout=30, every=0.5)
     done = cluster.cli("restart", name, "--pending", "--pg-version", "99.0", "--force")
     assert f"{name}: restarted after " in done.out, done.message
     once = started(cluster)
+
+    def waiting() -> set[str]:
+        return {row["Member"] for row in cluster.listed() if row.get("Pending restart") == "*"}
+
+    wait_for("the others wait", lambda: waiting() == once.keys() - {name}, timeout=30, every=0.5)
     as_the_manual_says(cluster, "pgregent restart --pending --force")
     after = started(cluster)
     assert after[name] == once[name]
     assert all(after[n] != before[n] for n in after)
     undo = cluster.cli("edit-config", "-p", "max_connections=null", "--force", "-q")
     assert undo.code == 0, undo.message
-    assert cluster.cli("restart", "--force", timeout=60).code == 0
+    # A lower value takes effect on the standbys only after the primary's restart.
+    assert cluster.cli("restart", "--pending", "--force", timeout=60).code == 0
+    assert "There is no member to restart" in cluster.cli("restart", "--pending", "--force").out
 
 
 def test_reinit_makes_a_standby_anew(cluster: Cluster) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import json
 import logging
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass
@@ -10,7 +11,7 @@ from typing import Any, Protocol, cast
 from pydantic import BaseModel
 
 from pgregent.config.dynamic import Dcs
-from pgregent.config.load import Loaded
+from pgregent.config.load import Loaded, parse_stored
 from pgregent.config.schema import AgentConfig
 from pgregent.config.section import waits_for_restart
 from pgregent.core.errors import Refused, Unavailable
@@ -19,6 +20,8 @@ log = logging.getLogger("pgregent")
 
 PENDING_S = 10.0
 """Seconds between two looks for parameters that wait for a start of PostgreSQL."""
+APPLY_TIMEOUT_S = 20.0
+"""Seconds for which a request waits until this agent has applied the stored configuration."""
 START_TIMEOUT_MIN = 5.0
 """Seconds that a server gets to answer even if primary_start_timeout is shorter: an agent that
 takes over a running server has to ask that server first."""
@@ -64,7 +67,7 @@ class Reload:
     def __init__(self, config: AgentConfig, dynamic: Dcs, server: Server, hooks: Hooks) -> None:
         self.config, self._dynamic = config, dynamic
         self._server, self._hooks = server, hooks
-        self._one_at_a_time = asyncio.Lock()
+        self._one_at_a_time = asyncio.Condition()
         self._look = asyncio.Event()
         self._asked = asyncio.Event()
 
@@ -125,9 +128,23 @@ class Reload:
         for sentence in later:
             log.warning("%s", sentence)
         self.config, self._dynamic = config, dynamic
+        self._one_at_a_time.notify_all()
         await reconfigure()
         self._look.set()
         return later
+
+    async def pending_with(self, stored: Mapping[str, Any]) -> Pending:
+        """The parameters that wait for a restart, once this dynamic configuration is applied.
+        Raises Refused, Unavailable."""
+        text = json.dumps(stored)
+        wanted = (await asyncio.to_thread(parse_stored, text, "the dynamic configuration")).dcs
+        try:
+            async with asyncio.timeout(APPLY_TIMEOUT_S), self._one_at_a_time:
+                await self._one_at_a_time.wait_for(lambda: self._dynamic == wanted)
+        except TimeoutError:
+            raise Refused("it has not applied the dynamic configuration: see its log") from None
+        self._hooks.pending(found := await self._server.pending_restart())
+        return found
 
     async def _look_for_pending(self) -> None:
         while True:
@@ -137,8 +154,6 @@ class Reload:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(PENDING_S):
                     await self._look.wait()
-                # The postmaster and its children take a moment to read their files.
-                await asyncio.sleep(0.5)
 
 
 def _changed(before: AgentConfig, after: AgentConfig) -> set[str]:

@@ -375,7 +375,7 @@ async def _serve(
         actions,
         Operate(state, key, agent.post),
         maintenance=maintenance,
-        signed_config=SignedConfig(key, changes, reload.file),
+        signed_config=SignedConfig(key, changes, reload.file, reload.pending_with),
         signed_schedule=SignedSchedule(node, key, actions, maintenance),
         cluster=Cluster(node, tls),
         wal=WalParts(key, server.read_wal),

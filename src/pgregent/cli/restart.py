@@ -1,7 +1,7 @@
 """`pgregent restart`: PostgreSQL stopped and started again, by its agent."""
 
 import random
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import click
@@ -12,7 +12,17 @@ from pgregent.cli.target import Target, ask_or_fail, target_options
 from pgregent.config.types import duration, version_number
 from pgregent.core.errors import Refused, Unavailable
 
-_TIMEOUT = "300"
+_TIMEOUT = "86400"
+_APPLY_TIMEOUT_S = 30.0
+"""Seconds to wait for an agent that is still applying a changed configuration."""
+_NOT_BELOW_PRIMARY = frozenset(
+    {"max_connections", "max_locks_per_transaction", "max_prepared_transactions"}
+    | {"max_wal_senders", "max_worker_processes"}
+)
+"""A standby can get a lower value of these only after its primary."""
+
+Pending = Mapping[str, Sequence[str]]
+"""The parameters that wait for a restart, with their present and next values."""
 
 
 @click.command("restart")
@@ -44,9 +54,10 @@ def command(
 ) -> None:
     """Restart PostgreSQL on all members, or on each MEMBER, now or at a later time.
 
-    Standbys come first, one after the other. The primary stays the primary. It makes a checkpoint
-    first, its sessions end, and the entry point holds new connections. If PostgreSQL is not back
-    after about 5 s, a standby may take over.
+    Standbys come first, one after the other, but follow the primary where max_connections or a
+    similar limit is lowered. The primary stays the primary. It makes a checkpoint first, its
+    sessions end, and the entry point holds new connections. A standby takes over only if the start
+    fails, or takes longer than primary_start_timeout.
 
     Exit code 1 if a member fails to restart; the members after it are not restarted.
 
@@ -58,8 +69,10 @@ def command(
     statuses = ask_or_fail(target)
     members = chosen_members(target, statuses, names, role)
     told = {name: statuses.by_node.get(name) for name in members}
+    waiting: dict[str, Pending] = {}
     if at is None:
-        members = [n for n in members if _needs_it(told[n], pending, below)]
+        waiting = {name: _pending(target, name, told[name], pending) for name in members}
+        members = [n for n in members if _is_older(told[n], below) and (waiting[n] or not pending)]
     if one:
         members = random.sample(members, min(1, len(members)))
     if not members:
@@ -73,8 +86,13 @@ def command(
         return
     if not force and not click.confirm(f"{target.scope}: restart {', '.join(members)}?"):
         raise SystemExit(1)
+    standbys = members[:-1] if members[-1] == statuses.primary else []
+    later_on = [name for name in standbys if _lowered(waiting[name])]
     for name in members:
-        _restart(target, name, told[name], limit)
+        if name not in later_on or _lowered(waiting[name]) != set(waiting[name]):
+            _restart(target, name, told[name], limit)
+    for name in later_on:
+        _restart(target, name, _after_replay(target, name, members[-1], limit), limit)
 
 
 def _seconds(timeout: str) -> float:
@@ -91,12 +109,56 @@ def _version(text: str) -> int:
         raise Refused(f"--pg-version {text}: expected {error}") from None
 
 
-def _needs_it(status: Mapping[str, Any] | None, pending: bool, below: int | None) -> bool:
-    """Whether the member passes --pending and --pg-version. An unknown value does not pass."""
-    told = status or {}
-    version = told.get("server_version")
-    is_older = below is None or (version is not None and version < below)
-    return is_older and (bool(told.get("pending_restart")) or not pending)
+def _is_older(status: Mapping[str, Any] | None, below: int | None) -> bool:
+    """Whether the member passes --pg-version. An unknown version does not pass."""
+    version = (status or {}).get("server_version")
+    return below is None or (version is not None and version < below)
+
+
+def _pending(target: Target, name: str, status: Mapping[str, Any] | None, needed: bool) -> Pending:
+    """What waits for the member's restart. Its status may be older than the last change of the
+    configuration, so it counts only if the agent cannot be asked, or is of an older release. Raises
+    Refused and Unavailable if the answer is `needed`."""
+    from pgregent.api.signed import SHOW_CONFIG
+    from pgregent.cli.operate import ask_agent
+
+    known: Pending = (status or {}).get("pending_restart") or {}
+    if status is None or status["state"] != "running" or not status["dcs"]["ok"]:
+        return known
+    try:
+        answer = ask_agent(target, name, SHOW_CONFIG, {"pending_restart": True}, _APPLY_TIMEOUT_S)
+    except (Refused, Unavailable):
+        if needed:
+            raise
+        return known
+    return answer.get("pending_restart", known)
+
+
+def _lowered(pending: Pending) -> set[str]:
+    """The parameters of `pending` that can take effect only after the primary's restart."""
+    limits = ((name, *pending[name]) for name in _NOT_BELOW_PRIMARY & set(pending))
+    return {name for name, old, new in limits if new.isdigit() and int(new) < int(old)}
+
+
+def _after_replay(target: Target, name: str, primary: str, limit: float) -> Mapping[str, Any]:
+    """The standby's status once it has replayed the start of the primary, which tells it the
+    primary's new limits."""
+    seen: list[Mapping[str, Any]] = []
+    end: list[int] = []
+
+    def has_replayed(status: Mapping[str, Any]) -> bool:
+        seen[:] = [status]
+        own = next(member for member in status["members"] if member["name"] == name)
+        leader = status["primary"] == primary and status["serving"]
+        if not leader or own["replay_lag"] is None:
+            return status["primary"] != primary
+        high, low = (int(half, 16) for half in own["replay_lsn"].split("/"))
+        replayed = high << 32 | low
+        end[:] = end or [replayed + own["replay_lag"]]
+        return replayed >= end[0]
+
+    follow(target, name, has_replayed, limit)
+    return seen[0]
 
 
 def _restart(target: Target, name: str, before: Mapping[str, Any] | None, limit: float) -> None:

@@ -76,6 +76,8 @@ REFUSED_TO_START = 1
 """The exit code of a postmaster that gave up its start, or whose startup process did."""
 REMEDY_PATIENCE = 1.0
 """Seconds to wait, after a reload, for a server that refused its agent to let the agent in."""
+RELOAD_TIMEOUT = 5.0
+"""Seconds for which the agent waits until the server has read its configuration again."""
 OTHER_PASSWORD_AFTER = 2.0
 """Seconds for which a standby that knows two passwords tries to stream with one of them."""
 WATCHDOG_TIMEOUT = 2
@@ -163,6 +165,8 @@ class LocalServer:
         self._standbys: tuple[str, ...] = ()
         """The same of `standbys`: only a primary has any."""
         self._password_tried_at = float("-inf")
+        self._changed_at = 0.0
+        """When the server was last told to read changed parameters, in seconds since 1970."""
 
     async def _files(self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Do `work` on files in the one thread for it. So an effect that was cancelled cannot write
@@ -352,6 +356,7 @@ class LocalServer:
             # The server runs with its primary's higher values. With its own ones in the file,
             # PostgreSQL shows that these wait for a restart.
             await self._files(conf_files.write_static, self.config)
+            self._changed_at = time.time()
             await guard.signal("HUP")
 
     async def _wait_for_answer(self, guard: Guard, started: Started, config: ServerConfig) -> None:
@@ -481,6 +486,7 @@ class LocalServer:
             write = partial(conf_files.write_role, standbys=self._standbys)
             await self._files(write, self.config, *self._role)
         guard = await self._connect_guard()
+        self._changed_at = time.time()
         await guard.signal("HUP")
         until = time.monotonic() + REMEDY_PATIENCE
         while self._observer.refusal and time.monotonic() < until:
@@ -517,8 +523,13 @@ class LocalServer:
         value in the configuration files. Raises Unavailable."""
         if self._observer.postmaster is None:
             return {}
-        async with self._observer.connection() as conn:
-            return await sql.pending_restart(conn)
+        until = time.monotonic() + RELOAD_TIMEOUT
+        while True:
+            async with self._observer.connection() as conn:
+                if await sql.loaded_at(conn) >= self._changed_at or time.monotonic() > until:
+                    self._changed_at = 0.0
+                    return await sql.pending_restart(conn)
+            await asyncio.sleep(POLL)
 
     # --- a running standby ---------------------------------------------------------------------
 
@@ -734,7 +745,7 @@ class LocalServer:
         """See the port."""
         await self.slots.logical.finish_promotion(self.config)  # An earlier agent may have died.
         await self._reconfigure("", names, None, standbys=standbys)
-        until = time.monotonic() + 5.0
+        until = time.monotonic() + RELOAD_TIMEOUT
         while True:
             conn = await self._log_in(2.0)
             try:
@@ -756,7 +767,7 @@ class LocalServer:
         """See the port."""
         self._open_to_clients = True
         await self._files(conf_files.write_hba, self.config, open_to_clients=True)
-        before, until = await self._loaded_at(), time.monotonic() + 5.0
+        before, until = await self._loaded_at(), time.monotonic() + RELOAD_TIMEOUT
         guard = await self._connect_guard()
         await guard.signal("HUP")
         while await self._loaded_at() == before:  # It may be earlier: a clock can be set back.
