@@ -49,6 +49,7 @@ FAILOVER = "tests/stories/test_failover.py::"
 PAUSE = "tests/stories/test_pause.py::"
 UNOPENED = "tests/stories/test_unopened.py::"
 REINITIALIZE = "tests/stories/test_reinitialize.py::"
+LOSSES = "tests/stories/test_accepted_loss.py::"
 RESTART = "tests/stories/test_restart.py::"
 ASYNCHRONOUS = "tests/stories/test_asynchronous.py::"
 
@@ -1009,5 +1010,32 @@ state.read_at = state.now
         why="Clients wait for its recovery, though a standby could have all commits at once.",
         caught_by=ASYNCHRONOUS + "test_nothing_is_lost_while_the_old_primarys_agent_lives",
         says="n2 or n3 serves",
+    ),
+    Mutant(
+        name="a restored register that marks no loss",
+        file="core/amnesia.py",
+        old="NOBODY, 0, lost_from, why",
+        new="NOBODY, 0, 0, why",
+        why="The old primary is rewound, and with it the only copy of its last commits.",
+        caught_by=LOSSES + "test_commits_given_up_with_the_dcs_are_not_rewound_away",
+        says="S8: ",
+    ),
+    Mutant(
+        name="no start without the primary's address",
+        file="core/standby.py",
+        old="state.now - state.started_at >= OPENING_PATIENCE:",
+        new="False:",
+        why="The only member that is left cannot be made the primary.",
+        caught_by=LOSSES + "test_a_loss_can_be_accepted_though_nobody_knows_the_primarys_address",
+        says="is not running",
+    ),
+    Mutant(
+        name="a usable directory given up before its replacement is in place",
+        file="core/standby.py",
+        old="    if how is Rejoin.CLONE and keeps:\n",
+        new="    if False:\n",
+        why="If the primary is lost just then, two whole copies are left and neither serves.",
+        caught_by=REINITIALIZE + "test_the_old_data_serves_if_the_primary_is_lost_at_the_swap",
+        says="is not running",
     ),
 )

@@ -99,7 +99,7 @@ class Checker:
         elif forgotten is None and old and old.term and new.primary != old.primary:
             self.broken(f"S7: term {new.term} changed hands")
         if old is not None and old.term < new.term and _accepts_a_loss(old, new):
-            self._gives_up(self.nodes[new.primary.name])
+            self.gives_up(self.nodes[new.primary.name])
         elif old is not None and old.electing and old.term < new.term and _may_lack(old):
             self._waived.add(old.term)
             self._forget_lost(self.nodes[new.primary.name])
@@ -129,7 +129,7 @@ class Checker:
         if self.appointed.get(new.term) != new.primary:
             self.broken(f"S7: {new.primary} was given term {new.term} by a restored register")
 
-    def _gives_up(self, node: "Node") -> None:
+    def gives_up(self, node: "Node") -> None:
         """What this member lacks may be lost from now on, and nothing else."""
         self.given_up += self._forget_lost(node)
 

@@ -5,7 +5,7 @@ from typing import Any
 from pgregent.api.loss import loss
 from pgregent.core.accepted_loss import loss_refusal, missing_members
 from pgregent.core.effects import Promote
-from pgregent.core.events import AcceptLoss
+from pgregent.core.events import AcceptLoss, RestoreDcs
 from tests.stories.story import Story
 
 PATIENCE = 8.0
@@ -195,3 +195,51 @@ def test_the_reason_for_giving_up_is_kept_for_the_operator() -> None:
     story.until("n2 gives up", lambda: agent.state.accepted_loss is None, 5.0)
     shown = loss(agent.state)
     assert shown is not None and "n1" in shown["given_up"]
+
+
+def restore_dcs(story: Story, of: str) -> None:
+    """`pgregent dcs restore --accept-loss`."""
+    agent = story[of].agent
+    assert agent is not None and agent.state.register is not None and agent.state.register_lost
+    agent.post(RestoreDcs(agent.state.register.seq))
+
+
+def lose_the_only_copy(story: Story, *standbys: str) -> None:
+    """n1 acknowledges alone while the standbys are off, and is lost."""
+    for name in standbys:
+        story[name].kill()
+    story.until("n1 goes on alone", lambda: story.rule() == "the primary alone", 15.0)
+    story.acknowledges("n1")
+    story["n1"].kill()
+
+
+def test_commits_given_up_with_the_dcs_are_not_rewound_away() -> None:
+    story = Story()
+    lose_the_only_copy(story, "n2", "n3")
+    story.dcs.forget()
+    story.checker.forgotten = story["n2"].store.register  # The newest copy that anybody can show.
+    for name in ("n2", "n3"):
+        story[name].start_agent()
+    story.run(3.0)
+    story.checker.gives_up(story["n2"])
+    restore_dcs(story, "n2")
+    story.until("a standby serves", lambda: story.serves("n2") or story.serves("n3"), 20.0)
+    story.checker.ways.clear()
+    story["n1"].start_agent()
+    story.well()
+    assert "clone" in story.checker.ways
+
+
+def test_a_loss_can_be_accepted_though_nobody_knows_the_primarys_address() -> None:
+    story = Story(nodes=2)
+    lose_the_only_copy(story, "n2")
+    story["n2"].start_agent()
+    story.run(1.0)
+    story["n2"].kill()
+    story.dcs.forget()
+    story["n2"].start_agent()
+    story.run(1.0)
+    restore_dcs(story, "n2")
+    story.run(PATIENCE)
+    assert ask(story, "n2") == ""
+    story.primary_is("n2", within=8.0)

@@ -16,6 +16,7 @@ from tests.sim.fake_link import Link
 from tests.sim.fake_postgres import Server
 from tests.sim.port import Port
 from tests.sim.world import Work
+from tests.stories import test_accepted_loss as accepted_loss
 from tests.stories.story import Story
 
 
@@ -197,3 +198,19 @@ def test_a_copy_that_fails_ends_it(monkeypatch: pytest.MonkeyPatch) -> None:
     assert agent is not None and restart_refusal(agent.state) == ""
     story.well()
     assert story["n2"].store.incarnation == before
+
+
+@pytest.mark.parametrize("agent_dies", [False, True])
+def test_the_old_data_serves_if_the_primary_is_lost_at_the_swap(agent_dies: bool) -> None:
+    story = Story(nodes=2, minimum_k=1)
+    n2, before = story["n2"], story["n2"].store.incarnation
+    assert ask(story, "n2") == ""
+    story.until("the swap begins", lambda: n2.store.incarnation != before, 15.0)
+    story["n1"].kill()
+    if agent_dies:
+        n2.kill_agent()
+        n2.start_agent()
+    story.run(accepted_loss.PATIENCE)
+    assert accepted_loss.ask(story, "n2") == ""
+    story.primary_is("n2", within=10.0)
+    assert not story.checker.given_up

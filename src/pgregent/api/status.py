@@ -69,6 +69,7 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "paused": state.settings.paused,
         "restarting": state.restarting is not Restarting.NO,
         "reinitializing": state.reinitializing or isinstance(state.pg, Clone),
+        "clone_failure": state.clone_failure,
         "reads_archive": state.reads_archive,
         "started_at": started_at(state),
         "state": node.pg_state,

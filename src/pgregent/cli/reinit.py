@@ -63,6 +63,8 @@ def _reinitialize(
             if not status["reinitializing"]:
                 raise Unavailable(f"member {name}", f"it was not rebuilt: {own_why(status)}")
             return not wait
+        if failure := status.get("clone_failure"):
+            raise Unavailable(f"member {name}", f"it was not rebuilt: {failure}")
         nonlocal source
         if status.get("reads_archive"):
             source = "reads the archive"

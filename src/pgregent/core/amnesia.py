@@ -51,7 +51,11 @@ def restore_by_operator(state: State, seq: int) -> None:
         return
     why = "the DCS was emptied or restored: the operator had this copy written again"
     newest = max([register.term, *(t.term for t in register.terms)])
-    burned = Term(newest + BURNED_TERMS, NOBODY, 0, 0, why, state.epoch)
+    # A primary that is missing may have acknowledged commits alone: its log must not be rewound.
+    primary, end = state.heard_lately(register.primary.name), state.postgres.position
+    is_there = state.is_primary or (primary is not None and primary.incarnation == register.primary)
+    lost_from = 0 if is_there else end.lsn if end is not None else 1
+    burned = Term(newest + BURNED_TERMS, NOBODY, 0, lost_from, why, state.epoch)
     _write(state, replace(register, terms=(*register.terms, burned)), why)
 
 

@@ -125,7 +125,7 @@ def _conclude(
             state.durable = replace(state.durable, stage=Stage.REWOUND, rewound=term)
             state.needs_rewind = state.start_failures = 0
         case Clone():
-            state.durable = replace(state.durable, stage=Stage.NONE)
+            state.durable = replace(state.durable, stage=Stage.NONE, promoted=0)
             state.needs_rewind, state.clone_unproven, state.copied = 0, True, None
             state.copies_primary = False
         case Checkpoint():
@@ -222,7 +222,9 @@ def effect_failed(state: State, answer: Failed) -> None:
         # Its log may have become longer than its vote says: it has to vote again.
         state.server.vote = None
     if isinstance(answer.effect, Clone):
-        state.copies_primary, state.copied = True, None
+        # If the old directory is usable, a start shows again what it needs.
+        state.copies_primary, state.copied, state.needs_rewind = True, None, 0
+        state.clone_failure = answer.reason if state.durable.stage is Stage.NONE else ""
     if isinstance(answer.effect, Rewind):
         # A rewind that failed leaves a directory that cannot be used.
         state.durable = replace(state.durable, stage=Stage.CLONE)

@@ -54,6 +54,8 @@ STUCK_RESTART = 5.0
 STUCK_LIMIT = 60.0
 """Seconds without streaming and without progress after which a standby is started again, once in a
 term, and after which it has the primary copied."""
+ONLY_COPY = "its log may be the only copy of commits whose loss the operator accepted"
+LACKS_WAL = "its upstream lacks the WAL that it needs"
 GONE = -1
 """See core.types.Postgres.left_at."""
 EARLIER_LIFE = (
@@ -164,7 +166,7 @@ def _leader_has_diverged_too(state: State, register: Register, left_at: int) -> 
 def _way_back(state: State, left_at: int) -> tuple[Rejoin, str]:
     """What a standby cluster's member needs that cannot follow (see Postgres.left_at), and why."""
     if left_at == GONE:
-        return Rejoin.CLONE, "its upstream lacks the WAL that it needs"
+        return Rejoin.CLONE, LACKS_WAL
     how = Rejoin.REWIND if state.settings.use_pg_rewind else Rejoin.CLONE
     return how, "its log is not a beginning of the other cluster's"
 
@@ -296,6 +298,9 @@ def _may_follow_primary(state: State, register: Register) -> bool:
     if register.primary.name == state.me.name:
         state.why = EARLIER_LIFE
         return False
+    if state.peer(register.primary.name).record is None:
+        state.why = f"waiting to learn the address of {register.primary.name}"
+        return False
     needed = rejoin(register, position)
     if needed is Rejoin.FOLLOW:
         return True
@@ -305,7 +310,8 @@ def _may_follow_primary(state: State, register: Register) -> bool:
     elif state.heard_lately(register.primary.name) is None:
         state.why += f"; {register.primary.name}'s agent is not heard here"
     elif fork_is_final(register) and primary_serves(state, register):
-        state.needs_rewind, state.needs_clone = register.term, needed is Rejoin.CLONE
+        state.needs_rewind = register.term
+        state.needs_clone = ONLY_COPY if needed is Rejoin.CLONE else ""
         do(state, Stop(immediate=False))
     return False
 
@@ -340,7 +346,7 @@ def _clone_if_stuck(state: State, register: Register) -> None:
     elif waited > STUCK_LIMIT and can_be_spared(state, register):
         state.why = f"{state.why}, in vain: copying {register.primary.name}'s data directory"
         if copied(state, register):
-            state.durable = replace(state.durable, stage=Stage.CLONE)
+            state.needs_rewind, state.needs_clone = register.term, LACKS_WAL
             do(state, Stop(immediate=False))
 
 
@@ -364,6 +370,8 @@ def _start(state: State, register: Register) -> None:
     reached = max(state.postgres.disk_timeline, state.postgres.newest_history)
     if state.left_at and stage is Stage.NONE and origin_is_away(state, register):
         state.left_at = 0  # It serves with the data that it has, and can lead or be promoted.
+    if stage is Stage.NONE and state.told_lately(register.primary.name) is None:
+        state.needs_rewind = 0  # The same without a primary: the operator may accept a loss here.
     if stage is Stage.NONE and not examine(state, reached):
         state.why = f"looking what it has received from {relay}"
     elif (needed := _new_data_needed(state, register)) is not None:
@@ -385,18 +393,20 @@ def _start(state: State, register: Register) -> None:
 
 
 def _waits_for_primary(state: State, register: Register) -> bool:
-    """Whether the stopped server cannot be made a standby of the primary yet."""
+    """Whether the stopped server cannot be made a standby of the primary yet. If that may last, it
+    is started without an upstream: the operator can accept a loss only where PostgreSQL runs."""
     name = register.primary.name
     opens = state.now - state.register_seen_at < OPENING_PATIENCE
     if name == state.me.name:
         state.why = EARLIER_LIFE
         if state.durable.stage is Stage.NONE:
-            # The operator can accept a loss only on a member whose PostgreSQL runs.
             do(state, Start(register.term, None, None))
     elif opens and not primary_serves(state, register):
         state.why = f"starting PostgreSQL only once {name} serves"
     elif state.peer(name).record is None:
         state.why = f"waiting to learn the address of {name}"
+        if state.durable.stage is Stage.NONE and state.now - state.started_at >= OPENING_PATIENCE:
+            do(state, Start(register.term, None, None))
     else:
         return False
     return True
@@ -415,8 +425,7 @@ def _new_data_needed(state: State, register: Register) -> tuple[Rejoin, str] | N
     if stage is Stage.REWOUND:
         return None
     if diverged and state.needs_clone:
-        why = "its log may be the only copy of commits whose loss the operator accepted"
-        return Rejoin.CLONE, why
+        return Rejoin.CLONE, state.needs_clone
     if diverged:
         how = Rejoin.REWIND if state.settings.use_pg_rewind else Rejoin.CLONE
         return how, "its log has diverged"
@@ -448,10 +457,14 @@ def _make_anew(state: State, register: Register, how: Rejoin, because: str) -> N
         stage, of = Stage.CLONE, copy_source(state, register)
         effect = Clone(source, term, of, state.copies_leader)
     state.durable = remake(before, stage)
+    if how is Rejoin.CLONE and keeps:
+        # One rename puts a complete copy in the place of a usable directory. Whichever of the two
+        # is there after a failure can be started, and may be all that is left of the cluster.
+        state.durable = replace(state.durable, stage=Stage.NONE, promoted=before.promoted)
     if not do(state, effect):
         state.durable = before
         return
-    state.reinitializing, state.left_at = False, 0
+    state.reinitializing, state.left_at, state.clone_failure = False, 0, ""
     state.why = f"{because}: {how.value} from {of.name}"
     state.announce("rejoin", state.why, how=how.value)
 

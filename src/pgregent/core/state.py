@@ -227,7 +227,7 @@ class State:
     copies_primary: bool = False
     """Copying another standby has failed: the next copy is the primary's."""
     needs_rewind: int = 0
-    """The term that the log was seen to have diverged from; 0: none."""
+    """The term whose primary this member was seen to be unable to follow; 0: none."""
     left_at: int = 0
     """See Postgres: what a standby cluster's member was last seen to lack, once its server is
     stopped."""
@@ -235,9 +235,10 @@ class State:
     """When the PostgreSQL of a standby cluster's leader was last known to run."""
     demoting: bool = False
     """Whether this primary is shutting down to become the leader of a standby cluster."""
-    needs_clone: bool = False
-    """Whether a log that diverged has to be set aside by a clone, not rewound: it may have the only
-    copy of commits whose loss was accepted."""
+    needs_clone: str = ""
+    """With `needs_rewind`: why it takes a clone, not a rewind; empty if a rewind will do."""
+    clone_failure: str = ""
+    """Why the last clone failed and left the old data directory in use; empty if it did not."""
     start_failures: int = 0
     """Starts that failed, or whose server died soon, since it last streamed or served."""
     start_complaint: str = ""
