@@ -44,6 +44,7 @@ from pgregent.core.events import (
     Done,
     Event,
     Failed,
+    MemberPut,
     Observed,
     PeerClosed,
     PeerHeard,
@@ -82,7 +83,7 @@ class SimAgent:
         self._barrier: Task | None = None
         self._copy: Task | None = None
         self._put: Task | None = None
-        self._to_put: Record | None = None
+        self._to_put: PutMember | None = None
         self._published: Record | None = None
         self._reading = False
         self._read_again = False
@@ -217,8 +218,8 @@ class SimAgent:
         match effect:
             case Publish(record):
                 self.node.cluster_.channel.publish(record)
-            case PutMember(record):
-                self._to_put = record
+            case PutMember(_, if_absent):
+                self._to_put = self._to_put if if_absent and self._to_put else effect
                 if self._put is None or self._put.cancelled:
                     self._put = self._spawn(self._put_newest(), lambda r, e: None)
             case RemoveMember(name):
@@ -239,9 +240,10 @@ class SimAgent:
         self.post(Done(effect) if error is None else Failed(effect, str(error)))
 
     def _put_newest(self) -> Work:
-        while (record := self._to_put) is not None:
-            self._to_put = None
-            yield from self.node.cluster_.dcs.put(self.node.name, record)
+        while (effect := self._to_put) is not None:
+            self._to_put, dcs = None, self.node.cluster_.dcs
+            failure = yield from dcs.put(self.node.name, effect.record, effect.if_absent)
+            self.post(MemberPut(failure))
 
     def _spawn(self, work: Work, done: Callable[[Any, Exception | None], None]) -> Task:
         return Task(self.world, self.proc, work, done)

@@ -27,6 +27,9 @@ class FakeDcs:
         self.register: Register | None = None
         self.members: dict[str, Record] = {}
         self.away = False
+        self.full = False
+        """It answers reads, and refuses all writes."""
+        self.puts = 0
         self.in_flight = 0
         self.slow: dict[str, float] = {}
         """Seconds that each way takes at most for this member, beyond what it always does."""
@@ -70,6 +73,8 @@ class FakeDcs:
             self.world.hit("a CAS fails")
             yield self.world.between(0.0, TIMEOUT)
             raise Unavailable("dcs", "refused")
+        if self.full:
+            return None
         if member in self.misled:
             # As agent/loop.py: it has no version of what another cluster wrote.
             return False
@@ -133,11 +138,17 @@ class FakeDcs:
         self.register, self.members = shown, {}
         self.tell()
 
-    def put(self, member: str, record: Record) -> Work:
+    def put(self, member: str, record: Record, if_absent: bool = False) -> Work:
+        """Returns why it failed, or that it may have; empty if it did not."""
         yield self.world.between(0.0005, 0.01)
-        if self._reachable(member) and member not in self.misled:
+        if self.full or not self._reachable(member):
+            yield 0.0 if self.full else self.world.between(0.0, TIMEOUT)
+            return "database space exceeded" if self.full else "no reply"
+        if member not in self.misled and not (if_absent and member in self.members):
             self.members[member] = record
+            self.puts += 1
             self.tell()
+        return "" if self.world.net.open("dcs", "dcs", member) else "no reply"
 
     def remove(self, member: str, name: str) -> Work:
         yield self.world.between(0.0005, 0.01)

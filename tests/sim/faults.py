@@ -369,6 +369,14 @@ def dcs_away(chaos: Chaos) -> bool:
     return True
 
 
+@fault("DCS full")
+def dcs_full(chaos: Chaos) -> bool:
+    chaos.world.say("*", "the DCS refuses writes")
+    chaos.cluster.dcs.full = True
+    chaos.later(lambda: setattr(chaos.cluster.dcs, "full", False))
+    return True
+
+
 @fault("DCS slow")
 def dcs_slow(chaos: Chaos) -> bool:
     """For all, or for one member."""

@@ -27,7 +27,7 @@ FAULTS: tuple[str, ...] = (*faults.FAULTS, *sites.FAULTS, *COUNTED)
 
 _CRASHES = ("kill server", "kill node", "kill two nodes", "double strike")
 _ALARMS = ("mute agent", "freeze agent", "kill agent", "stop postmaster")
-_DCS = ("DCS away", "DCS slow", "cut the DCS", "DCS emptied", "DCS set back")
+_DCS = ("DCS away", "DCS full", "DCS slow", "cut the DCS", "DCS emptied", "DCS set back")
 
 LOSSES = "accepted losses"
 """The theme of an operator who waits until everybody who is missing is surely stopped."""
@@ -104,6 +104,7 @@ SINGLE = (
     "mute agent",
     "cut replication",
     "DCS away",
+    "DCS full",
     "DCS slow",
     "slow disk",
     "names changed by hand",

@@ -1,7 +1,10 @@
-"""Two members beat fast in the DCS only while one may not hear the other."""
+"""What members write to the DCS: nothing while idle, and beats only while one is not heard."""
 
 import pytest
 
+from pgregent.core.events import Switchover
+from pgregent.core.publish import record_of
+from pgregent.core.reasons import successors
 from tests.stories.story import Story
 
 
@@ -36,3 +39,42 @@ def test_a_short_stall_of_postgresql_begins_no_election(seed: int) -> None:
     server.hung = False
     story.well()
     story.silent("election")
+
+
+@pytest.mark.parametrize(("nodes", "synchronous"), [(2, True), (3, False), (5, True)])
+def test_an_idle_cluster_writes_nothing(nodes: int, synchronous: bool) -> None:
+    story = Story(nodes, clients=False, synchronous=synchronous)
+    story.run(10.0)
+    before = story.dcs.puts
+    story.run(20.0)
+    assert story.dcs.puts == before
+
+
+def test_a_member_that_is_down_causes_no_writes_and_is_noticed_behind_a_firewall() -> None:
+    story = Story(2, clients=False)
+    story["n2"].kill()
+    story.run(25.0)
+    before = story.dcs.puts
+    story.run(15.0)
+    assert story.dcs.puts == before
+    story.isolate("n1", "peers")
+    story["n2"].start_agent()
+    story.run(15.0)
+    assert beats_in(story, 11) >= 3
+    story.silent("election")
+
+
+@pytest.mark.parametrize("noticed", [True, False])
+def test_a_dcs_that_refuses_writes_counts_as_down(noticed: bool) -> None:
+    story = Story(clients=False)
+    agent, starts = story["n1"].agent, story["n1"].starts
+    assert agent is not None
+    story.dcs.full = True
+    story.run(6.0 if noticed else 0.0)
+    agent.post(Switchover(1))
+    story.run(8.0)
+    assert "database space exceeded" in agent.state.switchover_failure
+    assert story["n1"].starts == starts and story.serves("n1")
+    assert not successors(agent.state, record_of(agent.state), frozenset())
+    story.dcs.full = False
+    story.until("the DCS counts again", lambda: agent.state.dcs_ok, 1.5)

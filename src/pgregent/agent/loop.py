@@ -29,6 +29,7 @@ from pgregent.core.events import (
     CasAnswer,
     DcsFailed,
     Event,
+    MemberPut,
     Observed,
     PeerClosed,
     PeerHeard,
@@ -94,7 +95,7 @@ class Agent:
         self._tasks: list[asyncio.Task[None]] = []
         self._cas_tasks: set[asyncio.Task[None]] = set()
         self._put: asyncio.Task[None] | None = None
-        self._to_put: Record | None = None
+        self._to_put: PutMember | None = None
         self._addresses: dict[str, tuple[str, int]] = {}
         self._known: Mapping[str, tuple[str, int]] = {}
         self._claims = Claims(state)
@@ -202,8 +203,8 @@ class Agent:
                 executor.deadline(at)
             case Publish(record):
                 self._publish(record)
-            case PutMember(record):
-                self._put_member(record)
+            case PutMember():
+                self._put_member(effect)
             case RemoveMember(name):
                 task = asyncio.create_task(self._remove_member(name))
                 self._cas_tasks.add(task)
@@ -237,16 +238,24 @@ class Agent:
 
     # --- the DCS -------------------------------------------------------------------------------
 
-    def _put_member(self, record: Record) -> None:
-        self._to_put = record
+    def _put_member(self, effect: PutMember) -> None:
+        if self._to_put is None or not effect.if_absent:
+            self._to_put = effect
         if self._put is None or self._put.done():
             self._put = asyncio.create_task(self._put_newest())
 
     async def _put_newest(self) -> None:
-        while (record := self._to_put) is not None:
-            self._to_put = None
-            with contextlib.suppress(Unavailable):
-                await self._dcs.put(self._keys.member(record.incarnation.name), encode(record))
+        while (effect := self._to_put) is not None:
+            self._to_put, failure = None, ""
+            key, value = self._keys.member(effect.record.incarnation.name), encode(effect.record)
+            try:
+                if not effect.if_absent:
+                    await self._dcs.put(key, value)
+                elif isinstance(result := await self._dcs.cas(key, 0, value), CasUnknown):
+                    failure = result.reason
+            except Unavailable as error:
+                failure = error.reason
+            self.post(MemberPut(failure))
 
     async def _remove_member(self, name: str) -> None:
         with contextlib.suppress(Unavailable):

@@ -39,8 +39,8 @@ WORD_HOLDS = 30.0
 HEARD_WITHIN = 2.0
 """Seconds since its last word within which a member counts as one that answers."""
 SIGN_OF_LIFE = 6.0
-"""Seconds that a silent member counts as running after its last sign of life: a living one writes
-to the DCS every 5 s."""
+"""Seconds that a silent member counts as running after its last sign of life: a living one that
+is not heard writes to the DCS every 5 s."""
 
 
 @dataclass(frozen=True, slots=True)

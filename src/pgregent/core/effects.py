@@ -208,9 +208,12 @@ class Publish:
 
 @dataclass(frozen=True, slots=True)
 class PutMember:
-    """Put the record in the DCS as this member's key."""
+    """Put the record in the DCS as this member's key. Answer: MemberPut."""
 
     record: Record
+    if_absent: bool = False
+    """Leave a key that is there as it is. That shows whether the DCS takes writes, and adds nothing
+    to its history."""
 
 
 @dataclass(frozen=True, slots=True)

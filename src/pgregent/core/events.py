@@ -28,6 +28,13 @@ class DcsFailed:
 
 
 @dataclass(frozen=True, slots=True)
+class MemberPut:
+    """How a PutMember ended: `failure` is empty if the DCS took it."""
+
+    failure: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class CasAnswer:
     """How a WriteRegister ended. `done`: True: stored; False: not stored; None: unknown, and the
     write may still take effect."""
@@ -201,6 +208,7 @@ Event = (
     Tick
     | RegisterRead
     | DcsFailed
+    | MemberPut
     | CasAnswer
     | PeerHeard
     | PeerClosed

@@ -1,4 +1,6 @@
-"""What this member tells the others."""
+"""What this member tells the others: over the channel, and through its key in the DCS."""
+
+from dataclasses import replace
 
 from pgregent.core.agent_restart import awaited_term
 from pgregent.core.effects import Publish, PutMember
@@ -8,6 +10,9 @@ from pgregent.core.state import State
 from pgregent.core.types import NOBODY, PgState, Position, Record, Register
 
 PUT_EVERY = 5.0
+"""Seconds between writes of this member's key. It is changed only if it is outdated, or if another
+member may not hear this one: etcd keeps every version until somebody compacts it."""
+PUT_AGAIN_AFTER = 1.0
 PUT_EVERY_DECISIVE = 0.3
 """Seconds between beats in the DCS while another member may not hear this one, if less than a
 majority of the nodes can elect. Such members need a second sign that the primary is gone, which is
@@ -133,10 +138,16 @@ def publish(state: State) -> None:
     if len(state.sent_at) > KEEP_BEATS:
         del state.sent_at[next(iter(state.sent_at))]
     state.out.append(Publish(record))
+    _put(state, record, last)
+
+
+def _put(state: State, record: Record, last: Record | None) -> None:
+    """Write this member's key, if that is due. `last` is the record before this one."""
+    unheard = _may_be_unheard(state)
     # Members of 16854a1 and earlier go by the beat in the DCS even while they hear the primary.
-    doubted = state.is_primary and (not serves or record.answered_ago > DOUBTED_AFTER)
-    decisive = _beat_decides(state.register) and (doubted or _may_be_unheard(state))
-    every = PUT_EVERY_DECISIVE if decisive else PUT_EVERY
+    doubted = state.is_primary and (not record.serving or record.answered_ago > DOUBTED_AFTER)
+    decisive = _beat_decides(state.register) and (doubted or unheard)
+    every = PUT_EVERY_DECISIVE if decisive else PUT_AGAIN_AFTER if state.put_failure else PUT_EVERY
     suspicious = state.suspicion is not None
     if suspicious and state.now - state.suspected_at >= WORD_PUT_AFTER:
         every = min(every, PUT_EVERY_SUSPICIOUS)
@@ -157,7 +168,20 @@ def publish(state: State) -> None:
         return
     if late_vote or announces or state.now - state.put_at >= every:
         state.put_at, state.put_vote = state.now, record.vote
-        state.out.append(PutMember(record))
+        needed = late_vote or announces or unheard or every < PUT_EVERY
+        state.out.append(PutMember(record, not needed and _says_the_same(state.stored, record)))
+
+
+def _says_the_same(stored: Record | None, record: Record) -> bool:
+    """Whether the records differ only in what nobody takes from the DCS."""
+    return stored is not None and record == replace(
+        stored,
+        beat=record.beat,
+        heard=record.heard,
+        answered_ago=record.answered_ago,
+        why=record.why,
+        problems=record.problems,
+    )
 
 
 def _beat_decides(register: Register | None) -> bool:

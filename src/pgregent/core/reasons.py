@@ -31,7 +31,7 @@ def successors(state: State, own: Record, without: frozenset[str]) -> list[str]:
     }
     if not can_elect(register, frozenset(alive)) or _all_lag(state, own, register):
         return []
-    return sorted(m.name for m, r in alive.items() if r.eligible)
+    return sorted(m.name for m, r in alive.items() if r.eligible and r.dcs_ok)
 
 
 def _all_lag(state: State, own: Record, register: Register) -> bool:
@@ -62,7 +62,7 @@ def succession(state: State, own: Record) -> str:
     need += ", ".join(m.name for m in register.rule.members)
     return (
         f"nobody could take over from {register.primary.name}: that takes {need} "
-        "(eligible, running)"
+        "(eligible, running, with the DCS)"
     )
 
 

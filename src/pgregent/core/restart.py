@@ -42,7 +42,7 @@ def begin_restart(state: State, why: str) -> None:
         state.announce("refused", f"restart: {refusal}")
         return
     state.announce("restart", why)
-    state.checkpointed, state.suspicion = False, None
+    state.checkpointed, state.suspicion, state.put_at = False, None, float("-inf")
     state.restarting, state.restart_stops_at = Restarting.STOPPING, float("inf")
     if not state.running:
         state.restarting = Restarting.STARTING

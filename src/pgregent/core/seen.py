@@ -59,7 +59,11 @@ def register_read(
     state: State, register: Register | None, asked_at: float, members: tuple[Record, ...]
 ) -> None:
     """Take in what a linearizable read of the DCS showed."""
-    state.dcs_ok, state.dcs_why, state.dcs_foreign = True, "", False
+    if state.put_failure and not state.dcs_reads:
+        state.put_at = float("-inf")  # The DCS is back: see at once whether it takes writes.
+    state.dcs_reads, state.dcs_foreign = True, False
+    state.dcs_ok, state.dcs_why = not state.put_failure, state.put_failure
+    state.stored = next((r for r in members if r.incarnation.name == state.me.name), None)
     known = state.register
     if register is None:
         if known is None and not state.register_absent:
@@ -89,6 +93,13 @@ def register_read(
     for record in members:
         _member_read(state, record)
     forget_removed(state, {record.incarnation.name for record in members})
+
+
+def member_put(state: State, failure: str) -> None:
+    """Note whether the DCS takes writes. One that is full, for instance, still answers reads."""
+    state.put_failure = f"it takes no writes: {failure}" if failure else ""
+    if state.dcs_reads and not state.dcs_foreign:
+        state.dcs_ok, state.dcs_why = not failure, state.put_failure
 
 
 def is_anothers(known: Register | None, shown: Register) -> bool:

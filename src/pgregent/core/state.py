@@ -171,6 +171,11 @@ class State:
     confirmed_at: float = float("-inf")
     """As `read_at`, but of the last read that showed no election."""
     dcs_ok: bool = False
+    """Whether the DCS answered the last read, and took the last write of this member's key."""
+    dcs_reads: bool = False
+    put_failure: str = ""
+    stored: Record | None = None
+    """What the DCS showed last as this member's key."""
     dcs_why: str = "not read yet"
     dcs_foreign: bool = False
     """The DCS shows another cluster's register, which may have the same seq."""

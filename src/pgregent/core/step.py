@@ -34,6 +34,7 @@ from pgregent.core.events import (
     Event,
     Failed,
     Leave,
+    MemberPut,
     Observed,
     PeerClosed,
     PeerHeard,
@@ -55,7 +56,7 @@ from pgregent.core.publish import publish
 from pgregent.core.reinitialize import begin_reinitialize, plan_reinitialize
 from pgregent.core.removal import begin_removal, plan_removal
 from pgregent.core.restart import begin_restart, plan_restart
-from pgregent.core.seen import cas_answered, peer_evidence, peer_heard, register_read
+from pgregent.core.seen import cas_answered, member_put, peer_evidence, peer_heard, register_read
 from pgregent.core.standby import plan_standby
 from pgregent.core.standby_cluster import plan_demotion, plan_standby_cluster
 from pgregent.core.state import Leaving, Restarting, State
@@ -139,12 +140,8 @@ def _absorb(state: State, event: Event) -> None:
     match event:
         case Tick():
             pass
-        case RegisterRead(register, asked_at, members):
-            register_read(state, register, asked_at, members)
-        case DcsFailed(reason):
-            state.dcs_ok, state.dcs_why = False, reason
-        case CasAnswer():
-            cas_answered(state, event)
+        case RegisterRead() | DcsFailed() | MemberPut() | CasAnswer():
+            _from_dcs(state, event)
         case PeerHeard(record):
             peer_heard(state, record)
         case PeerClosed() | Probed():
@@ -164,6 +161,18 @@ def _absorb(state: State, event: Event) -> None:
             state.agent_restart_since = min(state.agent_restart_since, state.now)
         case _:
             _told(state, event)
+
+
+def _from_dcs(state: State, event: RegisterRead | DcsFailed | MemberPut | CasAnswer) -> None:
+    match event:
+        case RegisterRead(register, asked_at, members):
+            register_read(state, register, asked_at, members)
+        case DcsFailed(reason):
+            state.dcs_ok, state.dcs_why, state.dcs_reads = False, reason, False
+        case MemberPut(failure):
+            member_put(state, failure)
+        case CasAnswer():
+            cas_answered(state, event)
 
 
 def _told(

@@ -225,7 +225,8 @@ def begin_switchover(state: State, asked: Switchover) -> None:
         _note_end(state, refusal)
         return
     state.switchover, state.switchover_since = asked, state.now
-    state.checkpointed = False
+    # Before the primary stops, a write shows whether the DCS would take the handover.
+    state.checkpointed, state.put_at = False, float("-inf")
     to = asked.candidate or "the furthest standby"
     state.announce("switchover", f"the operator asks for a switchover to {to}")
 
