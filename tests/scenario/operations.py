@@ -168,7 +168,7 @@ class Operations:
         self._start_absent()
         system, site = self._system, self._system.active
         standbys, primary = self._candidates(site), system.primary()
-        # Only the standby with the most WAL is accepted.
+        # Only the best standby is accepted.
         candidates = itertools.cycle([*standbys, *set(self._standbys(site)) - set(standbys)])
         say(f"    {primary} is lost")
         system.loss_accepted = True

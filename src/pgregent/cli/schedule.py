@@ -64,7 +64,7 @@ def schedule_switchover(
 ) -> None:
     """Have the primary hand over at that time. Raises Refused, Unavailable."""
     when, primary = at.isoformat(), str(statuses.primary or statuses.standby_leader)
-    to = candidate or "the standby with the most WAL"
+    to = candidate or "the best standby"
     question = f"{target.scope}: switch over from {primary} to {to} at {when}?"
     if not force and not click.confirm(question):
         raise SystemExit(1)

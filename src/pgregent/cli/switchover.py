@@ -38,7 +38,7 @@ class _Steps:
     "--candidate",
     metavar="NAME",
     default="",
-    help="The new primary [default: the standby with the most WAL].",
+    help="The new primary [default: the best standby].",
 )
 @click.option("--leader", "--primary", metavar="NAME", help="Refuse unless this is the primary.")
 @scheduled_option("switchover")
@@ -52,6 +52,8 @@ def switchover(
     promoted. The entry point holds new connections meanwhile. The old primary comes back as a
     standby. In a standby cluster another member becomes its leader, and PostgreSQL goes on.
 
+    The best standby is the one with the highest failover_priority among those that keep up.
+
     With --scheduled, the switchover replaces one that was scheduled before. It is dropped if there
     is another primary by then, or if it is not possible.
     """
@@ -64,7 +66,7 @@ def switchover(
         raise Refused(f"--leader {leader}: the primary is {primary}")
     if candidate and candidate == primary:
         raise Refused(f"--candidate {candidate}: it is the primary already")
-    to = candidate or "the standby with the most WAL"
+    to = candidate or "the best standby"
     if at is not None:
         schedule_switchover(target, statuses, at, candidate, force)
         return
@@ -118,7 +120,7 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
 
 
 def hand_over(target: Target, status: Any, candidate: str, done: str) -> None:
-    """Have the primary of `status` hand over to `candidate` ("": the standby with the most WAL),
+    """Have the primary of `status` hand over to `candidate` ("": the best standby),
     and wait; `done` is as in "switched over". Raises Refused and Unavailable with the reason."""
     from pgregent.api.signed import SWITCHOVER
     from pgregent.cli.operate import ask_agent

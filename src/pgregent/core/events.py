@@ -156,7 +156,7 @@ class RestartAgent:
 @dataclass(frozen=True, slots=True)
 class Switchover:
     """The operator wants another primary than that of `term`: `candidate`, or if that is empty, the
-    standby whose log goes furthest."""
+    best standby."""
 
     term: int
     candidate: str = ""

@@ -7,7 +7,7 @@ from pgregent.core.state import State
 from pgregent.core.types import Incarnation, PgState, Record, Register, Vote
 
 PATIENCE = 3.0
-"""Seconds, beyond the rules' lease, in which an election holds out for a member with the slots."""
+"""Seconds, beyond the rules' lease, in which an election holds out for a better candidate."""
 
 
 def missing_slots(state: State, record: Record) -> tuple[str, ...]:
@@ -40,11 +40,10 @@ def prefer_slots(
     """The votes, with those that lack logical slots made ineligible while the election is young and
     another candidate has the slots. That one then streams the WAL that it lacks."""
     lacking = {m for m, vote in cast.items() if vote.eligible and vote.priority == 0}
-    limit = PATIENCE + max((rule.lease for rule in register.rules), default=0.0)
-    if not lacking or state.now - state.register_seen_at >= limit:
+    if not lacking or not election_is_young(state, register):
         return cast
     voted = any(vote.eligible and vote.priority > 0 for vote in cast.values())
-    if not voted and not _is_awaited(state, cast):
+    if not voted and not awaited_voters(state, cast):
         return cast
     reason = "it lacks logical slots"
     return {
@@ -53,18 +52,25 @@ def prefer_slots(
     }
 
 
-def _is_awaited(state: State, cast: Mapping[Incarnation, Vote]) -> bool:
-    """Whether a running, eligible standby with the slots, perhaps this one, has yet to vote."""
-    return any(
-        record is not None
+def election_is_young(state: State, register: Register) -> bool:
+    """Whether the election still holds out for a better candidate."""
+    limit = PATIENCE + max((rule.lease for rule in register.rules), default=0.0)
+    return state.now - state.register_seen_at < limit
+
+
+def awaited_voters(state: State, cast: Mapping[Incarnation, Vote]) -> list[Record]:
+    """The running, eligible standbys with the slots, perhaps this one, that have yet to vote."""
+    return [
+        record
+        for record in (state.published, *(state.heard_lately(name) for name in state.peers))
+        if record is not None
         and record.incarnation not in cast
         and record.state is PgState.STANDBY
         and record.eligible
         and record.dcs_ok
         and not record.leaving
         and record.priority > 0
-        for record in (state.published, *(state.heard_lately(name) for name in state.peers))
-    )
+    ]
 
 
 def sent_by_earlier_primaries(state: State, timeline: int) -> int:

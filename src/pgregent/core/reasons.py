@@ -1,6 +1,7 @@
 """Sentences for people: what holds now, who could take over, what if a node died now."""
 
 from pgregent.core.durability import can_elect
+from pgregent.core.replay import BACKLOG, backlog
 from pgregent.core.state import State
 from pgregent.core.types import FAILOVER_LAG, Incarnation, PgState, Record, Register
 
@@ -46,7 +47,9 @@ def succession(state: State, own: Record) -> str:
         return _without_primary(register)
     able = successors(state, own, frozenset())
     if able:
-        return f"if {register.primary.name} died now, {' or '.join(able)} would take over"
+        why = f"if {register.primary.name} died now, {' or '.join(able)} would take over"
+        least = min(backlog(all_records(state, own)[name]) for name in able)
+        return f"{why}, after replaying {least >> 20} MB of WAL" if least > BACKLOG else why
     if state.settings.paused:
         return f"nobody would take over from {register.primary.name}: the cluster is paused"
     if not state.dcs_ok:

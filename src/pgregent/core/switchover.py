@@ -7,6 +7,7 @@ from pgregent.core.effects import Checkpoint, Clone, Exit, Initdb, Rewind, Stop
 from pgregent.core.events import Switchover
 from pgregent.core.history import MAX_TERMS
 from pgregent.core.logical_slots import missing_slots, slots_refusal
+from pgregent.core.replay import is_behind
 from pgregent.core.standby_leader import logs_of
 from pgregent.core.state import Leaving, Restarting, State
 from pgregent.core.types import Incarnation, PgState, Record, Register, Term
@@ -21,6 +22,8 @@ DCS_FRESH = 3.0
 agent reads it every second."""
 JOIN_LIMIT = 5.0
 """Seconds that a switchover waits for its candidate to join the rule."""
+PRIORITY_WAIT = 1.0
+"""Seconds after its shutdown that a primary waits for the standby with the highest priority."""
 HANDOVER_LIMIT = 5.0
 """Seconds after its shutdown that a primary tries to hand over; then the others elect."""
 
@@ -73,9 +76,10 @@ def still_counted(state: State, register: Register, since: float) -> bool:
 
 
 def candidate(state: State) -> Record | None:
-    """The standby to hand over to: the furthest of the able ones that reach the DCS; of several,
-    the one with the highest priority. In a switchover it is the one that was asked for, if that one
-    is among them, and it has to have the logical slots; a primary that leaves prefers that."""
+    """The standby to hand over to: of the able ones that reach the DCS and keep up, the one with
+    the highest priority; of several, the furthest. In a switchover it is the one that was asked
+    for, if that one is able, and it has to have the logical slots; a primary that leaves prefers
+    that."""
     wanted = state.switchover.candidate if state.switchover is not None else ""
     able = [
         record
@@ -84,7 +88,7 @@ def candidate(state: State) -> Record | None:
     ]
     if state.switchover is not None:
         able = [record for record in able if not missing_slots(state, record)]
-    return max(able, key=lambda record: _merit(state, record), default=None)
+    return max(able, key=lambda record: _merit(state, record, able), default=None)
 
 
 def _able(state: State) -> list[Record]:
@@ -110,9 +114,13 @@ def _relayed(state: State, register: Register, record: Record) -> bool:
     return streams and not state.settings.synchronous
 
 
-def _merit(state: State, record: Record) -> tuple[bool, int, bool, int, int]:
+def _merit(state: State, record: Record, able: list[Record]) -> tuple[int, ...]:
+    """Under writes the reported positions differ by chance, so they do not beat a priority."""
+    waits = state.running or state.now - state.exited_at < PRIORITY_WAIT
+    keeps_up = waits or record.replay_lsn > state.postgres.checkpoint_lsn
     missing = len(missing_slots(state, record))
-    return record.dcs_ok, -missing, record.priority > 0, _log_end(record), record.priority
+    fit = record.dcs_ok, -missing, record.priority > 0, not is_behind(record, able), keeps_up
+    return *fit, record.priority if keeps_up else 0, _log_end(record)
 
 
 def _log_end(record: Record) -> int:
@@ -227,7 +235,7 @@ def begin_switchover(state: State, asked: Switchover) -> None:
     state.switchover, state.switchover_since = asked, state.now
     # Before the primary stops, a write shows whether the DCS would take the handover.
     state.checkpointed, state.put_at = False, float("-inf")
-    to = asked.candidate or "the furthest standby"
+    to = asked.candidate or "the best standby"
     state.announce("switchover", f"the operator asks for a switchover to {to}")
 
 

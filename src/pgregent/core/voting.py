@@ -29,6 +29,7 @@ from pgregent.core.election import (
 from pgregent.core.logical_slots import prefer_slots
 from pgregent.core.proved import disown_if_short
 from pgregent.core.relay import examine
+from pgregent.core.replay import prefer_replayed
 from pgregent.core.state import State
 from pgregent.core.types import Incarnation, PgState, Register, Stage, Vote
 from pgregent.core.work import do, write
@@ -94,6 +95,7 @@ def seal_and_vote(state: State, register: Register) -> None:
 def try_appoint(state: State, register: Register) -> None:
     """Name the new primary once the votes suffice: the winner at once, the others in turn."""
     cast = prefer_slots(state, register, present(state, register, votes(state, register)))
+    cast = prefer_replayed(state, register, cast)
     counted, waits = bearable(state, register, cast)
     winner = choose(counted, cast)
     if (found := catching_up(counted, cast)) is not None:
