@@ -802,13 +802,12 @@ state.read_at = state.now
     ),
     Mutant(
         name="seal answered before the walreceiver is gone",
-        file="adapters/postgres/server.py",
+        file="adapters/postgres/sealing.py",
         old="""\
-            if await sql.walreceiver_gone(conn):
-                if self""",
+            await _until_no_request_follows(conn, config)
+            while not""",
         new="""\
-            if True:
-                if self""",
+            while False and not""",
         why="WAL arrives, and is confirmed, after the vote.",
         caught_by=REAL + "test_a_seal_waits_for_a_walreceiver_that_does_not_go",
         says="its walreceiver is there",
@@ -1037,5 +1036,14 @@ state.read_at = state.now
         why="If the primary is lost just then, two whole copies are left and neither serves.",
         caught_by=REINITIALIZE + "test_the_old_data_serves_if_the_primary_is_lost_at_the_swap",
         says="is not running",
+    ),
+    Mutant(
+        name="seal answered while a walreceiver is still to come",
+        file="adapters/postgres/sealing.py",
+        old="            await _until_no_request_follows(conn, config)\n",
+        new="",
+        why="Without a password it gets in, and the old primary acknowledges after the vote.",
+        caught_by=REAL + "test_a_seal_waits_for_a_walreceiver_that_is_still_to_come",
+        says="a walreceiver can follow",
     ),
 )

@@ -11,6 +11,7 @@ import pytest
 
 from pgregent.adapters.postgres import server as adapter
 from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.postmaster import children_titled
 from pgregent.adapters.postgres.render import BASE_CONF
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.durability import standby_names
@@ -71,6 +72,37 @@ async def test_a_seal_waits_for_a_walreceiver_that_does_not_go(trio: Trio) -> No
         with suppress(Unavailable):
             await sealing
     assert await ask(trio, "n2", query) == []
+
+
+async def test_a_seal_waits_for_a_walreceiver_that_is_still_to_come(trio: Trio) -> None:
+    """Recovery has asked a frozen postmaster for it, and is frozen itself."""
+    _, n2 = await pair(trio)
+    ((receiver,),) = await ask(trio, "n2", "SELECT pid FROM pg_stat_wal_receiver")
+    postmaster = n2.processes()[1]
+    assert isinstance(receiver, int) and postmaster is not None
+    (startup,) = children_titled(postmaster, b"postgres: n2: startup")
+
+    async def is_requested() -> bool:
+        status = Path(f"/proc/{postmaster}/status").read_text()
+        pending = int(status.partition("ShdPnd:")[2].split()[0], 16)
+        waits = Path(f"/proc/{receiver}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
+        return waits and bool(pending >> (signal.SIGUSR1 - 1) & 1)
+
+    os.kill(postmaster, signal.SIGSTOP)
+    sealing = None
+    try:
+        os.kill(receiver, signal.SIGTERM)
+        await trio.eventually("recovery asks for a walreceiver", is_requested)
+        os.kill(startup, signal.SIGSTOP)
+        sealing = asyncio.create_task(n2.seal(1, NOBODY))
+        done, _ = await asyncio.wait({sealing}, timeout=1.0)
+        assert not done, "it is sealed, and a walreceiver can follow"
+    finally:
+        for pid in (postmaster, startup):
+            os.kill(pid, signal.SIGCONT)
+        if sealing is not None:
+            await sealing
+    assert await ask(trio, "n2", "SELECT pid FROM pg_stat_wal_receiver") == []
 
 
 async def test_a_sealed_standby_restores_nothing_from_the_operators_archive(trio: Trio) -> None:

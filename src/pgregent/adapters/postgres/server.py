@@ -51,6 +51,7 @@ from pgregent.adapters.postgres.observe import Observer
 from pgregent.adapters.postgres.postmaster import children_titled, remember_pid_file
 from pgregent.adapters.postgres.probe import probe
 from pgregent.adapters.postgres.replacement import Replacement
+from pgregent.adapters.postgres.sealing import until_sealed
 from pgregent.adapters.postgres.side_work import SideWork
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
@@ -84,9 +85,6 @@ WATCHDOG_TIMEOUT = 2
 """Seconds after which a watchdog device resets the machine of a guard that hangs."""
 MOST_RECORDS = 100_000
 """Records in which a vote looks for the last complete one: 0.5 s, if replay is that far behind."""
-RELOADED_AFTER = 0.1
-"""Seconds after which recovery has surely read a reloaded configuration: several times
-wal_retrieve_retry_interval."""
 OOM_ADJUST = {"PG_OOM_ADJUST_FILE": "/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE": "0"}
 """These have PostgreSQL's child processes give up the protection from the OOM killer that agent,
 guard and postmaster may have."""
@@ -567,7 +565,7 @@ class LocalServer:
         if not whole and not await self._streams_from(upstream):
             await self._reconfigure("", names, None)
             async with self._observer.connection() as conn:
-                await self._until_sealed(conn)
+                await until_sealed(conn, self.config)
                 await self._cut((await sql.observe(conn)).replay_lsn)
         if self._misled:
             await self.stop(immediate=True)
@@ -597,10 +595,10 @@ class LocalServer:
         archived = 0
         if read_archive:
             async with self._observer.connection() as conn:
-                await self._until_sealed(conn)
+                await until_sealed(conn, self.config)
             archived = await self._side_work.read_archive(self.config)
         async with self._observer.connection() as conn:
-            await self._until_sealed(conn)
+            await until_sealed(conn, self.config)
             until = time.monotonic() + SEAL_TIMEOUT
             while time.monotonic() < until:
                 position = await self._observer.log_end(conn, most=MOST_RECORDS)
@@ -611,22 +609,6 @@ class LocalServer:
                     return Sealed(round_, position, newest)
                 await asyncio.sleep(POLL)
         raise Unavailable("postgres", f"it still reads its WAL after {SEAL_TIMEOUT:.0f} s")
-
-    async def _until_sealed(self, conn: sql.Connection) -> None:
-        """Wait until nothing writes WAL any more. Without its password file, a walreceiver that
-        recovery still starts with the old primary_conninfo cannot get in."""
-        until = time.monotonic() + SEAL_TIMEOUT
-        while time.monotonic() < until:
-            if await sql.walreceiver_gone(conn):
-                if self.config.passwords_needed:
-                    return
-                # Recovery may still start a walreceiver by the configuration that it read last:
-                # wait until it must have read the new one.
-                await asyncio.sleep(RELOADED_AFTER)
-                if await sql.walreceiver_gone(conn):
-                    return
-            await asyncio.sleep(POLL)
-        raise Unavailable("postgres", f"its walreceiver has not ended in {SEAL_TIMEOUT:.0f} s")
 
     async def catch_up(self, round_: int, names: str, source: Upstream, until: int) -> Sealed:
         """See the port. The source is a standby and keeps no slot for this member."""

@@ -471,8 +471,7 @@ def _walsender(row: Mapping[str, Any]) -> Walsender:
 async def walreceiver_gone(conn: Connection, *, timeout: float = 1.0) -> bool:
     """Whether no walreceiver runs, not even one that is still connecting. Raises Unavailable.
 
-    Recovery may still start one with the primary_conninfo that it read last, so remove the password
-    file of that connection first.
+    Recovery may still start one with the primary_conninfo that it read last: see `sealing`.
     """
     rows = await fetch(
         conn,
