@@ -471,15 +471,29 @@ async def test_server_outlives_its_client_and_the_next_one_takes_over(site: Site
         await guard.status()
 
 
+async def test_a_killed_guard_takes_busy_sessions_along(site: Site) -> None:
+    """With asynchronous replication they could acknowledge commits after a failover."""
+    guard = await site.guard()
+    await site.server.start(guard)
+    backend = site.server.writer().info.backend_pid
+    os.kill(guard.pid, signal.SIGKILL)
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(10):
+            await until(lambda: state_of(backend) in (None, "Z"))
+    assert state_of(backend) in (None, "Z"), "a session outlives its guard"
+
+
 async def test_killed_guard_is_replaced_after_emptying(site: Site) -> None:
     guard = await site.guard()
     started = await site.server.start(guard)
     writer = site.server.writer()
-    os.kill(guard.pid, signal.SIGKILL)
+    os.kill(guard.pid, signal.SIGSTOP)
+    for pid in (started.pid, guard.pid):
+        os.kill(pid, signal.SIGKILL)
     async with asyncio.timeout(5):
         await guard.closed.wait()
     assert any(isinstance(event, GuardLost) for event in site.events)
-    await until(lambda: state_of(started.pid) in (None, "Z"))  # it does not outlive its guard
+    await until(lambda: state_of(started.pid) in (None, "Z"))
     assert state_of(writer.info.backend_pid) in ("R", "S", "D"), "no orphan to fence"
     assert await empty_data_directory(site.server.data_dir) >= 1
     assert site.server.processes() == set()
@@ -491,8 +505,9 @@ async def test_killed_guard_is_replaced_after_emptying(site: Site) -> None:
 
 async def test_spawning_a_guard_empties_first(site: Site) -> None:
     guard = await site.guard()
-    await site.server.start(guard)
+    started = await site.server.start(guard)
     writer = site.server.writer()
+    os.kill(started.pid, signal.SIGSTOP)
     os.kill(guard.pid, signal.SIGKILL)
     async with asyncio.timeout(5):
         await guard.closed.wait()

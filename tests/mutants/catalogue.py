@@ -1046,4 +1046,13 @@ state.read_at = state.now
         caught_by=REAL + "test_a_seal_waits_for_a_walreceiver_that_is_still_to_come",
         says="a walreceiver can follow",
     ),
+    Mutant(
+        name="a dying guard kills only the postmaster",
+        file="adapters/postgres/guard.py",
+        old="PR_SET_PDEATHSIG, signal.SIGQUIT",
+        new="PR_SET_PDEATHSIG, signal.SIGKILL",
+        why="A long statement is acknowledged after an asynchronous failover, and lost.",
+        caught_by=GUARD + "test_a_killed_guard_takes_busy_sessions_along",
+        says="outlives its guard",
+    ),
 )

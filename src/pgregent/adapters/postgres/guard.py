@@ -250,9 +250,10 @@ def become(launch: Launch, account: Account | None, guard_pid: int, problems: in
         if account is not None:
             account.assume()
         step = "parent"
-        # If the guard dies, nobody keeps the deadline: the kernel then kills the postmaster. A
-        # change of the user would clear this setting, so it comes after that.
-        prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+        # If the guard dies, nobody keeps the deadline: the kernel then orders an immediate
+        # shutdown. SIGKILL would leave busy sessions to commit later. A change of the user would
+        # clear this setting, so it comes after that.
+        prctl(PR_SET_PDEATHSIG, signal.SIGQUIT)
         if os.getppid() != guard_pid:
             os._exit(127)
         step = f"cwd {launch.cwd}"
