@@ -66,6 +66,22 @@ groups:
           summary: "{{ $labels.scope }}: {{ $labels.name }} gets no more WAL"
           runbook: docs/troubleshooting.md#a-standby-gets-no-wal
 
+      - alert: PgregentMemberUnfit
+        expr: pgregent_member_unfit == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: {{ $labels.name }} could not take over"
+          runbook: docs/troubleshooting.md#a-member-is-unfit
+
+      - alert: PgregentDurabilityReduced
+        expr: pgregent_durability_reduced == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: a setting of {{ $labels.name }} lets commits be lost"
+          runbook: docs/troubleshooting.md#a-setting-lets-commits-be-lost
+
       - alert: PgregentStandbyBehind
         expr: >-
           max by (scope) (patroni_xlog_location)

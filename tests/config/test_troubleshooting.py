@@ -28,7 +28,11 @@ NO_WHY = {
 AROUND = {
     "adapters/postgres/server.py": {"_guard_event", "_tell_failed_start"},
     "adapters/postgres/standby_slots.py": {"_why_restart"},
-    "adapters/postgres/start_fault.py": {"_port", "_owner", "_disk"},
+    "adapters/postgres/start_fault.py": {"_port", "_owner"},
+    "adapters/postgres/disks.py": {"full", "fault"},
+    "adapters/postgres/observe.py": {"session_fault"},
+    "adapters/postgres/settings_watch.py": {"_rejects"},
+    "adapters/postgres/watchdog.py": {"_unusable"},
     "agent/events.py": {"set_aside"},
     "agent/failover_key.py": {"_take_request"},
     "api/status.py": {"_member"},

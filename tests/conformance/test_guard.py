@@ -477,10 +477,11 @@ async def test_a_killed_guard_takes_busy_sessions_along(site: Site) -> None:
     await site.server.start(guard)
     backend = site.server.writer().info.backend_pid
     os.kill(guard.pid, signal.SIGKILL)
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(10):
-            await until(lambda: state_of(backend) in (None, "Z"))
-    assert state_of(backend) in (None, "Z"), "a session outlives its guard"
+
+    def session_has_ended() -> bool:
+        return state_of(backend) in (None, "Z")
+
+    await until(session_has_ended)
 
 
 async def test_killed_guard_is_replaced_after_emptying(site: Site) -> None:

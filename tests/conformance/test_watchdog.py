@@ -10,10 +10,11 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres import guard_client
+from pgregent.adapters.postgres.watchdog import Watchdog
 from pgregent.agent.settings import lacks_watchdog, settings_of
 from pgregent.config.load import load
 from pgregent.core.errors import Unavailable
-from pgregent.core.types import PgState
+from pgregent.core.types import MEMBER_UNFIT, PgState
 from tests.conformance.test_copies import follow, member, trio
 from tests.conformance.test_guard import Site, boottime, server, site, until
 from tests.conformance.trio import RealTrio
@@ -23,9 +24,11 @@ __all__ = ["server", "site", "trio"]
 STAND_IN = """
 import fcntl, os, runpy, struct, sys
 def ioctl(fd, request, argument):
-    assert request == 0xC0045706 and struct.unpack("i", argument) == (2,), (request, argument)
-    slow = os.readlink(f"/proc/self/fd/{{fd}}").endswith("slow")
-    return struct.pack("i", 60) if slow else argument
+    assert request == 0xC0045706, request
+    name = os.readlink(f"/proc/self/fd/{{fd}}")
+    if name.endswith("iTCO") and struct.unpack("i", argument)[0] < 5:
+        raise OSError(22, "Invalid argument")
+    return struct.pack("i", 60) if name.endswith("slow") else argument
 fcntl.ioctl = ioctl
 sys.argv[0] = {guard!r}
 runpy.run_path({guard!r}, run_name="__main__")
@@ -119,6 +122,19 @@ async def test_a_device_that_cannot_be_used_changes_nothing(site: Site, device: 
     await guard.close()
 
 
+async def test_a_device_gets_a_longer_timeout_if_the_lease_allows_it(
+    site: Site, device: Device
+) -> None:
+    guard = await site.guard()
+    path = device.path.rename(device.path.with_name("iTCO"))
+    with pytest.raises(Unavailable, match=r"raise pgregent\.lease if it needs a timeout above 3 s"):
+        await Watchdog(lease=5.0).require(guard, path)
+    patient = Watchdog(lease=10.0)
+    await patient.require(guard, path)
+    assert patient.before_reset(100.0) == 95.0
+    await guard.close()
+
+
 async def test_no_promotion_without_the_device(trio: RealTrio, tmp_path: Path) -> None:
     n2 = member(trio, "n2")
     await trio.make_primary("n1")
@@ -127,7 +143,8 @@ async def test_no_promotion_without_the_device(trio: RealTrio, tmp_path: Path) -
     n2.config = replace(n2.config, watchdog=tmp_path / "missing")
     with pytest.raises(Unavailable, match=r"No such file or directory: .*missing"):
         await n2.promote(2, "")
-    assert (await n2.observe()).state is PgState.STANDBY
+    seen = await n2.observe()
+    assert seen.state is PgState.STANDBY and MEMBER_UNFIT in {p.kind for p in seen.problems}
 
 
 def test_a_member_that_lacks_its_device_never_becomes_the_primary(tmp_path: Path) -> None:

@@ -132,6 +132,12 @@ CASES: dict[str, tuple[dict[str, str], str, set[str]]] = {
         "2m",
         {"StandbyStuck"},
     ),
+    "a member is unfit": (of("pgregent_member_unfit", NEVER, ALWAYS, NEVER), "2m", {"MemberUnfit"}),
+    "a role waits for no standby": (
+        of("pgregent_durability_reduced", ALWAYS, NEVER, NEVER),
+        "2m",
+        {"DurabilityReduced"},
+    ),
     "all standbys lag": (of("pgregent_failover_lag", ALWAYS, NEVER, NEVER), "2m", {"FailoverLag"}),
     "a standby copies a new slot": (of("pgregent_slot_missing", NEVER, ALWAYS, NEVER), "2m", set()),
     "a disk is nearly full": (

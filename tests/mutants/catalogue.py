@@ -50,6 +50,7 @@ PAUSE = "tests/stories/test_pause.py::"
 UNOPENED = "tests/stories/test_unopened.py::"
 REINITIALIZE = "tests/stories/test_reinitialize.py::"
 LOSSES = "tests/stories/test_accepted_loss.py::"
+HEALTH = "tests/stories/test_health.py::"
 RESTART = "tests/stories/test_restart.py::"
 ASYNCHRONOUS = "tests/stories/test_asynchronous.py::"
 
@@ -1053,6 +1054,15 @@ state.read_at = state.now
         new="PR_SET_PDEATHSIG, signal.SIGKILL",
         why="A long statement is acknowledged after an asynchronous failover, and lost.",
         caught_by=GUARD + "test_a_killed_guard_takes_busy_sessions_along",
-        says="outlives its guard",
+        says="session_has_ended",
+    ),
+    Mutant(
+        name="an unfit member votes as eligible",
+        file="core/election.py",
+        old="return not why_unfit(state), why_unfit(state)",
+        new='return True, ""',
+        why="A standby with a full disk is appointed, and cannot start to vote again.",
+        caught_by=HEALTH + "test_a_standby_with_a_full_disk_is_not_appointed",
+        says="a standby serves",
     ),
 )

@@ -221,6 +221,25 @@ def slow_disk(chaos: Chaos) -> bool:
     return False
 
 
+@fault("disk hangs")
+def hang_disk(chaos: Chaos) -> bool:
+    """One member's, or the storage of all."""
+    nodes = chaos.nodes() if chaos.random.random() < 0.2 else [chaos.node()]
+    for node in nodes:
+        node.hang_disk(True)
+    chaos.later(lambda: [node.hang_disk(False) for node in nodes])
+    return True
+
+
+@fault("disk full")
+def fill_disk(chaos: Chaos) -> bool:
+    node = chaos.standby()
+    node.say("its disk is full")
+    node.disk_is_full = True
+    chaos.later(lambda: setattr(node, "disk_is_full", False))
+    return True
+
+
 @fault("lose the data directory")
 def lose_data(chaos: Chaos) -> bool:
     """Only where the rules tolerate it: every other log that they name is there."""

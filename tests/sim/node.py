@@ -73,6 +73,10 @@ class Node:
         self.wall_offset = 0.0
         """Seconds by which its wall clock is wrong; nothing safe may depend on that."""
         self.slow_disk = False
+        self.hangs_since = float("inf")
+        """Since when the disk of its WAL completes no writes."""
+        self.disk_is_full = False
+        """Too full for a new WAL segment, which a promotion needs."""
         self.next_agent_after = 0.0
         """Seconds from the end of an agent that is restarted to the start of the next one."""
         self.may_outlast_its_term = 0.0
@@ -264,6 +268,14 @@ class Node:
             self.world.thaw(proc)
         if self.agent is not None:
             self.agent.thawed()
+
+    @property
+    def disk_hangs(self) -> bool:
+        return self.world.now >= self.hangs_since
+
+    def hang_disk(self, hangs: bool) -> None:
+        self.say("its disk hangs" if hangs else "its disk goes on")
+        self.hangs_since = min(self.hangs_since, self.world.now) if hangs else float("inf")
 
     def pause_replay(self, paused: bool) -> None:
         """As when max_connections was raised on the primary first."""

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
 from pgregent.core.standby import GONE
-from pgregent.core.types import PgState, Postgres
+from pgregent.core.types import MEMBER_UNFIT, Fault, PgState, Postgres, Problem
 from tests.sim.fake_postgres import Server
 from tests.sim.fake_wal import CATCH_UP, Conf, Disk, extends
 from tests.sim.world import Signal, Work
@@ -25,6 +25,8 @@ UNOPENED_AFTER = 1.5
 """Seconds until the agent has found the end of the log of a standby that lets nobody in."""
 COMPARED_AFTER = 2.0
 """Seconds until the agent is sure that a standby cluster's member cannot follow."""
+TRIED_AFTER = 0.9
+"""Seconds until the agent has begun a trial write to a disk that hangs."""
 REAPED = 0.01
 """Seconds within which the guard has told of an exit."""
 
@@ -70,7 +72,15 @@ class Port:
                 return Postgres(PgState.UNKNOWN, answered_at=self._answered_at)
             if server.answers:
                 self._made_at = self._answered_at = node.clock()
-        return self._compared(server, server.look(self._answered_at))
+        return self._with_disk(self._compared(server, server.look(self._answered_at)))
+
+    def _with_disk(self, seen: Postgres) -> Postgres:
+        """See adapters/postgres/disks.py."""
+        if (seconds := self.world.now - self.node.hangs_since - TRIED_AFTER) > 0:
+            seen = replace(seen, fault=Fault("its disk completes no writes", seconds, True))
+        if self.node.disk_is_full:
+            seen = replace(seen, problems=(Problem(MEMBER_UNFIT, "its disk is full"),))
+        return seen
 
     def _compared(self, server: Server, seen: Postgres) -> Postgres:
         """See adapters/postgres/other_cluster.py."""

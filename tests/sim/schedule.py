@@ -49,6 +49,7 @@ THEMES: Mapping[str, tuple[str, ...]] = {
     ),
     "guards": ("kill guard", "kill server", "stop postmaster", "kill agent"),
     "disks": ("slow disk", "slow disk", "kill node", "kill agent", "lose the data directory"),
+    "hanging disks": ("disk hangs", "disk hangs", "disk full", "kill primary's node"),
     "membership": ("join", "leave for good", "kill node", "lose the data directory", "change k"),
     "tags": ("change a setting", "change a setting", "kill primary's node", "cut replication"),
     "readers": (
@@ -86,7 +87,7 @@ _AT_SITES = (
     "reinitialize",
     "switchover",
 )
-_SLOW = ("false alarms", "slow DCS")
+_SLOW = ("false alarms", "slow DCS", "hanging disks")
 """Here a primary that is given up goes on for as long as it can."""
 ONE_FAULT = "one fault"
 """The theme in which there is one, and at most one failover."""
@@ -107,6 +108,7 @@ SINGLE = (
     "DCS full",
     "DCS slow",
     "slow disk",
+    "disk hangs",
     "names changed by hand",
 )
 

@@ -328,7 +328,7 @@ async def _serve(
     told = _Told(config.name, server_config.state_dir / "events.jsonl", clock)
     key = Keyring(_key(config), partial(_key_of_file, again))
     tls = client_context(config.restapi, config.ctl)
-    server = LocalServer(server_config, told.set_aside)
+    server = LocalServer(server_config, told.set_aside, config.pgregent.lease)
     server.on_address, server.fetch_wal = on_address, FetchWal(key, tls).part
     agent = Agent(
         state,

@@ -32,6 +32,8 @@ PROBLEMS = {
     types.SLOT_UNPROTECTED: "1 if a logical consumer can receive commits that no standby has.",
     types.FAILOVER_LAG: "1 if all standbys lag by more than maximum_lag_on_failover.",
     types.STANDBY_STUCK: "1 if this standby gets no more WAL.",
+    types.MEMBER_UNFIT: "1 if this member could not take over: see its disk, watchdog or files.",
+    types.DURABILITY_REDUCED: "1 if a setting lets commits be acknowledged that can be lost.",
 }
 """The help text of the gauge pgregent_KIND, for each kind of problem."""
 

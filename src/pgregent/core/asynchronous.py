@@ -136,6 +136,8 @@ def _may_serve(state: State, lost: tuple[Rule, ...], began: float) -> str:
         record = state.heard_lately(writer.name)
         if record is None or record.incarnation != writer or record.state is PgState.ABSENT:
             continue
+        if record.stalled:
+            continue  # It may never be able to read its disk.
         recovers = record.state is PgState.STARTING
         limit = state.settings.primary_start_timeout if recovers else VOTE_LIMIT
         if state.now - began < limit:

@@ -5,6 +5,7 @@ the cluster was given back to Patroni, the agents end instead."""
 from dataclasses import replace
 
 from pgregent.core.effects import Exit, Initdb, Start, Stop
+from pgregent.core.health import why_unfit
 from pgregent.core.standby_leader import following
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Register, Rule, Stage, Term
@@ -75,6 +76,8 @@ def _take_register(state: State) -> None:
             "its data directory is not empty but the DCS knows of no such cluster: "
             "point it at the right DCS, or move the data directory away"
         )
+    elif unfit := why_unfit(state):
+        state.why = f"not creating a cluster: {unfit}"
     elif first := _whose_turn(state):
         state.why = f"leaving it to {first} to create the cluster"
     elif state.settings.follows:

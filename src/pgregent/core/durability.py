@@ -2,13 +2,14 @@
 
 from dataclasses import replace
 
+from pgregent.core.health import is_stalled
 from pgregent.core.lease import AGENT_RESTART_LIMIT
 from pgregent.core.state import State
 from pgregent.core.types import PLACEHOLDER, Incarnation, PgState, Record, Register, Rule
 
 STALL_LIMIT = 0.3
-"""Seconds without a confirmation, and without a word from its agent, after which a member does not
-count as streaming: PostgreSQL calls a frozen standby streaming for many seconds."""
+"""Seconds without a confirmation after which a member does not count as streaming, if its agent is
+silent or reports a fault: PostgreSQL calls such a standby streaming for many seconds."""
 NAMES_LOOKS = 2
 """Observations in a row that have to show other names, since a session adopts a reload late."""
 
@@ -119,7 +120,14 @@ def _unconfirmed_for(state: State, member: Incarnation) -> float:
 
 def _stalled(state: State, member: Incarnation) -> bool:
     silent = state.now - state.peer(member.name).heard_at
-    return _unconfirmed_for(state, member) >= STALL_LIMIT and silent >= STALL_LIMIT
+    hangs = silent >= STALL_LIMIT or _reports_fault(state, member)
+    return hangs and _unconfirmed_for(state, member) >= STALL_LIMIT
+
+
+def _reports_fault(state: State, member: Incarnation) -> bool:
+    """Whether the member's server has a fault, and this one has none."""
+    record = state.peer(member.name).record
+    return record is not None and record.stalled and not is_stalled(state)
 
 
 def streaming_members(state: State) -> frozenset[Incarnation]:
@@ -285,6 +293,9 @@ def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
         return True
     if met:
         return missing >= state.settings.standby_grace
+    if _reports_fault(state, member):
+        # Its agent has noticed that later than this one would notice silence.
+        missing = max(missing, _unconfirmed_for(state, member) - STALL_LIMIT)
     return evidently_gone(state, member) or missing >= state.settings.suspect_after
 
 

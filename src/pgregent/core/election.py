@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from pgregent.core.agent_restart import patience
 from pgregent.core.durability import can_elect, make_rule, may_count, satisfies_all, with_rule
+from pgregent.core.health import why_unfit
 from pgregent.core.history import MAX_TERMS, extends
 from pgregent.core.proved import is_short
 from pgregent.core.state import Leaving, State
@@ -294,4 +295,4 @@ def vote_is_eligible(state: State) -> tuple[bool, str]:
         return False, "it does not reach the DCS, without which it could not begin to serve"
     if cannot_be_promoted(state):
         return False, "PostgreSQL failed to promote it"
-    return True, ""
+    return not why_unfit(state), why_unfit(state)

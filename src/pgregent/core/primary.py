@@ -14,6 +14,7 @@ from pgregent.core.durability import (
 )
 from pgregent.core.effects import Admit, ApplyRule, Checkpoint, Promote, ReadLog, Start, Stop
 from pgregent.core.election import cancel, cannot_be_promoted, elect, vote_is_eligible
+from pgregent.core.health import lasting_fault, standby_can_do_better
 from pgregent.core.history import loss_accepted_after
 from pgregent.core.lease import authority_until, has_authority
 from pgregent.core.logical_slots import sent_by_earlier_primaries
@@ -23,7 +24,7 @@ from pgregent.core.slots import look_after_slots
 from pgregent.core.state import Leaving, Restarting, State
 from pgregent.core.types import Incarnation, PgState, Position, Register, Rule, Stage
 from pgregent.core.voting import WORD_PATIENCE, end_catching_up, seal_and_vote, try_appoint
-from pgregent.core.work import commit_barrier, do, probe, write
+from pgregent.core.work import commit_barrier, do, probe, restart_if_sessions_fail, write
 
 SUCCESSION_WAIT = 3.0
 """Seconds that the standbys have to take over from a dead primary before it starts again."""
@@ -54,6 +55,8 @@ def plan_primary(state: State) -> None:
             state.why = f"PostgreSQL is on timeline {timeline} instead of {register.term}"
             state.announce("fenced", state.why)
             do(state, Stop(immediate=True))
+        case PgState.PRIMARY if _gives_up(state, register):
+            pass
         case PgState.PRIMARY:
             _in_office(state, register)
         case PgState.STANDBY:
@@ -78,6 +81,18 @@ def _unanswered(state: State) -> None:
     if silent > limit and state.pg is None and not state.settings.paused:
         state.why = f"its PostgreSQL has not answered a fresh connection for {silent:.0f} s"
         do(state, Stop(immediate=True), preempt=True)
+
+
+def _gives_up(state: State, register: Register) -> bool:
+    """Ask for a successor, or restart, if the server has long been unable to serve. Nothing is
+    announced or saved for a hanging disk: the agent would wait for it, too."""
+    fault = lasting_fault(state)
+    if fault is None or state.settings.paused:
+        return False
+    if standby_can_do_better(state, register):
+        state.down, state.why = True, fault.text
+        return True
+    return state.dcs_ok and restart_if_sessions_fail(state)
 
 
 def _in_office(state: State, register: Register) -> None:

@@ -1,7 +1,8 @@
 """What endangers backups, consumers or a failover at this member, and when that is announced."""
 
+from pgregent.core.health import lasting_fault
 from pgregent.core.state import State
-from pgregent.core.types import FAILOVER_LAG, STANDBY_STUCK, PgState, Problem
+from pgregent.core.types import FAILOVER_LAG, MEMBER_UNFIT, STANDBY_STUCK, PgState, Problem
 
 LAG_TOLERATED = 1.0
 """Seconds for which all standbys may lag before that counts as a problem."""
@@ -13,6 +14,8 @@ FORGOTTEN_AFTER = 3600.0
 
 def problems(state: State) -> tuple[Problem, ...]:
     """The problems that the adapters report, and those that the core sees itself."""
+    if (fault := lasting_fault(state)) is not None:
+        return (*state.postgres.problems, Problem(MEMBER_UNFIT, fault.text))
     upstream = state.server.upstream
     if upstream is not None and state.now - state.server.without_wal_since > NO_WAL_TOLERATED:
         text = f"no WAL from {upstream.name} for over a minute; PostgreSQL's log says why"

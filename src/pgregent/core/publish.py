@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from pgregent.core.agent_restart import awaited_term
 from pgregent.core.effects import Publish, PutMember
+from pgregent.core.health import is_eligible, is_stalled
 from pgregent.core.lease import grant_for, has_authority
 from pgregent.core.problems import problems
 from pgregent.core.state import State
@@ -76,7 +77,7 @@ def record_of(state: State) -> Record:
         leaving=state.withdraws,
         dcs_ok=state.dcs_ok,
         dcs_lost=state.register_lost,
-        eligible=not settings.nofailover and not postgres.replay_paused,
+        eligible=is_eligible(state),
         sync=not settings.nosync,
         sync_priority=settings.sync_priority,
         priority=state.priority,
@@ -100,6 +101,7 @@ def record_of(state: State) -> Record:
         plain_names=not settings.synchronous,
         logical_slots=postgres.logical_slots,
         problems=problems(state),
+        stalled=is_stalled(state),
     )
 
 
@@ -181,6 +183,7 @@ def _says_the_same(stored: Record | None, record: Record) -> bool:
         answered_ago=record.answered_ago,
         why=record.why,
         problems=record.problems,
+        stalled=record.stalled,
     )
 
 
@@ -207,10 +210,9 @@ def _may_be_unheard(state: State) -> bool:
 def _has_changed(state: State, last: Record, serves: bool) -> bool:
     """Whether something that others act on has changed since the last record."""
     register, told = state.register, last.register
-    settings, postgres = state.settings, state.postgres
     return (
         last.serving != serves
-        or last.state is not postgres.state
+        or last.state is not state.postgres.state
         or (told.seq if told else 0) != (register.seq if register else 0)
         or last.grant != grant_for(state)
         or last.vote != state.server.vote
@@ -219,5 +221,5 @@ def _has_changed(state: State, last: Record, serves: bool) -> bool:
         or last.down != state.down
         or last.leaving != state.withdraws
         or last.dcs_lost != state.register_lost
-        or last.eligible != (not settings.nofailover and not postgres.replay_paused)
+        or last.eligible != is_eligible(state)
     )

@@ -3,7 +3,14 @@
 from pgregent.core.durability import can_elect
 from pgregent.core.replay import BACKLOG, backlog
 from pgregent.core.state import State
-from pgregent.core.types import FAILOVER_LAG, Incarnation, PgState, Record, Register
+from pgregent.core.types import (
+    DURABILITY_REDUCED,
+    FAILOVER_LAG,
+    Incarnation,
+    PgState,
+    Record,
+    Register,
+)
 
 
 def all_records(state: State, own: Record) -> dict[str, Record]:
@@ -38,6 +45,11 @@ def successors(state: State, own: Record, without: frozenset[str]) -> list[str]:
 def _all_lag(state: State, own: Record, register: Register) -> bool:
     record = all_records(state, own).get(register.primary.name)
     return record is not None and any(p.kind == FAILOVER_LAG for p in record.problems)
+
+
+def _is_durability_reduced(state: State, own: Record) -> bool:
+    records = _alive(state, own).values()
+    return any(p.kind == DURABILITY_REDUCED for record in records for p in record.problems)
 
 
 def succession(state: State, own: Record) -> str:
@@ -98,6 +110,8 @@ def if_dies(state: State, own: Record) -> dict[str, str]:
         elif name == register.primary.name:
             able = successors(state, own, frozenset())
             lost = "nothing acknowledged is lost"
+            if _is_durability_reduced(state, own):
+                lost = "but a setting lets it lose commits: see the warnings"
             if register.rule.asynchronous:
                 lost = f"after {register.rule.lease:.0f} s, perhaps without its last commits"
             found[name] = (

@@ -43,7 +43,7 @@ from pgregent.core.voting import (
     stop_if_silent,
     try_appoint,
 )
-from pgregent.core.work import address, do, probe, remake, write
+from pgregent.core.work import address, do, probe, remake, restart_if_sessions_fail, write
 
 OPENING_PATIENCE = 2.0
 """Seconds that a stopped member waits for a new primary to open: if they share a machine or its
@@ -99,6 +99,8 @@ def run_standby(state: State, register: Register) -> None:
         case PgState.STANDBY if state.durable.promoting:
             state.why = "another member became the primary during its promotion: stopping"
             do(state, Stop(immediate=True), preempt=True)
+        case PgState.STANDBY if restart_if_sessions_fail(state):
+            pass
         case PgState.STANDBY:
             _follow(state, register)
         case PgState.STARTING if state.postgres.position is not None:

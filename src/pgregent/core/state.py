@@ -74,6 +74,8 @@ class Peer:
     beat_seen: int = -1
     beat_changed_at: float = float("-inf")
     """When its beat in the DCS was last seen to change."""
+    stalled_at: float = float("-inf")
+    """When it last said that its server has a fault."""
     wrote: Position | None = None
     """How far its WAL went, by its own word, in its last term as the primary."""
 
@@ -83,6 +85,8 @@ class Peer:
         if record.vote is not None and (before is None or before.round != record.vote.round):
             self.voted_at = now
         self.record = record
+        if record.stalled:
+            self.stalled_at = now
         term = record.register.term if record.register is not None else 0
         end, wrote = record.position, self.wrote
         if record.state is PgState.PRIMARY and end is not None and end.timeline == term:
@@ -249,6 +253,7 @@ class State:
     start_complaint: str = ""
     """Why the server's last start failed, if its data directory is not at fault; else empty."""
     server_started_at: float = float("-inf")
+    restarted_for_fault_at: float = float("-inf")
     clone_unproven: bool = False
     """Cloned, and not seen streaming since: cloning it again would not help."""
     promotions_failed: int = 0

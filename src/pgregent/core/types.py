@@ -262,6 +262,21 @@ FAILOVER_LAG = "failover_lag"
 """All standbys lag by more than maximum_lag_on_failover, so none would take over."""
 STANDBY_STUCK = "standby_stuck"
 """This standby gets no more WAL."""
+MEMBER_UNFIT = "member_unfit"
+"""This member could not take over, for a reason that the operator has not chosen."""
+DURABILITY_REDUCED = "durability_reduced"
+"""A setting lets commits be acknowledged that a failover can lose."""
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """Why a running server cannot commit or accept sessions, and for how many seconds that was so
+    at the time of the observation."""
+
+    text: str
+    seconds: float
+    of_disk: bool
+    """Whether its disk completes no writes; a restart does not help then."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -308,6 +323,7 @@ class Postgres:
     """On a primary, also a stopped one, the logical slots that have to follow it. On a standby,
     those of which it has a usable copy."""
     problems: tuple[Problem, ...] = ()
+    fault: Fault | None = None
     left_at: int = 0
     """In a standby cluster, the LSN from which on this standby's log is not the other cluster's; 0
     if all of it is, as far as is known; -1 if the other cluster lacks the WAL that comes next."""
@@ -404,6 +420,8 @@ class Record:
     logical_slots: tuple[str, ...] | None = None
     """See Postgres; None: its agent is of a release that does not say."""
     problems: tuple[Problem, ...] = ()
+    stalled: bool = False
+    """Whether its server has a Fault, however short."""
 
 
 @dataclass(frozen=True, slots=True)

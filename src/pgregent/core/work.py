@@ -20,6 +20,7 @@ from pgregent.core.effects import (
     Stop,
     WriteRegister,
 )
+from pgregent.core.health import needs_restart, why_unfit
 from pgregent.core.state import State
 from pgregent.core.types import NOBODY, Durable, Incarnation, PgState, Register, Rule, Stage
 
@@ -136,3 +137,14 @@ def remake(durable: Durable, stage: Stage) -> Durable:
         promoting=0,
         promoted=0,
     )
+
+
+def restart_if_sessions_fail(state: State) -> bool:
+    """Stop the server if it needs a restart; returns whether it does. It is started as usual."""
+    if not needs_restart(state):
+        return False
+    state.why = f"{why_unfit(state)}: restarting its PostgreSQL"
+    if do(state, Stop(immediate=False)):
+        state.restarted_for_fault_at = state.now
+        state.announce("restart", state.why)
+    return True

@@ -1,13 +1,14 @@
 """Observes the local server over a connection that is kept open, or by its files if none runs.
 
 A server counts as alive while it answers on the kept connection and its postmaster runs. A fresh
-connection every 10 s shows that clients get in; it is opened at once if something makes that
+connection every 5 s shows that clients get in; it is opened at once if something makes that
 doubtful. A refusal is an answer, too. While processes wait for a CPU, a late answer does not count
 as silence.
 """
 
 import asyncio
 import contextlib
+import re
 import time
 from collections.abc import AsyncGenerator
 from dataclasses import replace
@@ -19,9 +20,9 @@ from pgregent.adapters.postgres.postmaster import postmaster_status
 from pgregent.adapters.postgres.probe import cannot_connect_now, first_word
 from pgregent.adapters.postgres.wal_records import whole_until
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import PgState, Position, Postgres, Walsender
+from pgregent.core.types import Fault, PgState, Position, Postgres, Walsender
 
-LOGIN_EVERY = 10.0
+LOGIN_EVERY = 5.0
 """Seconds between fresh connections while nothing is doubtful. Each costs three lines in the
 server's log if log_connections is on."""
 ANSWER_TIMEOUT = 1.0
@@ -39,6 +40,8 @@ the agent itself gives the server up."""
 RAN_AS_PRIMARY = ("in production", "shutting down", "shut down")
 """The states in pg_controldata of a server that ran as primary. A copy of a running primary has one
 of them, too, but it also has a backup_label."""
+_SYSTEM_ERROR = re.compile(rb"E.*?\0C(?:58|XX)...\0M([^\0]*)", re.DOTALL)
+"""An error message of the SQLSTATE classes "system error" and "internal error", with its text."""
 
 
 def now() -> float:
@@ -56,6 +59,11 @@ class Observer:
         """The version of the server that answered last, as a number: 150004."""
         self.refusal = ""
         """Why the server refuses its agent a fresh connection; empty where it does not."""
+        self.loaded_at = 0.0
+        """When the server last read its configuration, in seconds since 1970."""
+        self._fails: tuple[str, float] | None = None
+        """The system error with which every new session fails, and since when."""
+        self._has_answered = False
         self.flushed = 0
         """How far the newest primary that ran here was last seen to have flushed its log."""
         self.unopened: Position | None = None
@@ -94,12 +102,24 @@ class Observer:
         """Note that the server has ended."""
         self.postmaster, self.refusal, self.unopened, self.restored = None, "", None, ""
         self._answered_at, self._silent_to_new, self.fed = 0.0, False, 0
+        self._fails, self._has_answered = None, False
         self.forget()
         self._drop()
 
     def is_starting(self) -> bool:
         """Whether the server lets no clients in yet."""
-        return postmaster_status(self.config.data_dir, self.postmaster) == "starting"
+        return not self._has_answered and self._state() == "starting"
+
+    def _state(self) -> str:
+        return postmaster_status(self.config.data_dir, self.postmaster)
+
+    @property
+    def session_fault(self) -> Fault | None:
+        """Why no client gets in, as far as the last fresh connection has shown."""
+        if self._fails is None:
+            return None
+        error, since = self._fails
+        return Fault(f"every new session fails ({error})", now() - since, of_disk=False)
 
     def forget(self) -> None:
         """Drop what was seen of the server: it has changed, for instance by a promotion."""
@@ -141,7 +161,7 @@ class Observer:
             self.refusal = error.reason if refuses else ""
             self._silent_to_new = not refuses
         else:
-            self.refusal, self._silent_to_new = "", False
+            self.refusal, self._silent_to_new, self._fails = "", False, None
             if self.postmaster is None or (self._conn is not None and not self._conn.broken):
                 conn.pgconn.finish()
             else:
@@ -149,6 +169,7 @@ class Observer:
                 self._conn = conn
         if self._silent_to_new or self.postmaster is None:
             return False
+        self._has_answered = True
         if self._conn is None or not self._answered_at:
             # Once there is a kept connection, only its answers show that queries are answered.
             self._answered_at = max(self._answered_at, asked_at)
@@ -162,6 +183,9 @@ class Observer:
             word = await first_word(server, user, timeout=ANSWER_TIMEOUT)
         except OSError:
             return False
+        since = self._fails[1] if self._fails else now()
+        error = _SYSTEM_ERROR.match(word)
+        self._fails = (error[1].decode(errors="replace"), since) if error else None
         return not cannot_connect_now(word)
 
     @contextlib.asynccontextmanager
@@ -213,7 +237,12 @@ class Observer:
         if self._conn is None or (self._login is not None and not self._login.done()):
             return
         flush_hangs = now() - self._flushed_at >= ANSWER_TIMEOUT
-        doubtful = self._silent_to_new or (self._flushed > 0 and flush_hangs)
+        state = self._state()
+        if state == "stopping" and self._silent_to_new:
+            self._drop()  # Somebody has ordered a smart shutdown, which waits for all sessions.
+            return
+        doubtful = self._silent_to_new or self._fails or (self._flushed > 0 and flush_hangs)
+        doubtful = doubtful or state != "ready"
         if now() - self._knocked_at >= (ANSWER_TIMEOUT if doubtful else LOGIN_EVERY):
             self._login = asyncio.create_task(self.answers())
 
@@ -274,12 +303,13 @@ class Observer:
         except (Refused, Unavailable):
             # The server lives and refuses its agent: what was seen last is all that is known.
             return self._seen if self.refusal else None
-        self.version = status.version
+        self.version, self.loaded_at = status.version, status.loaded_at
         self._note_flush(status)
         self._seen = self._standby(status, end) if status.in_recovery else self._primary(status)
         # An answer on the kept connection does not show that new clients get in. So the answer
         # counts only from a moment at which the postmaster, too, was seen to run.
-        self._answered_at = max(self._answered_at, min(self._ran_before, asked_at))
+        if not self._silent_to_new:
+            self._answered_at = max(self._answered_at, min(self._ran_before, asked_at))
         return self._seen
 
     async def _status(self) -> tuple[sql.PgStatus, Position | None]:

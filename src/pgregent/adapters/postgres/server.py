@@ -18,6 +18,7 @@ from pgregent.adapters.postgres import (
     archiver,
     conf_files,
     copies,
+    disks,
     foreign,
     incidents,
     logical_slots,
@@ -52,10 +53,12 @@ from pgregent.adapters.postgres.postmaster import children_titled, remember_pid_
 from pgregent.adapters.postgres.probe import probe
 from pgregent.adapters.postgres.replacement import Replacement
 from pgregent.adapters.postgres.sealing import until_sealed
+from pgregent.adapters.postgres.settings_watch import SettingsWatch
 from pgregent.adapters.postgres.side_work import SideWork
+from pgregent.adapters.postgres.watchdog import Watchdog
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
-from pgregent.core.types import PgState, Postgres
+from pgregent.core.types import MEMBER_UNFIT, PgState, Postgres, Problem
 from pgregent.ports.postgres import FOLLOWED, Answer, OnExit, Original, Upstream
 
 ARCHIVER_PATIENCE = 0.2
@@ -81,8 +84,6 @@ RELOAD_TIMEOUT = 5.0
 """Seconds for which the agent waits until the server has read its configuration again."""
 OTHER_PASSWORD_AFTER = 2.0
 """Seconds for which a standby that knows two passwords tries to stream with one of them."""
-WATCHDOG_TIMEOUT = 2
-"""Seconds after which a watchdog device resets the machine of a guard that hangs."""
 MOST_RECORDS = 100_000
 """Records in which a vote looks for the last complete one: 0.5 s, if replay is that far behind."""
 OOM_ADJUST = {"PG_OOM_ADJUST_FILE": "/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE": "0"}
@@ -119,7 +120,9 @@ def _terminate(pids: frozenset[int], postmaster: int) -> None:
 class LocalServer:
     """Implements the port ports.postgres.PostgresServer, which documents the methods."""
 
-    def __init__(self, config: ServerConfig, on_set_aside: Callable[[Path, int], None]) -> None:
+    def __init__(
+        self, config: ServerConfig, on_set_aside: Callable[[Path, int], None], lease: float = 5.0
+    ) -> None:
         self.config = config
         self._config_dir = config.config_dir
         self._on_set_aside = on_set_aside
@@ -132,8 +135,7 @@ class LocalServer:
         """Whether a server is being started and has not answered yet."""
         self._telling: asyncio.Task[None] | None = None
         self._guard: Guard | None = None
-        self._is_watched = False
-        """Whether the guard uses the watchdog device."""
+        self._watchdog = Watchdog(lease)
         self._start = 0
         self._ended: int | None = None
         """The guard's number of the last server that ended. The agent may learn of the end before
@@ -150,6 +152,8 @@ class LocalServer:
         self._replacement = Replacement(self._files, on_set_aside)
         self._side_work = SideWork(self._observer, self._files)
         self._archiving = Archiving(self._observer, self._files)
+        self._settings = SettingsWatch(self._observer, self._files, self._reload)
+        self._disks = disks.Disks()
         self._primary: Upstream | None = None
         """The primary, as of the last request about slots."""
         self.wants_restart: Callable[[str], None] = lambda why: None
@@ -192,11 +196,8 @@ class LocalServer:
             config.state_dir, config.data_dir, user=config.user, on_event=self._guard_event
         )
         status = await guard.status()
-        self._guard, self._start, self._is_watched = guard, status.start, False
-        try:
-            await self._use_watchdog(guard)
-        except Unavailable as error:
-            log.error("this member cannot be promoted: %s", error)
+        self._guard, self._start = guard, status.start
+        await self._watchdog.use(guard, config.watchdog)
         if status.descendants:
             with contextlib.suppress(OSError):
                 self._take_started(self.config.as_started())
@@ -208,11 +209,8 @@ class LocalServer:
         ended = self._ended == self._start or guard.closed.is_set()
         self._observer.postmaster = None if ended else pid
 
-    async def _use_watchdog(self, guard: Guard) -> None:
-        """Raises Unavailable if the configuration requires a device that cannot be used."""
-        if (device := self.config.watchdog) is not None and not self._is_watched:
-            await guard.watch(device, WATCHDOG_TIMEOUT)
-            self._is_watched = True
+    async def _reload(self) -> None:
+        await (await self._connect_guard()).signal("HUP")
 
     def _take_started(self, config: ServerConfig) -> None:
         """Use the configuration with which the server was started, or is about to be."""
@@ -257,10 +255,12 @@ class LocalServer:
 
     async def observe(self) -> Postgres:
         """See the port."""
-        if not self._closing and (self._guard is None or self._guard.closed.is_set()):
+        lost = self._guard is None or self._guard.closed.is_set()
+        if not self._closing and (lost or self._watchdog.failure):
             with contextlib.suppress(Refused, Unavailable):
-                await self._connect_guard()
+                await self._watchdog.use(await self._connect_guard(), self.config.watchdog)
         seen = await self._observer.look()
+        self._settings.begin(seen, self._role[1])
         self._side_work.begin(self.config, seen, self._role[2])
         seen = replace(seen, left_at=self._side_work.left_at if seen.state in RECOVERING else 0)
         in_lineage = self._side_work.in_lineage(self.config, seen)
@@ -279,7 +279,14 @@ class LocalServer:
         seen = self.slots.add_to(self.config, seen)
         past = incidents.current(self.config.state_dir)
         present = (*self._archiving.problems, *self._side_work.problems, *seen.problems)
-        return replace(seen, problems=(*present, *past))
+        data, fault = self.config.data_dir, None
+        unfit = self._watchdog.failure or disks.full(data, data / "pg_wal")
+        present += (*self._settings.problems, *([Problem(MEMBER_UNFIT, unfit)] if unfit else []))
+        if seen.state in (PgState.PRIMARY, PgState.STANDBY) and not self._closing:
+            fault = self._observer.session_fault or self._disks.fault(self.config, seen)
+        else:
+            self._disks.close()
+        return replace(seen, problems=(*present, *past), fault=fault)
 
     def _origin(self) -> Upstream | None:
         """The primary of a standby, even of a cascading one; in a standby cluster, the server that
@@ -296,7 +303,7 @@ class LocalServer:
             self._role = label, names, wanted
             with contextlib.suppress(Refused, Unavailable):
                 await self._files(conf_files.write_role, self.config, *self._role)
-                await (await self._connect_guard()).signal("HUP")
+                await self._reload()
 
     async def probe(self, host: str, port: int) -> Answer:
         """See the port."""
@@ -323,6 +330,8 @@ class LocalServer:
                 f"somebody had started it by hand (process {postmaster}); it was shut down, since "
                 "only `pgregent restart` keeps it under its guard",
             )
+        if not standby:
+            await self._watchdog.require(guard, self.config.watchdog)
         self._take_started(replace(self.config, config_dir=self._config_dir, still_at=None))
         config = self.config
         self._open_to_clients, self._role = standby, (label, names, upstream)
@@ -345,7 +354,7 @@ class LocalServer:
                 env=env,
                 cwd=config.data_dir,
                 log_file=config.log_file,
-                deadline=self._before_reset(deadline),
+                deadline=self._watchdog.before_reset(deadline),
             )
             await self._wait_for_answer(guard, started, config)
         finally:
@@ -432,12 +441,7 @@ class LocalServer:
         """See the port."""
         guard = await self._connect_guard()
         if self._observer.postmaster is not None:
-            await guard.deadline(self._start, self._before_reset(at))
-
-    def _before_reset(self, deadline: float | None) -> float | None:
-        """The guard's own deadline: a guard that hangs leaves the rest of the time to the watchdog
-        device."""
-        return max(0.0, deadline - WATCHDOG_TIMEOUT) if deadline and self._is_watched else deadline
+            await guard.deadline(self._start, self._watchdog.before_reset(at))
 
     async def quit(self) -> None:
         """See the port."""
@@ -451,6 +455,8 @@ class LocalServer:
         self._closing = True
         self._side_work.end()
         self._archiving.end()
+        self._settings.end()
+        self._disks.close()
         await self._observer.close()
         await self.slots.logical_copies.close()
         await self._replacement.close()
@@ -555,8 +561,7 @@ class LocalServer:
             read_only=read_only,
             standbys=standbys,
         )
-        guard = await self._connect_guard()
-        await guard.signal("HUP")
+        await self._reload()
 
     async def follow(self, label: str, names: str, upstream: Upstream) -> None:
         """See the port."""
@@ -618,8 +623,7 @@ class LocalServer:
         await self._files(
             conf_files.write_role, self.config, CATCH_UP_NAME, names, source, slot=False
         )
-        guard = await self._connect_guard()
-        await guard.signal("HUP")
+        await self._reload()
         async with self._observer.connection() as conn:
             await self._wait_for_log(conn, until)
         return await self.seal(round_, names)
@@ -669,8 +673,7 @@ class LocalServer:
     ) -> Promoted:
         """See the port."""
         config = self.config
-        if config.watchdog is not None:
-            await self._use_watchdog(await self._connect_guard())
+        await self._watchdog.require(await self._connect_guard(), config.watchdog)
         newest = wal.newest_history(config.data_dir)
         if newest >= term:
             raise Refused(f"a history file of timeline {newest} exists: term {term} is taken")
@@ -750,8 +753,7 @@ class LocalServer:
         self._open_to_clients = True
         await self._files(conf_files.write_hba, self.config, open_to_clients=True)
         before, until = await self._loaded_at(), time.monotonic() + RELOAD_TIMEOUT
-        guard = await self._connect_guard()
-        await guard.signal("HUP")
+        await self._reload()
         while await self._loaded_at() == before:  # It may be earlier: a clock can be set back.
             if time.monotonic() > until:
                 raise Unavailable("postgres", "the postmaster has not read pg_hba.conf again")

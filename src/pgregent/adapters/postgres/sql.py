@@ -176,6 +176,8 @@ class PgStatus:
     walreceiver: Walreceiver | None
     walsenders: tuple[Walsender, ...]
     replayed_at: float
+    loaded_at: float = 0.0
+    """See the function of this name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -374,6 +376,7 @@ SELECT r.in_recovery,
        current_setting('server_version_num')::int AS version,
        (SELECT system_identifier FROM pg_control_system()) AS system_identifier,
        extract(epoch FROM pg_postmaster_start_time())::float8 AS started_at,
+       extract(epoch FROM pg_conf_load_time())::float8 AS loaded_at,
        CASE WHEN r.in_recovery THEN NULL
             ELSE ('x' || left(pg_walfile_name(pg_current_wal_insert_lsn()), 8))::bit(32)::int
        END AS insert_timeline,
@@ -430,6 +433,7 @@ def _status(row: Mapping[str, Any]) -> PgStatus:
         walreceiver=walreceiver,
         walsenders=tuple(_walsender(sender) for sender in _json(row["walsenders"])),
         replayed_at=row["replayed_at"] or 0.0,
+        loaded_at=row["loaded_at"],
     )
 
 

@@ -9,11 +9,9 @@ import os
 import re
 import socket
 
-from pgregent.adapters.postgres import trial
+from pgregent.adapters.postgres import disks, trial
 from pgregent.adapters.postgres.layout import ServerConfig
 
-ROOM_BYTES = 32 << 20
-"""The free space that a start needs: a server, and a trial of its settings, write a WAL segment."""
 _ITS_OWN = re.compile(r"PG_VERSION|postgresql\.auto\.conf|base|global|pg_[a-z_]+")
 """The names in the data directory that PostgreSQL reads whatever its settings are."""
 
@@ -69,8 +67,4 @@ def _owner(config: ServerConfig) -> str:
 
 def _disk(config: ServerConfig) -> str:
     data = config.data_dir
-    for place in (data, data / "pg_wal", *(data / "pg_tblspc").glob("*")):
-        found = os.statvfs(place)
-        if found.f_bavail * found.f_frsize < ROOM_BYTES:
-            return f"the disk of {os.path.realpath(place)} is full: free some space"
-    return ""
+    return disks.full(data, data / "pg_wal", *(data / "pg_tblspc").glob("*"))

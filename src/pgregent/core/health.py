@@ -1,0 +1,64 @@
+"""Whether this member's server can commit, and whether it could take over.
+
+A server may answer its agent though its disk hangs, or though every new session fails. Such a
+primary makes way if a standby can do better. If all members suffer alike, as on shared storage, the
+primary stays.
+"""
+
+from pgregent.core.state import State
+from pgregent.core.types import MEMBER_UNFIT, Fault, PgState, Register
+
+STALL = 0.3
+"""Seconds after which the other members are told of a fault."""
+FAULT_LIMIT = 4.0
+"""Seconds, at least, for which a fault has to last before the server is given up."""
+WELL_FOR = 2.0
+"""Seconds for which a successor must have had no fault: it may see the end of a common one a moment
+before the primary does."""
+RESTART_EVERY = 60.0
+"""Seconds between restarts of a server whose new sessions fail."""
+
+
+def is_stalled(state: State) -> bool:
+    """Whether its server has a fault that the others should know of."""
+    return state.postgres.fault is not None and state.postgres.fault.seconds >= STALL
+
+
+def lasting_fault(state: State) -> Fault | None:
+    """The fault of its server, if that has lasted for too long."""
+    fault, limit = state.postgres.fault, FAULT_LIMIT * max(1.0, state.settings.suspect_after)
+    return fault if fault is not None and fault.seconds >= limit else None
+
+
+def why_unfit(state: State) -> str:
+    """Why this member could not take over, whatever the operator has chosen; empty if it could."""
+    if (fault := lasting_fault(state)) is not None:
+        return fault.text
+    return next((p.text for p in state.postgres.problems if p.kind == MEMBER_UNFIT), "")
+
+
+def is_eligible(state: State) -> bool:
+    """Whether this member offers to take over."""
+    return not (state.settings.nofailover or state.postgres.replay_paused or why_unfit(state))
+
+
+def standby_can_do_better(state: State, register: Register) -> bool:
+    """Whether the standbys without a fault could elect one of them."""
+    well = [
+        record
+        for name, peer in state.peers.items()
+        if (record := state.heard_lately(name)) is not None
+        and record.state is PgState.STANDBY
+        and not record.leaving
+        and state.now - peer.stalled_at >= WELL_FOR
+    ]
+    voters = frozenset(record.incarnation for record in well)
+    can_elect = all(rule.lets_elect(voters) for rule in register.rules)
+    return can_elect and any(record.eligible and record.dcs_ok for record in well)
+
+
+def needs_restart(state: State) -> bool:
+    """Whether new sessions keep failing, and a restart, which mostly cures that, is due."""
+    fault = lasting_fault(state)
+    due = state.now - state.restarted_for_fault_at >= RESTART_EVERY
+    return fault is not None and not fault.of_disk and due and not state.settings.paused

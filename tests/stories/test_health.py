@@ -1,0 +1,94 @@
+"""A server that answers its agent, but cannot commit, accept sessions or be promoted."""
+
+import pytest
+
+from pgregent.core.publish import record_of
+from pgregent.core.reasons import if_dies, succession
+from pgregent.core.types import DURABILITY_REDUCED, Fault, Problem
+from tests.stories.story import Story
+
+SESSIONS_FAIL = Fault("every new session fails", 5.0, of_disk=False)
+
+
+def replaced(story: Story, within: float) -> None:
+    story.until("a standby serves", lambda: story.serves("n2") or story.serves("n3"), within)
+
+
+@pytest.mark.parametrize("synchronous", [True, False])
+def test_a_primary_whose_disk_hangs_is_replaced(synchronous: bool) -> None:
+    story = Story(synchronous=synchronous)
+    story["n1"].hang_disk(True)
+    replaced(story, 7.0 if synchronous else 12.0)
+    story["n1"].hang_disk(False)
+    story.well()
+
+
+def test_a_short_stall_deposes_nobody() -> None:
+    story = Story()
+    story["n1"].hang_disk(True)
+    story.run(4.0)
+    story["n1"].hang_disk(False)
+    story.well()
+    story.silent("suspect", "election")
+
+
+@pytest.mark.parametrize("seed", range(1, 4))
+def test_storage_that_hangs_for_all_changes_nothing(seed: int) -> None:
+    story = Story(seed=seed)
+    for name in ("n1", "n2", "n3"):
+        story[name].hang_disk(True)
+    story.run(8.0)
+    for name in ("n2", "n3", "n1"):
+        story[name].hang_disk(False)
+        story.run(0.5)
+    story.well()
+    story.silent("suspect", "election")
+
+
+def test_commits_do_not_wait_long_for_a_standby_whose_disk_hangs() -> None:
+    story = Story(2)
+    story["n2"].hang_disk(True)
+    story.acknowledges("n1", within=2.5)
+    story["n2"].hang_disk(False)
+    story.well()
+
+
+def test_a_primary_whose_sessions_fail_makes_way() -> None:
+    story = Story()
+    story.observes("n1", fault=SESSIONS_FAIL)
+    replaced(story, 2.0)
+    story.well()
+
+
+@pytest.mark.parametrize(("nodes", "name"), [(1, "n1"), (2, "n2")])
+def test_without_a_successor_a_server_whose_sessions_fail_is_restarted(
+    nodes: int, name: str
+) -> None:
+    story = Story(nodes)
+    starts = story[name].starts
+    story.observes(name, fault=SESSIONS_FAIL)
+    story.until("it starts again", lambda: story[name].starts > starts, 3.0)
+    story.well()
+    assert story.register.term == 1
+
+
+def test_a_standby_with_a_full_disk_is_not_appointed() -> None:
+    story = Story(clients=False)
+    agent = story["n1"].agent
+    assert agent is not None
+    story["n2"].disk_is_full = True
+    story.run(1.0)
+    promised = succession(agent.state, record_of(agent.state))
+    story["n1"].kill()
+    replaced(story, 15.0)
+    assert [term.writer.name for term in story.register.terms] == ["n1", "n3"], "n2 was appointed"
+    assert promised == "if n1 died now, n3 would take over"
+
+
+def test_no_promise_while_a_setting_breaks_it() -> None:
+    story = Story(2)
+    agent = story["n2"].agent
+    assert agent is not None
+    story.observes("n1", problems=(Problem(DURABILITY_REDUCED, "commits of role shop"),))
+    story.run(1.0)
+    assert "lets it lose commits" in if_dies(agent.state, record_of(agent.state))["n1"]
