@@ -1,5 +1,7 @@
 """A restart that the operator asks for: nobody succeeds, and a refusal says why."""
 
+from typing import Any
+
 import pytest
 
 from pgregent.core.events import Restart, Switchover
@@ -77,25 +79,30 @@ def test_a_standby_dies_during_the_checkpoint(monkeypatch: pytest.MonkeyPatch) -
 
 
 @pytest.mark.parametrize("name", ["n1", "n2"])
-def test_a_shutdown_that_takes_long_is_cut_short(
+def test_a_large_server_gets_the_time_that_it_needs(
     monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
-    """A standby that is slow to take the last WAL holds it up."""
-    stop = Port.stop
+    """A crash in place of the shutdown, or a failover, would empty unlogged tables."""
+    stop, start, crashes = Port.stop, Port.start, list[bool]()
 
-    def slowly(self: Port, immediate: bool) -> Work:
-        if not immediate:
-            yield 60.0
+    def stops_slowly(self: Port, immediate: bool) -> Work:
+        crashes.append(immediate)
+        yield 20.0
         yield from stop(self, immediate)
 
-    monkeypatch.setattr(Port, "stop", slowly)
-    story = Story()
+    def starts_slowly(self: Port, *args: Any) -> Work:
+        yield 10.0
+        yield from start(self, *args)
+
+    story = Story(clients=False)
+    monkeypatch.setattr(Port, "stop", stops_slowly)
+    monkeypatch.setattr(Port, "start", starts_slowly)
     before = story[name].starts
     assert ask(story, name) == ""
-    starts_anew(story, name, before)
-    story.primary_is("n1", within=2.0)
+    story.until("it has started again", lambda: story[name].starts > before, 40.0)
     story.well()
-    assert story.register.term == 1
+    assert crashes == [False]
+    story.silent("election")
 
 
 def test_a_server_that_does_not_come_back_is_succeeded(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -104,7 +111,7 @@ def test_a_server_that_does_not_come_back_is_succeeded(monkeypatch: pytest.Monke
     def start(self: Port, *args: object) -> Work:
         yield 600.0
 
-    story = Story()
+    story = Story(primary_start_timeout=10.0)
     assert ask(story, "n1") == ""
     story.until("n1 stops", lambda: story["n1"].server is None, 8.0)
     with monkeypatch.context() as patch:

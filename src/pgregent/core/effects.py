@@ -35,7 +35,8 @@ class Admit:
 
 @dataclass(frozen=True, slots=True)
 class Stop:
-    """Stop PostgreSQL until no process of it is left. Not immediate: a fast shutdown, bounded."""
+    """Stop PostgreSQL until no process of it is left. Not immediate: a fast shutdown, for as long
+    as it makes progress."""
 
     immediate: bool
 

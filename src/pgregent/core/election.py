@@ -61,7 +61,9 @@ def suspicion(state: State) -> Suspicion | None:
     if state.now - heard >= word_limit:
         return Suspicion(term, False, f"{name}'s agent was not heard for {state.now - heard:.1f} s")
     since = max(peer.not_primary_since, state.register_seen_at, state.started_at)
-    if state.now - since >= state.settings.startup_grace:
+    restarts = record is not None and record.restarts and not peer.closed
+    limit = state.settings.primary_start_timeout if restarts else state.settings.startup_grace
+    if state.now - since >= limit:
         waited = state.now - since
         own_word = record is not None and record.state in _NOT_RUNNING
         return Suspicion(

@@ -7,7 +7,7 @@ from pgregent.core.effects import Publish, PutMember
 from pgregent.core.health import is_eligible, is_stalled
 from pgregent.core.lease import grant_for, has_authority
 from pgregent.core.problems import problems
-from pgregent.core.state import State
+from pgregent.core.state import Restarting, State
 from pgregent.core.types import NOBODY, PgState, Position, Record, Register
 
 PUT_EVERY = 5.0
@@ -102,6 +102,7 @@ def record_of(state: State) -> Record:
         logical_slots=postgres.logical_slots,
         problems=problems(state),
         stalled=is_stalled(state),
+        restarts=state.restarting is Restarting.STARTING and state.is_primary and state.dcs_ok,
     )
 
 

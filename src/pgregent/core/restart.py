@@ -1,6 +1,6 @@
 """Restarts a member's PostgreSQL when the operator asks for it, or its agent needs it.
 
-A primary stays primary, unless the restart takes so long that another member takes over: as after
+A primary stays primary: the standbys wait for its start, up to `primary_start_timeout`. As after
 any stop, it first confirms in the DCS that it is still the primary.
 """
 
@@ -10,8 +10,6 @@ from pgregent.core.switchover import dcs_is_away
 from pgregent.core.types import PgState, Register, Stage
 from pgregent.core.work import do
 
-STOP_LIMIT = 3.0
-"""Seconds after which a shutdown is cut short: what was checkpointed just now recovers soon."""
 _CAN = (PgState.PRIMARY, PgState.STANDBY, PgState.STOPPED)
 
 
@@ -43,7 +41,7 @@ def begin_restart(state: State, why: str) -> None:
         return
     state.announce("restart", why)
     state.checkpointed, state.suspicion, state.put_at = False, None, float("-inf")
-    state.restarting, state.restart_stops_at = Restarting.STOPPING, float("inf")
+    state.restarting = Restarting.STOPPING
     if not state.running:
         state.restarting = Restarting.STARTING
         state.let_start(True)
@@ -64,20 +62,12 @@ def plan_restart(state: State, register: Register) -> bool:
         # This makes the shutdown short. It may take long itself, and the primary serves meanwhile.
         do(state, Checkpoint())
     elif state.running or isinstance(state.pg, Stop):
-        _stop(state)
+        state.why, state.holding = "restarting: stopping PostgreSQL", True
+        do(state, Stop(immediate=False), preempt=True)
         return True
     elif not isinstance(state.pg, Checkpoint):
         end_restart(state, state.why)
     return False
-
-
-def _stop(state: State) -> None:
-    """PostgreSQL waits until a standby has the last of its WAL, and until all is archived."""
-    state.restart_stops_at = min(state.restart_stops_at, state.now)
-    late = state.now - state.restart_stops_at > STOP_LIMIT
-    state.why = "restarting: stopping PostgreSQL" + (" at once, since it is slow" if late else "")
-    state.holding = True
-    do(state, Stop(immediate=late), preempt=True)
 
 
 def _why_not_to_stop(state: State) -> str:

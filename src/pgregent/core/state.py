@@ -307,8 +307,6 @@ class State:
     loss_given_up: str = ""
     """Why the last accepted loss did not make this member the primary."""
     restarting: Restarting = Restarting.NO
-    restart_stops_at: float = float("inf")
-    """When the shutdown for a restart began; inf: not yet."""
     removing: dict[str, float] = field(default_factory=dict[str, float])
     """The members that the operator takes out, and when removing their keys was last tried."""
     reinitializing: bool = False

@@ -305,6 +305,7 @@ class Postgres:
     checkpoint_lsn: int = 0
     """While stopped, the LSN of a primary's shutdown checkpoint, its log's last record; else 0."""
     answered_at: float = 0.0
+    """When it last answered; while starting, when it last made progress."""
     refusal: str = ""
     """Why the server refuses its agent a fresh connection; empty if it does not. Such a server is
     alive, and the rest of this observation is what was seen last."""
@@ -422,6 +423,8 @@ class Record:
     problems: tuple[Problem, ...] = ()
     stalled: bool = False
     """Whether its server has a Fault, however short."""
+    restarts: bool = False
+    """Whether this primary is starting its server after a planned stop."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -119,7 +119,7 @@ class PostgresServer(Protocol):
         ...
 
     async def stop(self, immediate: bool) -> None:
-        """Stop until no process is left. A fast shutdown that takes too long ends as immediate."""
+        """Stop until no process is left. A fast shutdown that makes no progress is killed."""
         ...
 
     async def follow(self, label: str, names: str, upstream: Upstream) -> None:

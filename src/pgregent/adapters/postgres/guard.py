@@ -41,7 +41,6 @@ WAKE_AT_LEAST_S = 0.25  # select's clock stands still while the machine is suspe
 SWEEP_FIRST_S, SWEEP_MAX_S = 0.002, 0.1
 LOG_COLLECTOR_GRACE_S = 0.1  # after a clean exit the log collector still writes its last lines
 IDLE_QUIT_S = 60.0
-TERMINATE_TIMEOUT_S = 60.0
 STOP_TIMEOUT_MAX_S = 86400.0
 PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER = 1, 36
 MCL_CURRENT, MCL_FUTURE, MCL_ONFAULT = 1, 2, 4
@@ -385,7 +384,7 @@ class Guard:
         if signal.SIGTERM in numbers or signal.SIGINT in numbers:
             self.quit_when_empty = True
             self.quitting = self.empty
-            self.begin_stop("fast", TERMINATE_TIMEOUT_S)
+            self.begin_stop("fast", STOP_TIMEOUT_MAX_S)
         # SIGCHLD: every turn of the loop reaps.
 
     # The server's processes

@@ -18,6 +18,7 @@ from pgregent.adapters.postgres import alive, sql, wal
 from pgregent.adapters.postgres.layout import ServerConfig, needed_by_standbys
 from pgregent.adapters.postgres.postmaster import postmaster_status
 from pgregent.adapters.postgres.probe import cannot_connect_now, first_word
+from pgregent.adapters.postgres.progress import Progress
 from pgregent.adapters.postgres.wal_records import whole_until
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import Fault, PgState, Position, Postgres, Walsender
@@ -64,6 +65,7 @@ class Observer:
         self._fails: tuple[str, float] | None = None
         """The system error with which every new session fails, and since when."""
         self._has_answered = False
+        self._recovery: Progress | None = None
         self.flushed = 0
         """How far the newest primary that ran here was last seen to have flushed its log."""
         self.unopened: Position | None = None
@@ -102,13 +104,19 @@ class Observer:
         """Note that the server has ended."""
         self.postmaster, self.refusal, self.unopened, self.restored = None, "", None, ""
         self._answered_at, self._silent_to_new, self.fed = 0.0, False, 0
-        self._fails, self._has_answered = None, False
+        self._fails, self._has_answered, self._recovery = None, False, None
         self.forget()
         self._drop()
 
     def is_starting(self) -> bool:
         """Whether the server lets no clients in yet."""
         return not self._has_answered and self._state() == "starting"
+
+    async def recovered_at(self) -> float:
+        """When the start of a server that lets no clients in yet last made progress."""
+        recovery = self._recovery = self._recovery or Progress(self.postmaster, of_start=True)
+        idle = await recovery.idle_for()
+        return now() - idle
 
     def _state(self) -> str:
         return postmaster_status(self.config.data_dir, self.postmaster)
@@ -226,10 +234,10 @@ class Observer:
         if seen is None or self._hangs():
             if self._seen is not None and now() - self._answered_at < SILENT_AFTER:
                 return replace(self._seen, answered_at=self._answered_at, refusal=self.refusal)
-            starting = self.is_starting()
-            state = PgState.STARTING if starting else PgState.UNKNOWN
-            end = self.unopened if starting else None
-            return Postgres(state, end, answered_at=self._answered_at, refusal=self.refusal)
+            if self.is_starting():
+                at = await self.recovered_at()
+                return Postgres(PgState.STARTING, self.unopened, answered_at=at)
+            return Postgres(PgState.UNKNOWN, answered_at=self._answered_at, refusal=self.refusal)
         return replace(seen, answered_at=self._answered_at, refusal=self.refusal)
 
     def _knock(self) -> None:

@@ -3,8 +3,6 @@
 import asyncio
 import contextlib
 import logging
-import os
-import signal
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -15,7 +13,6 @@ from types import MappingProxyType
 from typing import ParamSpec, TypeVar
 
 from pgregent.adapters.postgres import (
-    archiver,
     conf_files,
     copies,
     disks,
@@ -48,12 +45,14 @@ from pgregent.adapters.postgres.guard_client import (
 )
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.member_slots import MemberSlots
-from pgregent.adapters.postgres.observe import Observer
-from pgregent.adapters.postgres.postmaster import children_titled, remember_pid_file
+from pgregent.adapters.postgres.observe import Observer, now
+from pgregent.adapters.postgres.postmaster import remember_pid_file
 from pgregent.adapters.postgres.probe import probe
+from pgregent.adapters.postgres.progress import while_it_goes_on
 from pgregent.adapters.postgres.replacement import Replacement
 from pgregent.adapters.postgres.sealing import until_sealed
 from pgregent.adapters.postgres.settings_watch import SettingsWatch
+from pgregent.adapters.postgres.shutdown import CONSUMER_TIMEOUT, NO_LIMIT, stop_fast
 from pgregent.adapters.postgres.side_work import SideWork
 from pgregent.adapters.postgres.watchdog import Watchdog
 from pgregent.core.errors import Refused, Unavailable
@@ -61,10 +60,8 @@ from pgregent.core.events import Promoted, Sealed
 from pgregent.core.types import MEMBER_UNFIT, PgState, Postgres, Problem
 from pgregent.ports.postgres import FOLLOWED, Answer, OnExit, Original, Upstream
 
-ARCHIVER_PATIENCE = 0.2
-"""Seconds that a fast shutdown may take before its archiver is looked at, and between looks."""
-CONSUMER_TIMEOUT = 1.0
-"""Seconds that a fast shutdown waits for logical consumers. They go on at the next primary."""
+CHECKPOINT_PATIENCE = 300.0
+"""Seconds without progress after which the agent stops waiting for a checkpoint."""
 PROMOTE_TIMEOUT = 15.0
 REPLAY_PATIENCE = 15.0
 """Seconds without progress after which replay, which a promotion waits for, counts as stuck."""
@@ -108,13 +105,6 @@ def _fill_history_below(config: ServerConfig, term: int) -> None:
     if newest := max((n for n, text in files.items() if not wal.is_stub(text)), default=0):
         wal.fill_history(config.data_dir, newest, files[newest], config.owner)
     wal.ensure_history(config.data_dir, {}, below=term, owner=config.owner)
-
-
-def _terminate(pids: frozenset[int], postmaster: int) -> None:
-    """SIGTERM to those of `pids` that still are the postmaster's children."""
-    with contextlib.suppress(OSError):
-        for pid in pids.intersection(children_titled(postmaster, b"postgres: ")):
-            os.kill(pid, signal.SIGTERM)
 
 
 class LocalServer:
@@ -369,8 +359,8 @@ class LocalServer:
     async def _wait_for_answer(self, guard: Guard, started: Started, config: ServerConfig) -> None:
         self._start = started.start
         self._note_postmaster(guard, started.pid)
-        until = time.monotonic() + config.start_timeout
-        while not await self._observer.answers(max(POLL, until - time.monotonic())):
+        began = now()
+        while not await self._observer.answers(config.start_timeout):
             with contextlib.suppress(OSError):
                 remember_pid_file(config.data_dir, config.state_dir, started.pid)
             if self._observer.postmaster != started.pid:
@@ -379,8 +369,9 @@ class LocalServer:
                 # `on_exit` has told the core of the end; the core's decision cancels this start.
                 await asyncio.sleep(5.0)
                 raise Unavailable("postgres", f"it ended while it started: see {config.log_file}")
-            if time.monotonic() > until:
-                raise Unavailable("postgres", f"not started in {config.start_timeout:.0f} s")
+            if now() - max(began, await self._observer.recovered_at()) > config.start_timeout:
+                limit = f"{config.start_timeout:.0f} s"
+                raise Unavailable("postgres", f"not started, and no progress in {limit}")
             if self._observer.unopened is not None or self._side_work.left_at:
                 break
             self._side_work.find_end(self.config)
@@ -406,28 +397,11 @@ class LocalServer:
             if immediate:
                 await guard.kill()
             else:
-                await self._stop_fast(guard)
+                postmaster, consumers = self._observer.postmaster, await self._consumers()
+                await stop_fast(guard, self.config, postmaster, consumers)
         finally:
             self._stopping = False
         self._observer.gone()
-
-    async def _stop_fast(self, guard: Guard) -> None:
-        """Do a fast shutdown that does not wait for an archive_command that fails or hangs, nor
-        long for a logical consumer."""
-        postmaster, consumers = self._observer.postmaster, await self._consumers()
-        until = time.monotonic() + CONSUMER_TIMEOUT
-        stopping = asyncio.ensure_future(guard.stop("fast", self.config.stop_timeout))
-        try:
-            await asyncio.wait({stopping}, timeout=ARCHIVER_PATIENCE)
-            while not stopping.done():
-                if postmaster is not None:
-                    await asyncio.to_thread(archiver.end, self.config, postmaster)
-                    if time.monotonic() > until:
-                        _terminate(consumers, postmaster)
-                await asyncio.wait({stopping}, timeout=ARCHIVER_PATIENCE)
-            stopping.result()
-        finally:
-            stopping.cancel()
 
     async def _consumers(self) -> frozenset[int]:
         """The pids of the logical walsenders, as far as the server tells them at once."""
@@ -737,7 +711,7 @@ class LocalServer:
                 status = await sql.observe(conn)
                 if status.synchronous_standby_names == names:
                     if checkpoint:
-                        await sql.checkpoint(conn, timeout=300.0)
+                        await self._checkpoint(conn)
                     if all_walsenders:
                         await sql.walsenders_have_reloaded(conn)
                     return
@@ -783,9 +757,16 @@ class LocalServer:
         """See the port."""
         conn = await self._log_in(2.0)
         try:
-            await sql.checkpoint(conn, timeout=300.0)
+            await self._checkpoint(conn)
         finally:
             await sql.close(conn)
+
+    async def _checkpoint(self, conn: sql.Connection) -> None:
+        work = sql.checkpoint(conn, timeout=NO_LIMIT)
+        try:
+            await while_it_goes_on(work, self._observer.postmaster, CHECKPOINT_PATIENCE)
+        except TimeoutError:
+            raise Unavailable("postgres", "the checkpoint makes no progress") from None
 
     def followed(self) -> Upstream:
         """See the port."""

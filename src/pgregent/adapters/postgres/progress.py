@@ -1,0 +1,77 @@
+"""Tells whether a server's start, checkpoint or shutdown goes on. On a large database each can take
+an hour, so the agent's time limits count from the last progress."""
+
+import asyncio
+import contextlib
+import re
+import time
+from collections.abc import Awaitable
+from pathlib import Path
+from typing import TypeVar
+
+from pgregent.adapters.postgres.postmaster import children_titled
+
+LOOK_EVERY = 1.0
+
+_WRITES = re.compile(rb"postgres: (\S+: )?(checkpointer|startup|walsender)")
+"""The titles of the processes that do the work."""
+_STARTUP = re.compile(rb"postgres: (?:\S+: )?startup(?: (?:recovering|waiting for) (\w+))?")
+_SEGMENT_NAME = 24
+
+T = TypeVar("T")
+
+
+class Progress:
+    """Watches the processes of one postmaster. `of_start`: recovery that waits for WAL keeps
+    reading its last segment, which is no progress."""
+
+    def __init__(self, postmaster: int | None, *, of_start: bool = False) -> None:
+        self._postmaster, self._of_start = postmaster, of_start
+        self._mark: object = None
+        self._looked_at = self._moved_at = time.monotonic()
+
+    async def idle_for(self) -> float:
+        """Seconds since the last progress."""
+        if self._postmaster is not None and time.monotonic() - self._looked_at >= LOOK_EVERY:
+            self._looked_at = time.monotonic()
+            mark = await asyncio.to_thread(self._look, self._postmaster)
+            if mark != self._mark:
+                self._mark, self._moved_at = mark, time.monotonic()
+        return time.monotonic() - self._moved_at
+
+    def _look(self, postmaster: int) -> object:
+        marks: list[object] = []
+        for pid in children_titled(postmaster, b"postgres: "):
+            with contextlib.suppress(OSError):
+                title = Path(f"/proc/{pid}/cmdline").read_bytes()
+                startup = _STARTUP.match(title) if self._of_start else None
+                if startup is not None and startup[1]:
+                    # Only the segment's number: recovery tries each timeline's name in turn.
+                    marks.append(startup[1][8:] if len(startup[1]) == _SEGMENT_NAME else None)
+                elif _WRITES.match(title):
+                    marks.append(_work_of(pid))
+        return marks
+
+
+def _work_of(pid: int) -> tuple[str, ...]:
+    """Counters that grow while a process reads, writes, or is woken within a long sync. They stand
+    still while it sleeps, is stopped, or waits for a disk that hangs."""
+    status = Path(f"/proc/{pid}/status").read_text(errors="replace").splitlines()
+    at_work = any(line.startswith(("State:\tD", "State:\tR")) for line in status)
+    found = [line for line in status if at_work and "ctxt_switches" in line]
+    # In a container, root may not see this of other users' processes.
+    with contextlib.suppress(PermissionError):
+        found += Path(f"/proc/{pid}/io").read_text().splitlines()[:2]
+    return tuple(found)
+
+
+async def while_it_goes_on(work: Awaitable[T], postmaster: int | None, patience: float) -> T:
+    """The result of `work`. Raises TimeoutError after `patience` seconds without progress."""
+    task, progress = asyncio.ensure_future(work), Progress(postmaster)
+    try:
+        while not (await asyncio.wait({task}, timeout=min(LOOK_EVERY, patience)))[0]:
+            if await progress.idle_for() >= patience:
+                raise TimeoutError
+        return task.result()
+    finally:
+        task.cancel()
