@@ -13,12 +13,13 @@ import pytest
 
 from pgregent.adapters.postgres import start_fault
 from pgregent.adapters.postgres.server import LocalServer
+from pgregent.adapters.postgres.server_log import Said
 from pgregent.core.answers import server_exited
 from pgregent.core.effects import Start
 from pgregent.core.state import State
 from pgregent.core.types import Durable, Incarnation, Settings
 from tests.conformance import pg
-from tests.conformance.test_settings import Members, members
+from tests.conformance.test_settings import SMALL, Members, members
 
 __all__ = ["members"]
 
@@ -78,7 +79,45 @@ async def test_only_data_that_may_be_at_fault_is_told_as_that(members: Members) 
     for segment in (config.data_dir / "pg_wal").glob("0*"):
         segment.rename(members.root / segment.name)
     why, data_at_fault = await exit_of(server, members.deadline)
-    assert data_at_fault, why
+    assert data_at_fault and "could not locate" in why, why
+
+
+async def test_what_a_power_cut_leaves_in_the_way_is_removed(members: Members) -> None:
+    sockets = members.root / "run"
+    parameters = {**SMALL, "unix_socket_directories": str(sockets)}
+    server = await members.add("n1", postgresql={"parameters": parameters})
+    config = server.config
+    pg.copy_tree(members.template, config.data_dir)
+    pg.copy_tree(config.data_dir / "pg_notify", sockets)
+    for lock in (config.data_dir / "postmaster.pid", sockets / f".s.PGSQL.{config.port}.lock"):
+        lock.touch(0o644)
+        os.utime(lock, (0, 0))
+        why, data_at_fault = await exit_of(server, members.deadline)
+        assert (data_at_fault, f'{lock.name}" is empty' in why, lock.exists()) == (0, 1, 0), why
+    await server.start("", "", None, False, members.deadline)
+
+
+async def test_a_missing_mount_is_named_and_not_blamed_on_the_data(members: Members) -> None:
+    server = await members.add("n1")
+    data = server.config.data_dir
+    pg.copy_tree(members.template, data)
+    shutil.rmtree(data / "pg_wal" / "archive_status")
+    (data / "pg_wal" / "archive_status").touch()
+    why, data_at_fault = await exit_of(server, members.deadline)
+    assert (data_at_fault, "required WAL directory" in why) == (False, True), why
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "2026-01-01 00:00:00 UTC [7] PANIC:  invalid page",
+        '2026-01-01 00:00:00 UTC,,,7,,1.7,1,,2026-01-01,,0,PANIC,XX000,"invalid page",,,',
+        '{"pid":7,"error_severity":"PANIC","message":"invalid page"}',
+    ],
+)
+def test_the_last_fatal_is_found_in_every_format(line: str) -> None:
+    later = "[9] FATAL:  the database system is starting up\nLOG:  shut down\n"
+    assert Said(f"FATAL:  earlier\n{line}\n{later}").last_fatal == "invalid page"
 
 
 async def test_a_busy_agent_forgets_a_server_that_ended_at_once(members: Members) -> None:
@@ -109,7 +148,7 @@ def test_such_a_start_does_not_count_against_the_data() -> None:
     assert (state.start_failures, state.start_complaint) == (0, "no such library")
     state.pg = Start(1, None, None)
     server_exited(state, "its postmaster ended")
-    assert (state.start_failures, state.start_complaint) == (1, "")
+    assert (state.start_failures, state.start_complaint) == (1, "its postmaster ended")
 
 
 @pytest.mark.needs("root")

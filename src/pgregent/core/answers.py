@@ -50,7 +50,7 @@ def server_exited(state: State, why: str, *, data_at_fault: bool = True) -> None
     if isinstance(state.pg, Start) or state.now - state.server_started_at < DIED_SOON:
         state.start_failures += data_at_fault
         state.pg_failed_at = state.now
-        state.start_complaint = "" if data_at_fault else why
+        state.start_complaint = why if isinstance(state.pg, Start) or not data_at_fault else ""
     if not isinstance(state.pg, Initdb | Rewind | Clone):
         state.pg = None
     state.postgres = Postgres(PgState.STOPPED, system_id=state.postgres.system_id)

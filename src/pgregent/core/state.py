@@ -251,7 +251,7 @@ class State:
     start_failures: int = 0
     """Starts that failed, or whose server died soon, since it last streamed or served."""
     start_complaint: str = ""
-    """Why the server's last start failed, if its data directory is not at fault; else empty."""
+    """Why the server's last start failed; empty if it did not."""
     server_started_at: float = float("-inf")
     restarted_for_fault_at: float = float("-inf")
     clone_unproven: bool = False

@@ -23,6 +23,7 @@ from pgregent.adapters.postgres import (
     missing_wal,
     post_bootstrap,
     roles,
+    server_log,
     slot_files,
     slot_queries,
     slots,
@@ -123,6 +124,9 @@ class LocalServer:
         """Asks the agent at a URL for a part of a segment: its number, the part's start and end."""
         self._starts = False
         """Whether a server is being started and has not answered yet."""
+        self._log_mark = server_log.Mark()
+        self._is_standby = False
+        """Whether this agent has started the server as a standby, and not begun to promote it."""
         self._telling: asyncio.Task[None] | None = None
         self._guard: Guard | None = None
         self._watchdog = Watchdog(lease)
@@ -217,6 +221,11 @@ class LocalServer:
                     why = f"its postmaster ended ({ended.cause or how})"
                     if self._starts and ended.code == REFUSED_TO_START:
                         self._telling = asyncio.create_task(self._tell_failed_start(why))
+                    elif self._is_standby and ended.code == REFUSED_TO_START:
+                        # Replay may fail just after the start. A primary's end must not wait.
+                        said = server_log.since(self.config, self._log_mark)
+                        why = f"{why}: {said.last_fatal}" if said.last_fatal else why
+                        self._on_exit(why, data_at_fault=start_fault.blames_the_data(said))
                     else:
                         self._on_exit(why)
             case DeadlinePassed():
@@ -231,10 +240,10 @@ class LocalServer:
     async def _tell_failed_start(self, why: str) -> None:
         """Report a failed start. Find out first whether the data is at fault: a new copy of it does
         not help against a wrong setting or a full disk."""
-        if found := await start_fault.find(self.config):
-            self._on_exit(f"PostgreSQL does not start: {found}", data_at_fault=False)
-        else:
-            self._on_exit(why)
+        said = await asyncio.to_thread(server_log.since, self.config, self._log_mark)
+        found, data_at_fault = await start_fault.examine(self.config, said)
+        why = f"PostgreSQL does not start: {found}" if found else why
+        self._on_exit(why, data_at_fault=data_at_fault)
 
     async def _log_in(self, timeout: float) -> sql.Connection:
         return await sql.connect(
@@ -337,6 +346,8 @@ class LocalServer:
         # `unopened` reads the title of the startup process.
         argv = [str(config.bin_dir / "postgres"), *config.places, "--update_process_title=on"]
         env = {**inherited(config.owner), **OOM_ADJUST, "PGDATA": str(config.data_dir)}
+        self._log_mark = await self._files(server_log.mark, config, time.time())
+        self._is_standby = standby
         self._starts, self._misled, self._whole = True, False, upstream is None
         try:
             started = await guard.start(
@@ -648,7 +659,7 @@ class LocalServer:
         """See the port."""
         config = self.config
         await self._watchdog.require(await self._connect_guard(), config.watchdog)
-        newest = wal.newest_history(config.data_dir)
+        newest, self._is_standby = wal.newest_history(config.data_dir), False
         if newest >= term:
             raise Refused(f"a history file of timeline {newest} exists: term {term} is taken")
         await self._files(_fill_history_below, config, term)

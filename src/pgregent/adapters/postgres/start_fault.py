@@ -1,23 +1,99 @@
-"""Finds out why a server did not start, if its data is not at fault.
+"""Finds out why a server did not start, repairs what is safe, and tells whether a new copy of the
+data would help.
 
-This looks at ports, files and disks, and tries the settings. It does not read the server's log,
-which may be in any language.
+That is so only if recovery failed, or the control file is unreadable, and nothing around the data
+explains it. Ports, files, disks and settings are looked at directly, since the log may be in any
+language.
 """
 
 import asyncio
+import contextlib
+import logging
 import os
 import re
 import socket
+import time
+from pathlib import Path
 
-from pgregent.adapters.postgres import disks, trial
+from pgregent.adapters.postgres import disks, trial, wal
 from pgregent.adapters.postgres.layout import ServerConfig
+from pgregent.adapters.postgres.server_log import Said
+from pgregent.core.errors import Refused, Unavailable
 
 _ITS_OWN = re.compile(r"PG_VERSION|postgresql\.auto\.conf|base|global|pg_[a-z_]+")
 """The names in the data directory that PostgreSQL reads whatever its settings are."""
+_SOCKET_LOCK = re.compile(r"/[^\s\"«»“”]*\.s\.PGSQL\.\d+\.lock")
+_CHILD_ENDED = re.compile(r"^(?!.*(?:HINT|postmaster)).*\(PID:? ?\d+\)", re.MULTILINE)
+"""How the postmaster names a child that failed, in nearly all translations."""
+_NOT_THE_DATA = re.compile(
+    r'"/|pg_tblspc|required WAL directory|parameter|locale|librar|could not restore file'
+    r"|out of memory|Cannot allocate|No space left|Disk quota|Read-only file system"
+    r"|Permission denied|not permitted|Too many open files"
+)
+"""Signs of a cause that a copy would meet again. PostgreSQL names its data by relative paths."""
+STALE_AFTER = 1.0
+"""Seconds after which a lock file without a pid is not one that a server is just writing."""
+
+log = logging.getLogger("pgregent")
+
+
+async def examine(config: ServerConfig, said: Said) -> tuple[str, bool]:
+    """Why a start has failed, empty if that is unknown; and whether the data may be at fault."""
+    fatal = said.last_fatal
+    if await _repair(config, said):
+        return fatal, False
+    if found := await find(config):
+        return found, False
+    if not await asyncio.to_thread(_has_control_file, config):
+        return fatal, True
+    return fatal, blames_the_data(said)
+
+
+def blames_the_data(said: Said) -> bool:
+    """Whether the log of a server that has ended leaves its data as a possible cause."""
+    fatal = said.last_fatal
+    return not fatal or (bool(_CHILD_ENDED.search(said.text)) and not _NOT_THE_DATA.search(fatal))
+
+
+def _has_control_file(config: ServerConfig) -> bool:
+    try:
+        wal.controldata(config.bin_dir, config.data_dir)
+    except Refused:
+        return False
+    except Unavailable:
+        pass
+    return True
+
+
+async def _repair(config: ServerConfig, said: Said) -> bool:
+    """Remove what a power cut or a reboot has left in the way; returns whether there was any."""
+    locks = [config.data_dir / "postmaster.pid", *map(Path, _SOCKET_LOCK.findall(said.text))]
+    repaired = any([await asyncio.to_thread(_remove_if_blank, lock) for lock in locks])
+    if config.major < trial.KNOWS_ITS_MEMORY:
+        # Debian puts this directory below /run, and only its own start script creates it.
+        with contextlib.suppress(OSError, KeyError, Refused, Unavailable):
+            name = "stats_temp_directory"
+            directory = config.data_dir / (await trial.values(config, [name]))[name]
+            directory.mkdir(mode=0o750)
+            if config.owner is not None:
+                os.chown(directory, config.owner.uid, config.owner.gid, follow_symlinks=False)
+            log.warning("created the missing %s %s", name, directory)
+            return True
+    return repaired
+
+
+def _remove_if_blank(lock: Path) -> bool:
+    with contextlib.suppress(OSError):
+        is_stale = abs(time.time() - lock.lstat().st_mtime) > STALE_AFTER
+        if is_stale and not lock.is_symlink() and not lock.read_bytes().strip(b"\0\n "):
+            lock.unlink()
+            log.warning("removed the empty lock file %s", lock)
+            return True
+    return False
 
 
 async def find(config: ServerConfig) -> str:
-    """What has to be put right before the server can start; empty if its data may be at fault."""
+    """What is wrong with the server's surroundings or settings; empty if nothing is found."""
     try:
         found = await asyncio.to_thread(_around, config)
     except OSError:
