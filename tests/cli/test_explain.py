@@ -71,12 +71,12 @@ def test_each_setting_says_where_it_comes_from(file: Path, monkeypatch: pytest.M
         "postgresql.conf.work_mem": "9MB  # PATRONI_POSTGRESQL_PARAMETERS",
         "postgresql.conf.wal_keep_size": "144MB  # agent.yml:14",
         "postgresql.conf.max_connections": "100  # pgregent's default",
-        "postgresql.conf.logging_collector": "off  # pgregent, always",
+        "postgresql.conf.logging_collector": "on  # agent.yml:17",
         "pg_hba.conf.1": "local all all trust  # initdb, as in Patroni",
         "pg_hba.conf.8": "host replication repl 10.20.0.0/24 scram-sha-256  # agent.yml:9",
     }
     assert {key: found.get(key) for key in expected} == expected
-    assert not {"postgresql.conf.log_directory", "postgresql.conf.wurk_mem"} & found.keys()
+    assert "postgresql.conf.wurk_mem" not in found
 
 
 def test_passwords_are_hidden_and_nothing_else(file: Path) -> None:

@@ -57,8 +57,8 @@ EFFECTS = {
     "postgresql.data_dir": "cluster/test_cli.py::test_data_directory_of_another_cluster",
     "postgresql.bin_dir": "conformance/test_postgres_tools.py::"
     "test_find_bin_dir_refuses_what_is_incomplete_or_of_another_version",
-    "postgresql.pgpass": "conformance/test_settings.py::"
-    "test_the_password_file_is_where_pgpass_says",
+    "postgresql.pgpass": "conformance/test_operators_files.py::"
+    "test_pgpass_keeps_its_lines_and_opens_no_seal",
     "postgresql.authentication.superuser.username": "conformance/test_postgres_port.py::"
     "test_an_initialised_primary_is_cloned_and_followed",
     "postgresql.authentication.superuser.password": "conformance/test_postgres_port.py::"
@@ -177,7 +177,7 @@ EFFECTS = {
     "test_a_cluster_is_created_as_it_was_at_a_moment",
     "bootstrap.post_bootstrap": "conformance/test_agent_post_bootstrap.py::"
     "test_it_is_run_once_and_its_failure_is_no_cluster",
-    "bootstrap.pg_hba": "conformance/test_settings.py::test_pg_hba_is_the_first_that_is_given",
+    "bootstrap.pg_hba": "conformance/test_operators_files.py::test_the_first_file_of_a_new_cluster",
     "tags.nofailover": "stories/test_settings.py::"
     "test_member_tagged_nofailover_never_becomes_the_primary",
     "tags.noloadbalance": "api/test_health.py::test_each_check_in_each_situation",

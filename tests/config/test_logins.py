@@ -1,11 +1,12 @@
 """Who may log in to a new cluster: what Patroni would have left in pg_hba.conf."""
 
 import json
+from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres.layout import REMOTE_HBA
-from pgregent.agent.settings import dcs_of_new_cluster
+from pgregent.adapters.postgres.layout import DEFAULT_HBA, REMOTE_HBA
+from pgregent.agent.settings import dcs_of_new_cluster, server_of
 from pgregent.config.dynamic import document
 from pgregent.config.load import check_config
 from tests.config.test_load import MINIMAL
@@ -29,7 +30,7 @@ def lines(text: str) -> tuple[tuple[str, ...], list[str]]:
     config, found = check_config(text)
     assert config is not None, found
     remarks = [one.key for one in found if "md5" not in one.text]
-    return config.server_hba(dcs_of_new_cluster(config)), remarks
+    return server_of(config, dcs_of_new_cluster(config), Path("/"), None).first_hba, remarks
 
 
 @pytest.mark.parametrize(
@@ -55,19 +56,17 @@ def test_other_lines_take_the_place_of_all() -> None:
 
 
 def test_without_lines_all_roles_log_in_by_password() -> None:
-    assert lines(MINIMAL) == ((), [])
+    assert lines(MINIMAL) == (DEFAULT_HBA, [])
     found = lines(MINIMAL.replace(", password: s3cret-one", ""))
     assert found == ((*initdb("trust", "trust"), *REMOTE_HBA), [])
 
 
-def test_the_dcs_gets_what_a_cluster_that_exists_does_not_have() -> None:
-    """Its members go by their files, and keep their lines."""
+def test_the_first_lines_do_not_become_part_of_the_configuration() -> None:
     config, _ = check_config(MINIMAL + f"bootstrap: {{pg_hba: [{OURS[0]}]}}\n")
     assert config is not None
-    assert config.server_hba(config.bootstrap.dcs) == OURS
+    assert config.server_hba(config.bootstrap.dcs) == ()
     assert json.loads(document(dcs_of_new_cluster(config))) == {
         "postgresql": {
             "parameters": {"max_slot_wal_keep_size": "-1"},
-            "pg_hba": [*initdb("trust", "trust"), *OURS],
         }
     }

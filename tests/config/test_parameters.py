@@ -96,7 +96,7 @@ def test_the_first_pg_hba_that_is_given_counts() -> None:
         text = MINIMAL + own + "bootstrap:\n" + ("  dcs:\n" + dcs if dcs else "") + bootstrap
         config, found = check_config(text)
         assert config is not None, found
-        expected = (("a",), ("b",), ("c",), ())[given]
+        expected = (("a",), ("b",), (), ())[given]
         assert config.server_hba(config.bootstrap.dcs) == expected
 
 
@@ -109,10 +109,6 @@ def test_commits_are_worth_something_whatever_a_file_says(value: str) -> None:
     assert local("synchronous_commit: remote_apply") == ({"synchronous_commit": "remote_apply"}, [])
 
 
-def test_one_remark_says_where_the_servers_log_is() -> None:
-    _, warnings = local("log_directory: /a, logging_collector: on, log_filename: b")
-    assert warnings == [
-        "postgresql.parameters.log_directory: no effect: PostgreSQL's log is "
-        "/srv/demo/log/postgresql.log; the same goes for logging_collector, log_filename"
-    ]
-    assert local("logging_collector: off")[1] == []
+def test_the_servers_log_files_are_the_operators() -> None:
+    given = {"log_directory": "/a", "logging_collector": "on", "log_filename": "b"}
+    assert local("log_directory: /a, logging_collector: on, log_filename: b") == (given, [])

@@ -30,22 +30,20 @@ TABLE = """
 003 accepted: etcd shared.parameters.wal_keep_segments bootstrap.pg_hba bootstrap.users
 006 accepted: bootstrap.pg_hba watchdog.safety_margin
 009 accepted: etcd bootstrap.dcs.check_timeline shared.logging_collector shared.log_destination
-    shared.parameters.log_directory bootstrap.pg_hba bootstrap.method bootstrap.pgbackrest
-    postgresql.use_pg_rewind postgresql.remove_data_directory_on_diverged_timelines
-    postgresql.logging_collector postgresql.log_destination
-    postgresql.authentication.superuser.username postgresql.authentication.replication
-    postgresql.parameters.log_directory postgresql.parameters.synchronous_commit
+    bootstrap.pg_hba bootstrap.method bootstrap.pgbackrest postgresql.use_pg_rewind
+    postgresql.remove_data_directory_on_diverged_timelines postgresql.logging_collector
+    postgresql.log_destination postgresql.authentication.superuser.username
+    postgresql.authentication.replication postgresql.parameters.synchronous_commit
     postgresql.parameters.synchronous_standby_names
 012 refused: consul
 015 accepted: bootstrap.users bootstrap.admin postgresql.parameters.unix_socket_directories
 018 refused: consul
-021 accepted: shared.parameters.logging_collector
+021 accepted
 024 accepted: etcd bootstrap.pg_hba bootstrap.users postgresql.connect_address
     postgresql.parameters.max_connections
 027 accepted: log.loggers.patroni.postmaster bootstrap.dcs.check_timeline shared.parameters.port
     shared.pg_hba bootstrap.users watchdog.safety_margin
-030 accepted: etcd shared.callbacks shared.parameters.logging_collector bootstrap.pg_hba
-    bootstrap.users
+030 accepted: etcd shared.callbacks bootstrap.pg_hba bootstrap.users
 033 refused: consul
 036 accepted: shared.parameters.wal_keep_segments bootstrap.pg_hba bootstrap.users
     postgresql.use_slots postgresql.parameters.unix_socket_directories
@@ -60,8 +58,7 @@ TABLE = """
 060 refused: raft
 063 accepted: postgresql.pg_hba
 066 accepted: initdb pg_hba users
-069 accepted: etcd shared.parameters.logging_collector bootstrap.pg_hba bootstrap.users
-    watchdog.safety_margin
+069 accepted: etcd bootstrap.pg_hba bootstrap.users watchdog.safety_margin
 072 accepted: etcd bootstrap.dcs.use_pg_rewind bootstrap.pg_hba bootstrap.users
     postgresql.authentication.superuser.parameters
     postgresql.authentication.superuser.unix_socket_directories
@@ -69,20 +66,18 @@ TABLE = """
     shared.parameters.synchronous_commit postgresql.parameters.unix_socket_directories
 078 accepted: etcd bootstrap.pg_hba bootstrap.users postgresql.parameters.unix_socket_directories
 081 refused: citus
-084 accepted: shared.stop_graceful postgresql.parameters.logging_collector postgresql.listen
-    postgresql.connect_address postgresql.pg_hba
+084 accepted: shared.stop_graceful postgresql.listen postgresql.connect_address postgresql.pg_hba
 087 accepted: watchdog.safety_margin bootstrap.method bootstrap.dcs.maximum_lag_on_syncnode
     bootstrap.dcs.failsafe_mode bootstrap.dcs.pg_version bootstrap.dcs.pg_cluster
     bootstrap.dcs.pg_shard bootstrap.dcs.pg_group shared.remove_data_directory_on_rewind_failure
-    shared.parameters.logging_collector postgresql.use_pg_rewind
-    postgresql.remove_data_directory_on_rewind_failure
+    postgresql.use_pg_rewind postgresql.remove_data_directory_on_rewind_failure
     postgresql.remove_data_directory_on_diverged_timelines postgresql.pgbackrest
 090 refused: PATRONI_KUBERNETES_BYPASS_API_SERVICE
 093 accepted: etcd shared.parameters.hot_standby shared.parameters.wal_keep_segments
     shared.parameters.archive_timeout shared.parameters.archive_command bootstrap.pg_hba
     bootstrap.users postgresql.parameters.port postgresql.parameters.synchronous_commit
     watchdog.safety_margin
-096 accepted: shared.parameters.logging_collector bootstrap.pg_hba
+096 accepted: bootstrap.pg_hba
 099 accepted: shared.wal_level shared.hot_standby shared.max_wal_senders
     shared.max_replication_slots shared.wal_log_hints shared.archive_mode shared.archive_timeout
     shared.archive_command bootstrap.pg_hba postgresql.synchronous_mode
@@ -91,9 +86,8 @@ TABLE = """
     postgresql.parameters.wal_level postgresql.parameters.max_connections
     postgresql.parameters.archive_mode postgresql.parameters.unix_socket_directories
 105 accepted: PATRONI_approle_PASSWORD shared.parameters.wal_keep_segments bootstrap.pg_hba etcd
-    postgresql.parameters.unix_socket_directories postgresql.parameters.logging_collector
-108 accepted: bootstrap.method shared.parameters.logging_collector bootstrap.pg_hba
-    postgresql.remove_data_directory_on_rewind_failure
+    postgresql.parameters.unix_socket_directories
+108 accepted: bootstrap.method bootstrap.pg_hba postgresql.remove_data_directory_on_rewind_failure
     postgresql.remove_data_directory_on_diverged_timelines watchdog.safety_margin
 111 refused: consul
 async-absent accepted

@@ -44,7 +44,7 @@ def test_they_are_read_as_they_are(name: str) -> None:
     assert config.watchdog.mode == "off"
     assert str(config.postgresql.pgpass) == "/tmp/pgpass0"
     assert config.tags.all == {}
-    assert config.server_hba(config.bootstrap.dcs) == (
+    assert config.bootstrap.pg_hba == (
         "host replication replicator 0.0.0.0/0 md5",
         "host all all 0.0.0.0/0 md5",
     )

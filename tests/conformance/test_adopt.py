@@ -247,7 +247,6 @@ async def test_adopted_released_and_adopted_again(host: Host) -> None:
         "pause": True,
         "loop_wait": 10,
         "postgresql": {
-            "pg_hba": ["host all,replication all 127.0.0.1/32 scram-sha-256"],
             "parameters": {"work_mem": "8MB", "max_slot_wal_keep_size": -1},
         },
     }

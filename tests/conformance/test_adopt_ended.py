@@ -48,7 +48,7 @@ async def test_what_changes_at_a_standby_is_shown_before_the_primary_is_adopted(
     done = await standby.run("adopt", "--check")
     assert done.code == 0, done.message
     assert done.out.startswith("b can be adopted as a standby; nothing was changed\n")
-    assert "all that the primary's pg_hba.conf lacks" in done.out
+    assert "pg_hba.conf that no longer count:\n  nothing\n" in done.out
     assert not standby.state_dir.exists()
 
 

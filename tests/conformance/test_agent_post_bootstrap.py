@@ -65,7 +65,7 @@ async def test_it_is_run_once_and_its_failure_is_no_cluster(bin_dir: Path, agent
     assert words.read_text() == "CREATE DATABASE\nout of luck\n"
     assert words.stat().st_mode & 0o077 == 0
     await logged(agent, "post_bootstrap failed, or was interrupted: the cluster is not created")
-    expected = f"a word host='127.0.0.1' port='{port}' user='postgres' dbname='postgres'\n"
+    expected = f"a word dbname=postgres user=postgres host=127.0.0.1 port={port}\n"
     assert told.read_text() == expected
     assert not await serves(agent)
 

@@ -238,7 +238,8 @@ async def test_a_file_of_patronis_makes_the_cluster_that_patroni_would_make(
     assert "stats_temp_directory: no effect: this PostgreSQL does not know it" in log
     assert "bootstrap.users: no effect" in log and "s3cret" not in log
     _, config = await agent.get("/config")
-    lines = config["postgresql"]["pg_hba"]
+    assert "pg_hba" not in config["postgresql"]
+    lines = (agents.root / "n1" / "data" / "pg_hba.conf").read_text().splitlines()
     assert (lines[0], lines[-1][:37]) == (
         "local all all trust",
         "host replication replicator 10.0.0.0/",

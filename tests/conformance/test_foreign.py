@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import foreign, hba, patroni_files, render, wal
+from pgregent.adapters.postgres import access_files, foreign, patroni_files, render, wal
 from pgregent.adapters.postgres.foreign import foreign_postmaster
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.server import LocalServer
@@ -174,9 +174,8 @@ async def test_where_none_was_kept_the_configuration_says_who_gets_in(
     primary = await servers.primary("a")
     primary.stop()
     config = configured(primary)
-    closed = hba.closed(config.pg_hba, ["postgres"], major=15, folder=primary.data_dir)
-    render.write_file(primary.data_dir / render.HBA_CONF, render.lines_conf(closed), config.owner)
+    access_files.write_hba(config, open_to_clients=False)
     patroni_files.give_back(config, Path("/etc/own.conf"))
-    assert config.pg_hba[0] in (primary.data_dir / render.HBA_CONF).read_text()
+    assert patroni_files.records(primary.data_dir / render.HBA_CONF) == [*config.pg_hba]
     assert "include '/etc/own.conf'" in (primary.data_dir / render.POSTGRESQL_CONF).read_text()
     assert os.stat(primary.data_dir / render.HBA_CONF).st_mode & 0o777 == 0o600

@@ -10,6 +10,8 @@ from pgregent.adapters.postgres.hba import Login
 from pgregent.core.errors import Unavailable
 from tests.conformance import pg
 
+REJECTS = ("local all all reject", "host all all all reject")
+
 pytestmark = pytest.mark.postgresql(15, 18)
 
 
@@ -33,7 +35,7 @@ def test_a_record_is_read_as_postgresql_does() -> None:
 
 
 def closed(*lines: str, major: int = 15, folder: Path = Path()) -> list[str]:
-    return hba.closed(lines, ["boss", "rewinder"], major=major, folder=folder)
+    return hba.closing(lines, ["boss", "rewinder"], major=major, folder=folder)
 
 
 def test_a_closed_server_admits_replication_and_its_roles() -> None:
@@ -49,11 +51,10 @@ def test_a_closed_server_admits_replication_and_its_roles() -> None:
         "  0.0.0.0/0 reject",
     ) == [
         'local all "boss","rewinder" trust',
-        "host replication all 10.0.0.0/8 md5",
         'host all "boss","rewinder" 10.0.0.0/8 md5',
         'host app,other "boss" 10.0.0.0/8 scram-sha-256',
-        "host replication replicator 10.0.0.0/8 md5",
         'host all "boss","rewinder" 0.0.0.0/0 reject',
+        *REJECTS,
     ]
 
 
@@ -64,7 +65,7 @@ def test_before_16_a_group_counts_for_who_gets_in_by_nothing_else(tmp_path: Path
         "host all @people 10.0.0.0/8 md5",
         "host @nowhere all 10.0.0.0/8 md5",
         folder=tmp_path,
-    ) == ['host all "rewinder" 10.0.0.0/8 cert', 'host all "boss" 10.0.0.0/8 md5']
+    ) == ['host all "rewinder" 10.0.0.0/8 cert', 'host all "boss" 10.0.0.0/8 md5', *REJECTS]
 
 
 @pytest.mark.parametrize(
@@ -121,7 +122,7 @@ async def test_nobody_else_gets_into_a_closed_server(servers: pg.Servers) -> Non
         for closes in (False, True):
             given = lines
             if closes:
-                given = hba.closed(lines, roles, major=major, folder=server.data_dir)
+                given = hba.closing(lines, roles, major=major, folder=server.data_dir) + lines
             text = render.lines_conf(given)
             render.write_file(server.data_dir / render.HBA_CONF, text, server.owner)
             server.stop()

@@ -112,7 +112,7 @@ def test_files_of_others_in_a_configuration_directory_are_kept(tmp_path: Path) -
     (conf / render.IDENT_CONF).write_text(f"{render.HEADER}")
     for _ in range(2):
         render.keep_base(conf, data)
-        render.keep_access_files(conf)
+        render.keep_access_files(conf, (render.HBA_CONF, render.IDENT_CONF))
         (conf / render.HBA_CONF).write_text(f"{render.HEADER}ours\n")
     assert (conf / render.BASE_CONF).read_text() == "work_mem = 7MB\n"
     assert (conf / "pg_hba.base.conf").read_text() == "local all all peer\n"

@@ -201,7 +201,8 @@ async def test_commands_of_ones_own_make_a_replica(members: Members) -> None:
         "--scope=demo",
         "--role=replica",
     ]
-    assert told[-1].startswith(f"--connstring=host='127.0.0.1' port='{n1.config.port}'")
+    source = f"dbname=postgres user=replicator host=127.0.0.1 port={n1.config.port} "
+    assert told[-1].startswith(f"--connstring={source}")
     environ = (root / "environ").read_text()
     assert "PGPASSFILE=" in environ
     assert n2.config.replication.password not in environ + "".join(told)

@@ -103,7 +103,6 @@ HOSTILE: Mapping[str, str] = {
     "hot_standby": "off",
     "ident_file": "/nowhere/pg_ident.conf",
     "listen_addresses": "",
-    "logging_collector": "on",
     "max_connections": "33",
     "max_wal_senders": "0",
     "port": "1",

@@ -159,30 +159,6 @@ async def members(bin_dir: Path) -> AsyncIterator[Members]:
             await asyncio.gather(*(end(server) for server in made.made))
 
 
-async def test_the_password_file_is_where_pgpass_says(members: Members) -> None:
-    """And is gone after a seal: without it no walreceiver gets in."""
-    pgpass = members.root / "pgpass0"
-    n1 = await members.add("n1")
-    n2 = await members.add("n2", postgresql={"pgpass": str(pgpass)})
-    await members.start_primary(n1)
-    await n1.keep_slots(("n2",))
-    assert not pgpass.exists()
-    await members.start_standby(n2, n1)
-
-    found = pgpass.stat()
-    assert stat.S_IMODE(found.st_mode) == 0o600
-    assert members.owner is None or found.st_uid == members.owner.uid
-    assert ":replicator:" in pgpass.read_text()
-    assert not (n2.config.state_dir / "upstream.pgpass").exists()
-    assert str(pgpass) in str(await shown(n2, "SHOW primary_conninfo"))
-
-    await n2.seal(1, NOBODY)
-    assert not pgpass.exists()
-    assert not (await n2.observe()).streaming
-    await n2.follow(label("n2"), NOBODY, upstream(n1))
-    await streams(n2)
-
-
 async def test_without_slots_a_standby_streams_and_none_is_kept(members: Members) -> None:
     off: dict[str, object] = {"dcs": {"postgresql": {"use_slots": False}}}
     n1 = await members.add("n1", bootstrap=off)
@@ -316,7 +292,6 @@ async def test_pg_hba_is_the_first_that_is_given(members: Members) -> None:
     made = {
         "own": await members.add("n1", postgresql=own, bootstrap=dcs | last),
         "dcs": await members.add("n2", bootstrap=dcs | last),
-        "last": await members.add("n3", bootstrap=last),
     }
     for marker, server in made.items():
         await members.start_primary(server)

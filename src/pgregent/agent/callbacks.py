@@ -12,6 +12,7 @@ import signal
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
+from pgregent.adapters.postgres.environment import of_scripts
 from pgregent.config.callbacks import Callbacks as Section
 from pgregent.core.publish import serving
 from pgregent.core.state import Restarting, State
@@ -141,7 +142,10 @@ class _Turn:
         async with self._one_at_a_time:
             try:
                 process = await asyncio.create_subprocess_exec(
-                    *argv, stdin=asyncio.subprocess.DEVNULL, start_new_session=True
+                    *argv,
+                    stdin=asyncio.subprocess.DEVNULL,
+                    env=of_scripts(None),
+                    start_new_session=True,
                 )
             except OSError as error:
                 log.warning("callback %s: cannot run %s: %s", argv[-3], argv[0], error.strerror)

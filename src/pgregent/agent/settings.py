@@ -7,7 +7,6 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import installation
 from pgregent.adapters.postgres.layout import (
-    REMOTE_HBA,
     DecodingSlot,
     Followed,
     ServerConfig,
@@ -32,15 +31,11 @@ def custom_conf_of(config: AgentConfig) -> bytes | None:
 
 
 def dcs_of_new_cluster(config: AgentConfig) -> Dcs:
-    """The dynamic configuration that a new cluster begins with: `bootstrap.dcs`, and what Patroni
-    leaves to initdb and PostgreSQL, namely who may log in, and that slots keep WAL without a limit.
-    A cluster that exists keeps its own lines and its own limit."""
+    """The dynamic configuration that a new cluster begins with: `bootstrap.dcs`, and, as in
+    Patroni, no limit to the WAL that slots keep. A cluster that exists keeps its own limit."""
     dcs = config.bootstrap.dcs
     shared = dcs.postgresql
-    changed: dict[str, object] = {"parameters": {**_UNLIMITED, **shared.parameters}}
-    if config.uses_initdb_hba:
-        lines = initdb_hba(config.bootstrap.initdb)
-        changed["pg_hba"] = (*lines, *(config.bootstrap.pg_hba or REMOTE_HBA))
+    changed = {"parameters": {**_UNLIMITED, **shared.parameters}}
     return dcs.model_copy(update={"postgresql": shared.model_copy(update=changed)})
 
 
@@ -71,6 +66,8 @@ def server_of(
         post_bootstrap=tuple(shlex.split(config.bootstrap.post_bootstrap or "")),
         pg_hba=config.server_hba(dynamic),
         pg_ident=config.server_ident(dynamic),
+        initdb_hba=initdb_hba(config.bootstrap.initdb) if config.uses_initdb_hba else (),
+        bootstrap_hba=config.bootstrap.pg_hba,
         config_dir=postgresql.config_dir,
         custom_conf=custom,
         # Without its slot, a standby that connects again counts twice until its old walsender ends.

@@ -16,7 +16,7 @@ _UNSAFE_COPY = re.compile(r"(test|\[)\s+!\s+-[fe]\s+\S+\s*(\])?\s*&&\s*(/\S*/)?c
 
 OWN = frozenset(
     {"cluster_name", "hba_file", "hot_standby", "ident_file", "listen_addresses", "port"}
-    | {"logging_collector", "restart_after_crash", "wal_log_hints", "wal_retrieve_retry_interval"}
+    | {"restart_after_crash", "wal_log_hints", "wal_retrieve_retry_interval"}
     | {"primary_conninfo", "primary_slot_name", "promote_trigger_file", "restore_command"}
     | {"recovery_end_command", "recovery_target", "recovery_target_action"}
     | {"recovery_target_inclusive", "recovery_target_lsn", "recovery_target_name"}
@@ -36,12 +36,6 @@ _INSTEAD = {
 
 RECOVERY = ("restore_command", "archive_cleanup_command", "recovery_min_apply_delay")
 """What counts in `recovery_conf`. The agent sets the rest itself, as Patroni does on a standby."""
-
-LOG_FILES = frozenset(
-    {"logging_collector", "log_directory", "log_filename", "log_file_mode", "log_rotation_age"}
-    | {"log_rotation_size", "log_truncate_on_rotation"}
-)
-"""The parameters of log files that PostgreSQL itself opens, which it does not do here."""
 
 _WEAK_COMMIT = frozenset({"off", "false", "no", "0", "local", "remote_write"})
 
@@ -138,8 +132,6 @@ def parameter_warnings(given: Mapping[Any, Any], *, local: bool) -> list[tuple[s
 
 
 def _warning(name: str, value: str, names: set[str], local: bool) -> str | None:
-    if name in LOG_FILES:
-        return None  # There is one remark for all of them.
     if name in OWN:
         wanted = _OWN_VALUES.get(name)
         return None if value.lower() == wanted else _own_warning(name, wanted)

@@ -7,7 +7,7 @@ from pydantic import BaseModel
 
 from pgregent.config.document import Document, Finding, Keys
 from pgregent.config.dynamic import Dcs
-from pgregent.config.parameters import LOG_FILES, RECOVERY, parameter_warnings
+from pgregent.config.parameters import RECOVERY, parameter_warnings
 from pgregent.config.schema import AgentConfig
 from pgregent.config.section import NO_EFFECT, section_in, spellings
 
@@ -21,8 +21,8 @@ def file_warnings(document: Document, config: AgentConfig) -> tuple[Finding, ...
     lines."""
     found = [
         *document.remarks,
-        *_parameters(document, _LOCAL, local=True, log=str(config.postgresql.log_file)),
-        *_parameters(document, _DYNAMIC, local=False, log=str(config.postgresql.log_file)),
+        *_parameters(document, _LOCAL, local=True),
+        *_parameters(document, _DYNAMIC, local=False),
         *(w for section in (_LOCAL, _DYNAMIC) for w in _hba(document, section)),
         *(w for section in (_LOCAL, _DYNAMIC) for w in _recovery_conf(document, section)),
         *_without_effect(document, AgentConfig, ()),
@@ -39,7 +39,7 @@ def dynamic_warnings(document: Document) -> tuple[Finding, ...]:
     """The warnings about a dynamic configuration that has no mistakes."""
     section: Keys = ("postgresql",)
     return (
-        *_parameters(document, section, local=False, log="log/postgresql.log beside data_dir"),
+        *_parameters(document, section, local=False),
         *_hba(document, section),
         *_recovery_conf(document, section),
         *_without_effect(document, Dcs, ()),
@@ -117,21 +117,12 @@ def _tags(document: Document, config: AgentConfig) -> Iterator[Finding]:
         yield document.finding(("tags", "nostream"), text)
 
 
-def _parameters(document: Document, section: Keys, *, local: bool, log: str) -> list[Finding]:
+def _parameters(document: Document, section: Keys, *, local: bool) -> list[Finding]:
     given = document.at((*section, "parameters"))
     if not isinstance(given, Mapping):
         return []
     parameters = cast(Mapping[Any, Any], given)
     warnings = parameter_warnings(parameters, local=local)
-    off = ("off", "false", "no", "0")
-    files = [
-        str(name)
-        for name, value in parameters.items()
-        if str(name).lower() in LOG_FILES and value is not None and str(value).lower() not in off
-    ]
-    if files:
-        others = f"; the same goes for {', '.join(files[1:])}" if files[1:] else ""
-        warnings.append((files[0], f"{NO_EFFECT}: PostgreSQL's log is {log}{others}"))
     return [document.finding((*section, "parameters", name), text) for name, text in warnings]
 
 

@@ -36,6 +36,9 @@ def gather(document: Document) -> None:
 def _take_section(document: Document, name: object) -> object:
     if not isinstance(name, str) or name == _BASEBACKUP:
         return None
+    for keys in ((*_OWN, name, "no_leader"), (*_SHARED, name, "no_leader")):
+        if document.at(keys):
+            document.remark(keys, f"{NO_EFFECT}: a member is cloned only while there is a primary")
     shared = document.take((*_SHARED, name))
     return document.take((*_OWN, name)) or shared
 

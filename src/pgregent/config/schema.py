@@ -9,7 +9,14 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated, Any, Literal, Self, cast
 
-from pydantic import AliasChoices, Field, PlainValidator, model_validator
+from pydantic import (
+    AliasChoices,
+    Field,
+    PlainValidator,
+    ValidationInfo,
+    field_validator,
+    model_validator,
+)
 
 from pgregent.config.basebackup import Options, arguments
 from pgregent.config.callbacks import Callbacks, Command
@@ -162,8 +169,8 @@ class Postgresql(_Listening):
     )
     pgpass: AbsolutePath | None = Field(
         default=None,
-        description="the password file that a standby connects with; without it one beside "
-        "data_dir",
+        description="a password file for your programs, in which a standby's agent keeps the "
+        "replication password; its other lines stay",
     )
     authentication: Authentication = Field(description="superuser and replication")
     parameters: Annotated[Parameters, RELOADED] = Field(
@@ -172,10 +179,13 @@ class Postgresql(_Listening):
         "bootstrap.dcs, except parameters that must be the same on all members",
     )
     pg_hba: Annotated[Lines, RELOADED] = Field(
-        default=(), description="lines of this member's pg_hba.conf"
+        default=(),
+        description="lines of this member's pg_hba.conf; without any, "
+        "[the file is yours](#who-may-log-in)",
     )
     pg_ident: Annotated[Lines, RELOADED] = Field(
-        default=(), description="lines of this member's pg_ident.conf"
+        default=(),
+        description="lines of this member's pg_ident.conf; without any, the file is yours",
     )
     config_dir: AbsolutePath | None = Field(
         default=None,
@@ -222,6 +232,11 @@ class Postgresql(_Listening):
         """The server's log."""
         return self.data_dir.parent / "log" / "postgresql.log"
 
+    @field_validator("config_dir")
+    @classmethod
+    def _unless_data_dir(cls, folder: Path | None, info: ValidationInfo) -> Path | None:
+        return None if folder == info.data.get("data_dir") else folder
+
     @model_validator(mode="after")
     def _files_are_the_operators(self) -> Self:
         data, folder, custom = self.data_dir, self.config_dir or self.data_dir, self.custom_conf
@@ -264,7 +279,7 @@ class Bootstrap(Section):
     )
     pg_hba: Lines = Field(
         default=(),
-        description="lines that are added to initdb's own in pg_hba.conf if the two other keys "
+        description="lines that are added to a new cluster's pg_hba.conf if the two other keys "
         "`pg_hba` are not given; without any of them, all roles may log in with scram-sha-256",
     )
 
@@ -494,7 +509,7 @@ class AgentConfig(Section):
 
     def server_hba(self, dcs: Dcs) -> tuple[str, ...]:
         """The lines of this member's pg_hba.conf; () if the configuration has none."""
-        return self.postgresql.pg_hba or dcs.postgresql.pg_hba or self.bootstrap.pg_hba
+        return self.postgresql.pg_hba or dcs.postgresql.pg_hba
 
     def server_ident(self, dcs: Dcs) -> tuple[str, ...]:
         """The lines of this member's pg_ident.conf."""

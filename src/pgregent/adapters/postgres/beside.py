@@ -5,6 +5,7 @@ is complete. After a copy that was interrupted this file is missing, or describe
 """
 
 import asyncio
+import contextlib
 import json
 import logging
 import os
@@ -131,6 +132,9 @@ async def ensure(
                 raise Refused(f"the copy of {member.name} cannot follow {source.name}")
     except BaseException:
         keeping.cancel()
+        await asyncio.wait({keeping})
+        if not keeping.cancelled() and (conn := keeping.result()) is not None:
+            await sql.close(conn)
         raise
     wal_is_complete.set()
     return await keeping
@@ -263,9 +267,10 @@ async def _keep_wal(
         while not complete.is_set():
             # The copy itself contains the WAL up to its end, so the slot need only keep what comes
             # later: it follows the end of the log, at most a second behind.
-            await asyncio.wait({waiting := asyncio.ensure_future(complete.wait())}, timeout=1.0)
-            if not waiting.done():
-                waiting.cancel()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(1.0):
+                    await complete.wait()
+            if not complete.is_set():
                 since = await sql.keep_wal(conn, since)
         return conn
     except (Refused, Unavailable) as error:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from pgregent.adapters.postgres import hba, installation, render, trial, wal
-from pgregent.adapters.postgres.layout import CLUSTER_PARAMETERS, DEFAULT_HBA, ServerConfig
+from pgregent.adapters.postgres.layout import CLUSTER_PARAMETERS, ServerConfig
 from pgregent.core.errors import Refused
 
 CHECK_S = 5.0
@@ -186,8 +186,9 @@ async def check_files(config: ServerConfig) -> None:
     check_own_login(config)
     folder = config.config_dir
     if folder is not None and not folder.is_dir():
-        raise Refused(f"postgresql.config_dir {folder}: found no directory there: create it")
-    if folder is not None and not os.access(folder, os.W_OK | os.X_OK):
+        if not _command_comes_first(config):
+            raise Refused(f"postgresql.config_dir {folder}: found no directory there: create it")
+    elif folder is not None and not os.access(folder, os.W_OK | os.X_OK):
         raise Refused(
             f"postgresql.config_dir {folder}: the agent cannot write there: change its owner"
         )
@@ -206,11 +207,20 @@ async def check_files(config: ServerConfig) -> None:
         )
 
 
+def _command_comes_first(config: ServerConfig) -> bool:
+    """Whether a command of the operator's, such as Debian's pg_createcluster, may yet make the
+    data directory, and config_dir with it."""
+    commands = config.restoration is not None or any(m.command for m in config.replica_methods)
+    return commands and not os.path.exists(config.data_dir / "PG_VERSION")
+
+
 def check_own_login(config: ServerConfig) -> None:
     """Raise Refused for a pg_hba that keeps the agent out of its own server, or asks standbys for a
     password that this member lacks."""
+    if _has_own_hba(config):
+        return
     _check_replication_password(config)
-    user, lines = config.superuser.user, config.pg_hba or DEFAULT_HBA
+    user, lines = config.superuser.user, config.first_hba
     known = bool(config.superuser.password)
     if config.use_unix_socket:
         if not hba.may_log_in(lines, hba.Login(user, "postgres", "", known)):
@@ -235,10 +245,16 @@ def check_own_login(config: ServerConfig) -> None:
         )
 
 
+def _has_own_hba(config: ServerConfig) -> bool:
+    """Whether the operator's file says who gets in. It may change at any time, so what it says now
+    is no reason to refuse a configuration."""
+    return not config.pg_hba and os.path.exists(config.conf_dir / render.HBA_CONF)
+
+
 def _check_replication_password(config: ServerConfig) -> None:
     # initdb's lines trust the server's own host, which helps no standby.
     own_host, role = {"127.0.0.1/32", "::1/128"}, config.replication
-    lines = [line for line in config.pg_hba or DEFAULT_HBA if own_host.isdisjoint(line.split())]
+    lines = [line for line in config.first_hba if own_host.isdisjoint(line.split())]
     login = hba.Login(role.user, "replication", None)
     if role.password or hba.may_log_in(lines, replace(login, has_password=False)):
         return
@@ -251,7 +267,9 @@ def _check_replication_password(config: ServerConfig) -> None:
 
 def check_members_login(config: ServerConfig) -> None:
     """Raise Refused for a pg_hba that surely keeps the other members out of a primary."""
-    lines = config.pg_hba or DEFAULT_HBA
+    if _has_own_hba(config):
+        return
+    lines = config.first_hba
     needed = (
         (config.replication.user, "replication", "standbys could not stream"),
         (config.rewinder.user, "postgres", "pg_rewind could not repair a member"),

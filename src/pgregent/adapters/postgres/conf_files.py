@@ -5,7 +5,9 @@ import os
 from collections.abc import Mapping
 
 from pgregent.adapters.postgres import (
-    hba,
+    access_files,
+    log_files,
+    pgpass,
     post_bootstrap,
     render,
     slot_files,
@@ -14,10 +16,10 @@ from pgregent.adapters.postgres import (
     wal,
     wal_tail,
 )
+from pgregent.adapters.postgres.access_files import write_hba
 from pgregent.adapters.postgres.beside import pass_entries
 from pgregent.adapters.postgres.layout import (
     DECODING_PARAMETERS,
-    DEFAULT_HBA,
     DEFAULT_PARAMETERS,
     ServerConfig,
     raise_to_primarys,
@@ -57,12 +59,17 @@ def prepare_start(
     post_bootstrap.refuse_begun(data)
     remove_stale_pid_file(data, config.state_dir)
     _make_socket_dir(config)
+    if not config.conf_dir.exists():
+        _make_config_dir(config)
     render.keep_base(config.conf_dir, data, owner)
     if config.config_dir is not None:
-        render.keep_access_files(config.config_dir)
+        given = {render.HBA_CONF: config.pg_hba, render.IDENT_CONF: config.pg_ident}
+        render.keep_access_files(config.config_dir, [name for name in given if given[name]])
     _strip_auto_conf(config)
     control = wal.controldata(config.bin_dir, data) if standby else None
     raised = write_static(config, control)
+    if why := log_files.unusable(config):
+        log.warning("%s", why)
     sockets.prepare(config, _socket_directories(config))
     write_hba(config, open_to_clients=standby)
     write_role(config, label, names, upstream, standbys=standbys)
@@ -91,6 +98,8 @@ def write_static(config: ServerConfig, control: wal.ControlData | None = None) -
     raised = control is not None and raise_to_primarys(parameters, control)
     if config.major < NO_TRIGGER_FILE:
         parameters["promote_trigger_file"] = ""
+    if log_files.unusable(config):
+        parameters["logging_collector"] = "off"
     there = slot_files.logical(config.data_dir)
     if config.decoding_slots or there & (
         slot_files.made(config) | slot_files.tracked(config).names
@@ -107,7 +116,7 @@ def write_static(config: ServerConfig, control: wal.ControlData | None = None) -
     parameters["unix_socket_directories"] = _socket_directories(config)
     text = render.postgresql_conf(parameters, defaults=DEFAULT_PARAMETERS, include=include)
     _write(config, render.POSTGRESQL_CONF, text)
-    _write(config, render.IDENT_CONF, render.lines_conf(config.pg_ident))
+    access_files.write_ident(config)
     return raised
 
 
@@ -141,14 +150,14 @@ def _strip_auto_conf(config: ServerConfig) -> None:
         )
 
 
-def write_hba(config: ServerConfig, *, open_to_clients: bool) -> None:
-    """Write pg_hba.conf: as the configuration says, or without the lines that let clients in."""
-    lines = config.pg_hba or DEFAULT_HBA
-    if not open_to_clients:
-        roles = (config.superuser.user, config.rewinder.user)
-        major = config.major
-        lines = hba.closed(lines, roles, major=major, folder=config.conf_dir)
-    _write(config, render.HBA_CONF, render.lines_conf(lines), durably=False)
+def _make_config_dir(config: ServerConfig) -> None:
+    """Make the config_dir that was left to the operator's command, which has not made it."""
+    try:
+        config.conf_dir.mkdir(mode=0o700)
+        if config.owner is not None:
+            os.chown(config.conf_dir, config.owner.uid, config.owner.gid)
+    except OSError as error:
+        raise render.refusal(error, f"cannot create config_dir {config.conf_dir}") from error
 
 
 def _make_socket_dir(config: ServerConfig) -> None:
@@ -195,6 +204,7 @@ def write_role(
     else:
         entries = render.pass_file(pass_entries(upstream, config.replication))
         render.write_file(config.passfile, entries, config.owner, durably=False)
+        pgpass.update(config, entries)
         source = render.Upstream(
             upstream.host,
             upstream.port,

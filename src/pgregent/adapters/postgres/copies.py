@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import ParamSpec, Protocol, TypeVar
 
 from pgregent.adapters.postgres import (
+    access_files,
     beside,
     from_backup,
     post_bootstrap,
@@ -54,6 +55,7 @@ async def initdb(config: ServerConfig, files: Files) -> tuple[str, Path | None]:
         await from_backup.fill(config, config.restoration)
     else:
         await _initdb(config)
+    await files(access_files.begin, config, fresh_dir(config))
     roles.set_due(fresh_dir(config), config.owner)
     if config.post_bootstrap:
         post_bootstrap.set_due(fresh_dir(config))

@@ -1,23 +1,39 @@
-"""The environment of PostgreSQL and of the operator's commands."""
+"""The environment of PostgreSQL and of the operator's commands: variables, working directory, and
+what their user may do."""
 
 import os
 import pwd
+import re
+from pathlib import Path
 
 from pgregent.adapters.postgres.render import Owner
 
 _OWN_PREFIXES = ("PGREGENT_", "PATRONI_")
-"""The agent's configuration, which may contain passwords."""
+_NOT_FOR_SCRIPTS = re.compile(r"PGREGENT_.*|PATRONI_.*_PASSWORD(_FILE)?")
+"""The agent has removed its settings when it started. Scripts get what else begins with PATRONI_,
+as in Patroni."""
 _OF_SYSTEMD = frozenset({"NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"})
 """With these, PostgreSQL would tell systemd that the agent's service is ready, or stops."""
 
 
 def inherited(owner: Owner | None) -> dict[str, str]:
-    """The agent's environment without its own variables, for a process that runs as `owner`.
-    Backup tools are often configured by variables."""
+    """The environment of a server that runs as `owner`. As in Patroni, PG_MALLOC_ARENA_MAX is its
+    MALLOC_ARENA_MAX."""
+    kept = {
+        name: text for name, text in of_scripts(owner).items() if not name.startswith(_OWN_PREFIXES)
+    }
+    if "PG_MALLOC_ARENA_MAX" in kept:
+        kept["MALLOC_ARENA_MAX"] = kept.pop("PG_MALLOC_ARENA_MAX")
+    return kept
+
+
+def of_scripts(owner: Owner | None) -> dict[str, str]:
+    """The agent's environment without its own variables, for a script that runs as `owner`. Backup
+    tools are often configured by variables."""
     kept = {
         name: value
         for name, value in os.environ.items()
-        if not name.startswith(_OWN_PREFIXES) and name not in _OF_SYSTEMD
+        if not _NOT_FOR_SCRIPTS.fullmatch(name) and name not in _OF_SYSTEMD
     }
     return {**of_user(owner), **kept} if owner is None else {**kept, **of_user(owner)}
 
@@ -30,3 +46,27 @@ def of_user(owner: Owner | None) -> dict[str, str]:
     except KeyError:
         return {"HOME": "/"}
     return {"HOME": user.pw_dir, "USER": user.pw_name, "LOGNAME": user.pw_name}
+
+
+def working_directory(owner: Owner | None) -> Path:
+    """Where the operator's commands run: where the agent does, if `owner` can get there."""
+    try:
+        here = Path.cwd()
+        if all(_may(directory, owner, os.X_OK) for directory in (here, *here.parents)):
+            return here
+    except OSError:
+        pass
+    return Path("/")
+
+
+def may_write(directory: Path, owner: Owner | None) -> bool:
+    """Whether a process of `owner` can create files in the directory. Raises OSError."""
+    return _may(directory, owner, os.W_OK | os.X_OK)
+
+
+def _may(directory: Path, owner: Owner | None, wanted: int) -> bool:
+    if owner is None:
+        return os.access(directory, wanted)
+    found = directory.stat()
+    shift = 6 if found.st_uid == owner.uid else 3 if found.st_gid == owner.gid else 0
+    return found.st_mode >> shift & wanted == wanted

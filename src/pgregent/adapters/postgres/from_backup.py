@@ -11,9 +11,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from psycopg import sql
-
-from pgregent.adapters.postgres import beside, conf_files, render, replica_command, tools
+from pgregent.adapters.postgres import beside, conf_files, hba, render, replica_command, tools
 from pgregent.adapters.postgres.check import check_data_dir
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.core.errors import Refused
@@ -55,11 +53,6 @@ async def fill(config: ServerConfig, restoration: Restoration) -> None:
     told = {"scope": config.scope, "datadir": str(place)}
     try:
         await replica_command.run(config, restoration.method, place, told, last_words=WORDS)
-        if not (place / "PG_VERSION").exists():
-            raise Refused(
-                f"the command has ended with code 0, but restored no data directory into {place}, "
-                "which its option --datadir and $PGDATA name"
-            )
         check_data_dir(place, config.bin_dir, "")
         # pgBackRest archives and restores only for the directory into which it restored the backup.
         restored = replace(config, data_dir=place, config_dir=None)
@@ -97,14 +90,10 @@ def _write_role(restored: ServerConfig, text: str) -> None:
 
 async def _set_superuser(restored: ServerConfig, state_dir: Path) -> None:
     """Let the configuration's superuser log in with its password: the backup may have another."""
-    role = sql.Identifier(restored.superuser.user)
-    password = restored.superuser.password
-    secret = sql.SQL("PASSWORD {}").format(sql.Literal(password)) if password else sql.SQL("")
-    statements = (
-        sql.SQL("CREATE ROLE {}").format(role),
-        sql.SQL("ALTER ROLE {} SUPERUSER LOGIN {}").format(role, secret),
-    )
-    text = "".join(f"{statement.as_string()}\n" for statement in statements)
+    # psycopg 3.1 cannot quote without a connection. Here a line break would end the statement.
+    role, password = hba.name(restored.superuser.user), restored.superuser.password
+    secret = f" PASSWORD E{render.conf_value(password)}" if password else ""
+    text = f"CREATE ROLE {role}\nALTER ROLE {role} SUPERUSER LOGIN{secret}\n"
     said = await _single_user(restored, state_dir, _STATEMENTS, text)
     errors = [line for line in said if "ERROR:" in line and "already exists" not in line]
     if errors:

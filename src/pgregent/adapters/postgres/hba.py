@@ -12,6 +12,8 @@ KNOWS_PATTERNS = 16
 FILES_DEPTH = 10
 PASSWORD_METHODS = ("scram-sha-256", "md5", "password")
 
+_ALL_BUT = "/^(?!("
+"""The beginning of a pattern that matches all names except those that follow."""
 _TOKEN = re.compile(r'(?:"(?:[^"]|"")*(?:"|$)|[^\s,"#])+,?')
 _PLAIN = re.compile(r"[^\s,\"#]+")
 
@@ -211,35 +213,40 @@ def _match_address(token: Token, after: str, address: str | None) -> Match:
 # --- closed to clients -------------------------------------------------------------------------
 
 
-def closed(lines: Sequence[str], roles: Sequence[str], *, major: int, folder: Path) -> list[str]:
-    """The records with which the server lets only replication and `roles` in. `folder` has
-    pg_hba.conf and the files that it names."""
+def closing(lines: Sequence[str], roles: Sequence[str], *, major: int, folder: Path) -> list[str]:
+    """The records that, put in front of `lines`, let only replication and `roles` in: PostgreSQL
+    goes by the first record that matches, and the database `all` does not match replication.
+    `folder` has pg_hba.conf and the files that it names."""
     roles = list(dict.fromkeys(roles))
     if major >= KNOWS_PATTERNS:
-        # PostgreSQL goes by the first record that matches: two that reject all other roles, put
-        # before the given records, are enough.
         ours = "|".join(re.sub(r"(\W)", r"\\\1", role, flags=re.ASCII) for role in roles)
-        others = name(f"/^(?!({ours})$)")
-        return [f"local all {others} reject", f"host all {others} all reject", *lines]
+        others = name(f"{_ALL_BUT}{ours})$)")
+        return [f"local all {others} reject", f"host all {others} all reject"]
     records = [_resolved(record(line), folder) for line in _joined(lines)]
-    return [_written(fields) for given in records for fields in _closed(given, roles, records)]
+    narrowed = (_narrowed(given, roles, records) for given in records)
+    admitting = (_written(fields) for fields in narrowed if fields)
+    return [*admitting, "local all all reject", "host all all all reject"]
 
 
-def _closed(fields: Record, roles: Sequence[str], records: Sequence[Record]) -> Iterator[Record]:
-    """Replace a record by one for replication and one for those of `roles` that it applies to."""
+def is_closed_whole(lines: Sequence[str], roles: Sequence[str]) -> bool:
+    """Whether these are the lines with which earlier releases closed a server: they replaced the
+    whole file."""
+    records = [fields for fields in map(record, lines) if len(fields) >= 4]
+    if records and records[0][2][0].text.startswith(_ALL_BUT):
+        return True
+    users = [fields[2] for fields in records if fields[1] != (Token("replication"),)]
+    return bool(users) and all(t.quoted and t.text in roles for field in users for t in field)
+
+
+def _narrowed(fields: Record, roles: Sequence[str], records: Sequence[Record]) -> Record:
+    """The record without replication, and only for those of `roles` that it applies to; () if
+    nothing is left."""
     if len(fields) < 4:
-        if fields:
-            yield fields  # A mistake, which PostgreSQL will report.
-        return
-    kind, databases, users, *rest = fields
-    if not (databases and users):
-        return  # The record names a file that is empty or cannot be read.
+        return ()
+    kind, databases, _, *rest = fields
     others = tuple(token for token in databases if not token.is_keyword("replication"))
-    if others != databases:
-        yield (kind, (Token("replication"),), users, *rest)
     admitted = tuple(Token(role, True) for role in roles if _is_about(fields, role, records))
-    if others and admitted:
-        yield (kind, others, admitted, *rest)
+    return (kind, others, admitted, *rest) if others and admitted else ()
 
 
 def _is_about(fields: Record, role: str, records: Sequence[Record]) -> bool:

@@ -28,7 +28,8 @@ REQUIRED = frozenset(
 )
 _VERSION = re.compile(r"\(PostgreSQL\) (\d+)(?:\.(\d+))?")
 _PR_SET_PDEATHSIG = 1
-_libc = ctypes.CDLL(None)
+_MFD_CLOEXEC = 1
+_libc = ctypes.CDLL(None, use_errno=True)
 
 
 # The first minor versions in which a commit always waits for standbys. In older ones, backends that
@@ -234,20 +235,20 @@ def spawn(
     owner: Owner | None,
     env: Mapping[str, str] | None = None,
     read: bytes = b"",
+    cwd: Path = Path("/"),
 ) -> subprocess.Popen[bytes]:
     """Start a program that gets `read` as its standard input. `env` is its whole environment;
     None: the minimal one of PostgreSQL's tools. Raises Refused."""
-    # A file in memory: `read` may have a secret, and be too long for a pipe.
-    given = os.memfd_create("stdin")
+    given = None
     try:
-        os.pwrite(given, read, 0)
+        given = _in_memory(read) if read else None
         return subprocess.Popen(
             argv,
-            stdin=given,
+            stdin=subprocess.DEVNULL if given is None else given,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             env={**tool_environment(), **of_user(owner)} if env is None else env,
-            cwd="/",
+            cwd=cwd,
             umask=0o077,
             start_new_session=True,
             user=None if owner is None else owner.uid,
@@ -260,7 +261,18 @@ def spawn(
             raise refusal(error, f"cannot run {argv[0]}") from error
         raise Refused(f"cannot run {argv[0]}: {error}") from error
     finally:
-        os.close(given)
+        if given is not None:
+            os.close(given)
+
+
+def _in_memory(content: bytes) -> int:
+    """A file in memory: `content` may have a secret, and be too long for a pipe. A Python that was
+    built for an old glibc has no os.memfd_create. Raises OSError."""
+    fd: int = _libc.memfd_create(b"stdin", _MFD_CLOEXEC)
+    if fd < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    os.pwrite(fd, content, 0)
+    return fd
 
 
 def _die_with_parent(parent: int) -> None:

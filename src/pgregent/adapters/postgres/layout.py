@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from pgregent.adapters.postgres.hba import PASSWORD_METHODS
 from pgregent.adapters.postgres.postmaster import listens_at
 from pgregent.adapters.postgres.render import HBA_CONF, IDENT_CONF, POSTGRESQL_CONF, Owner, Value
 from pgregent.adapters.postgres.sql import Credentials, Server
@@ -20,7 +19,6 @@ FIXED_PARAMETERS: Mapping[str, Value] = {
     "wal_log_hints": "on",
     "full_page_writes": "on",
     "wal_retrieve_retry_interval": "20ms",
-    "logging_collector": "off",
     "recovery_end_command": "",
     "recovery_target": "",
     "recovery_target_lsn": "",
@@ -110,7 +108,11 @@ class ServerConfig:
     user: str | None
     parameters: Mapping[str, str] = field(default_factory=dict[str, str])
     pg_hba: tuple[str, ...] = ()
+    """The lines of pg_hba.conf; (): the file is the operator's."""
     pg_ident: tuple[str, ...] = ()
+    initdb_hba: tuple[str, ...] = ()
+    """initdb's lines, if a new cluster's pg_hba.conf begins with them."""
+    bootstrap_hba: tuple[str, ...] = ()
     config_dir: Path | None = None
     custom_conf: bytes | None = None
     """The content of a file that takes the place of postgresql.base.conf."""
@@ -225,13 +227,11 @@ class ServerConfig:
         return self.superuser if self.superuser.proves_itself else self.rewinder
 
     @property
-    def passwords_needed(self) -> bool:
-        """Whether a walreceiver without its password file surely cannot get in."""
-        if self.replication.options:
-            return False  # A certificate may do.
-        methods = (*PASSWORD_METHODS, "reject")
-        lines = (line.split("#")[0].split() for line in self.pg_hba)
-        return all(any(word in methods for word in words) for words in lines if words)
+    def first_hba(self) -> tuple[str, ...]:
+        """The lines of pg_hba.conf in a cluster that initdb creates."""
+        if self.pg_hba or not self.initdb_hba:
+            return self.pg_hba or DEFAULT_HBA
+        return (*self.initdb_hba, *(self.bootstrap_hba or REMOTE_HBA))
 
     @property
     def major(self) -> int:
@@ -256,7 +256,7 @@ class ServerConfig:
     @property
     def passfile(self) -> Path:
         """The walreceiver's password file; removed when the member is sealed."""
-        return self.pgpass or self.state_dir / "upstream.pgpass"
+        return self.state_dir / "upstream.pgpass"
 
     @property
     def tools_passfile(self) -> Path:

@@ -3,8 +3,8 @@
 import contextlib
 from pathlib import Path
 
-from pgregent.adapters.postgres import render, wal
-from pgregent.adapters.postgres.layout import DEFAULT_HBA, ServerConfig
+from pgregent.adapters.postgres import access_files, render, wal
+from pgregent.adapters.postgres.layout import ServerConfig
 
 KEPT = "patroni"
 """The directory in the state directory that has the copies of Patroni's files."""
@@ -42,16 +42,18 @@ def give_back(config: ServerConfig, custom_conf: Path | None) -> None:
     """Replace pgregent's configuration files, so that Patroni or anybody else can start the server.
     Does nothing if pgregent's are not `in_force`; if they are, no server may run.
 
-    Patroni writes postgresql.conf at every start. pg_hba.conf and pg_ident.conf get back what they
-    had before pgregent, or, if pgregent made the directory, what the configuration says. Raises
-    Refused.
+    Patroni writes postgresql.conf at every start. If the configuration has lines for pg_hba.conf or
+    pg_ident.conf, the file gets back what it had before pgregent, or, if pgregent made the
+    directory, those lines. Raises Refused.
     """
     if not in_force(config):
         return
     kept, folder, owner = config.state_dir / KEPT, config.conf_dir, config.owner
-    lines = {render.HBA_CONF: config.pg_hba or DEFAULT_HBA, render.IDENT_CONF: config.pg_ident}
+    if not config.pg_hba:
+        access_files.write_hba(config, open_to_clients=True)
+    lines = {render.HBA_CONF: config.pg_hba, render.IDENT_CONF: config.pg_ident}
     for name in ACCESS:
-        if not _ours_is_at(folder / name):
+        if not lines[name] or not _ours_is_at(folder / name):
             continue
         copy = kept / name
         own = RECORDED + render.lines_conf(lines[name]).removeprefix(render.HEADER)

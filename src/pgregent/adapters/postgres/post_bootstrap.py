@@ -12,6 +12,8 @@ from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.core.errors import Refused
 
 _DUE, _BEGUN = "post_bootstrap.due", "post_bootstrap.begun"
+_OPTIONS = "-c synchronous_commit=local -c statement_timeout=0"
+"""The settings of the command's sessions, as in Patroni."""
 
 
 def set_due(data_dir: Path) -> None:
@@ -46,7 +48,7 @@ async def _run(config: ServerConfig) -> None:
     host, port, superuser = config.local.host, str(config.local.port), config.superuser
     entry = render.PassEntry(host, port, superuser.user, superuser.password)
     passfile = config.state_dir / "post_bootstrap.pgpass"
-    target = render.conninfo(
+    target = render.script_conninfo(
         {
             "host": host,
             "port": port,
@@ -59,7 +61,7 @@ async def _run(config: ServerConfig) -> None:
     try:
         await tools.run_command(
             (*config.post_bootstrap, target),
-            {"PGPASSFILE": str(passfile), "PGPASSWORD": ""},
+            {"PGPASSFILE": str(passfile), "PGPASSWORD": "", "PGOPTIONS": _OPTIONS},
             config.owner,
             last_words=config.state_dir / "post_bootstrap.log",
         )

@@ -158,27 +158,38 @@ def _conninfo_value(value: str) -> str:
     return "'" + value.replace("\\", "\\\\").replace("'", "\\'") + "'"
 
 
+def script_conninfo(options: Mapping[str, str | int]) -> str:
+    """Render a connection string as Patroni does for scripts, which may take it apart: no quotes,
+    and database, user, host and port first."""
+    first = {name: options[name] for name in ("dbname", "user", "host", "port")}
+    escaped = {k: re.sub(r"(['\\\s])", r"\\\1", str(v)) for k, v in {**first, **options}.items()}
+    return " ".join(f"{key}={value}" for key, value in escaped.items() if value)
+
+
 def upstream_conninfo(upstream: Upstream) -> str:
-    """The connection string of primary_conninfo: no password, and timeouts that detect a dead peer
-    within seconds."""
-    return conninfo(
-        {
-            "host": upstream.host,
-            "port": upstream.port,
-            "user": upstream.user,
-            "passfile": str(upstream.passfile),
-            "dbname": "postgres",
-            "application_name": _member_name(upstream.application_name),
-            "connect_timeout": 3,
-            "keepalives": 1,
-            "keepalives_idle": 2,
-            "keepalives_interval": 1,
-            "keepalives_count": 3,
-            "tcp_user_timeout": 5000,
-            "sslmode": "prefer",
-            **upstream.options,
-        }
-    )
+    """The connection string of primary_conninfo."""
+    return conninfo(upstream_options(upstream))
+
+
+def upstream_options(upstream: Upstream) -> Mapping[str, str | int]:
+    """libpq's options for `upstream`: no password, and timeouts that detect a dead peer within
+    seconds."""
+    return {
+        "host": upstream.host,
+        "port": upstream.port,
+        "user": upstream.user,
+        "passfile": str(upstream.passfile),
+        "dbname": "postgres",
+        "application_name": _member_name(upstream.application_name),
+        "connect_timeout": 3,
+        "keepalives": 1,
+        "keepalives_idle": 2,
+        "keepalives_interval": 1,
+        "keepalives_count": 3,
+        "tcp_user_timeout": 5000,
+        "sslmode": "prefer",
+        **upstream.options,
+    }
 
 
 def _member_name(name: str) -> str:
@@ -388,9 +399,10 @@ def keep_base(conf_dir: Path, data_dir: Path, owner: Owner | None = None) -> Non
     _set_aside(original, base)
 
 
-def keep_access_files(conf_dir: Path) -> None:
-    """Rename pg_hba.conf and pg_ident.conf, once, unless pgregent wrote them. Raises Refused."""
-    for name in (HBA_CONF, IDENT_CONF):
+def keep_access_files(conf_dir: Path, names: Iterable[str]) -> None:
+    """Rename the files `names` (pg_hba.conf, pg_ident.conf), once, unless pgregent wrote them.
+    Raises Refused."""
+    for name in names:
         original = conf_dir / name
         base = original.with_suffix(".base.conf")
         if not original.exists() or base.exists():

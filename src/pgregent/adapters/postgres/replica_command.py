@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from pgregent.adapters.postgres import render, restored, tools
+from pgregent.adapters.postgres.environment import may_write
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import ReplicaMethod, Upstream
@@ -31,7 +32,9 @@ async def fill(
             "a command could overwrite this member's tablespaces: only `basebackup` does not"
         )
     told = {"scope": config.scope, "role": "replica", "datadir": str(fresh)}
-    told["connstring"] = render.upstream_conninfo(login) if source.host else ""
+    told["connstring"] = (
+        render.script_conninfo(render.upstream_options(login)) if source.host else ""
+    )
     environ = {"PGPASSFILE": str(login.passfile), "PGPASSWORD": ""}  # That would win over the file.
     await run(config, method, fresh, told, environ, last_words="create_replica.log")
     if source.host:  # Else PostgreSQL itself gets all WAL from the archive.
@@ -53,6 +56,8 @@ async def run(
     words = [own.sub(lambda _: str(fresh), word) for word in method.command]
     if method.told:
         words += [f"--{name}={value}" for name, value in told.items()]
+    if not _is_prepared(config.data_dir) and may_write(fresh.parent, config.owner):
+        fresh.rmdir()  # As in Patroni, the command creates the directory.
     await tools.run_command(
         words,
         {**(environ or {}), **tools.places(fresh)},
@@ -60,3 +65,15 @@ async def run(
         last_words=config.state_dir / last_words,
         timeout=PATIENCE_S,
     )
+    if not (fresh / "PG_VERSION").exists():
+        raise Refused(
+            f"the command has ended with code 0, but restored no data directory into {fresh}, "
+            "which its option --datadir and $PGDATA name"
+        )
+    if fresh.stat().st_mode & 0o027:
+        fresh.chmod(0o700)  # PostgreSQL would not start.
+
+
+def _is_prepared(data_dir: Path) -> bool:
+    """Whether the operator has made an empty data directory, on which the command may rely."""
+    return data_dir.is_dir() and not any(data_dir.iterdir())

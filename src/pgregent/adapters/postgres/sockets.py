@@ -8,6 +8,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from pgregent.adapters.postgres import installation
+from pgregent.adapters.postgres.environment import may_write
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.render import Owner
 from pgregent.core.errors import Refused
@@ -47,19 +48,11 @@ def _said(bin_dir: Path, data_dir: Path, owner: Owner | None, base: Path, _writt
 def _is_usable(directory: Path, config: ServerConfig) -> bool:
     lock = _lock(directory, config)
     try:
-        if not _may_write(directory, config.owner):
+        if not may_write(directory, config.owner):
             return False
         return not lock.exists() or _is_ours(lock, config) or not _runs(lock)
     except (OSError, ValueError):
         return False
-
-
-def _may_write(directory: Path, owner: Owner | None) -> bool:
-    if owner is None:
-        return os.access(directory, os.W_OK | os.X_OK)
-    found = directory.stat()
-    shift = 6 if found.st_uid == owner.uid else 3 if found.st_gid == owner.gid else 0
-    return found.st_mode >> shift & 0o3 == 0o3
 
 
 def prepare(config: ServerConfig, directories: str) -> None:

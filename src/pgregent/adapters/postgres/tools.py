@@ -5,14 +5,19 @@ secrets through files only.
 """
 
 import asyncio
+import os
 import re
+import select
 import shlex
+import subprocess
+import threading
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import IO
 
-from pgregent.adapters.postgres.environment import inherited
+from pgregent.adapters.postgres.environment import inherited, of_scripts, working_directory
 from pgregent.adapters.postgres.installation import kill, postgres_version, spawn
 from pgregent.adapters.postgres.render import (
     Owner,
@@ -38,6 +43,9 @@ _LAST_RECORD = re.compile(r"error in WAL record at ([0-9A-F]+/[0-9A-F]+): ")
 OnLine = Callable[[str], None]
 _LINES_KEPT = 12
 _KILL_WAIT_S = 5.0
+_LOOK_EVERY_MS = 50
+_PIPE_BYTES = 1 << 20
+"""More than a pipe holds, so that one read empties it."""
 
 
 class CommandFailed(Refused):
@@ -287,11 +295,13 @@ async def run_command(
     last_words: Path,
     timeout: float = 3600.0,
 ) -> None:
-    """Run the operator's command, with `env` added to the inherited environment. Raises Refused if
-    it cannot be run or fails, Unavailable if it takes too long. The last lines of a command that
-    fails, which may contain a secret, are only in the file `last_words` (0600)."""
-    whole = {**inherited(owner), **env}
-    ended = await _run(argv, owner=owner, timeout=timeout, env=whole)
+    """Run the operator's command in the agent's working directory, with `env` added to the
+    inherited environment; an empty value removes a variable. Raises Refused if it cannot be run or
+    fails, Unavailable if it takes too long. The last lines of a command that fails, which may
+    contain a secret, are only in the file `last_words` (0600)."""
+    given = {**of_scripts(owner), **env}
+    whole = {name: value for name, value in given.items() if value or name not in env}
+    ended = await _run(argv, owner=owner, timeout=timeout, env=whole, cwd=working_directory(owner))
     if ended.code != 0:
         write_file(last_words, "".join(f"{line}\n" for line in ended.lines))
         text = f"{argv[0]} ended with code {ended.code}; what it said is in {last_words}"
@@ -341,6 +351,7 @@ async def _run(
     env: Mapping[str, str] | None = None,
     on_line: OnLine | None = None,
     read: bytes = b"",
+    cwd: Path = Path("/"),
 ) -> _Ended:
     # Not asyncio's subprocesses: uvloop's do not switch users.
     loop = asyncio.get_running_loop()
@@ -355,16 +366,11 @@ async def _run(
         if on_line is not None:
             on_line(line)
 
-    def drain() -> int:
-        assert process.stdout is not None
-        with process.stdout as output:
-            for raw in output:
-                line = raw.decode("utf-8", "replace").strip()
-                loop.call_soon_threadsafe(hear, line)
-        return process.wait()
+    def pass_on(line: str) -> None:
+        loop.call_soon_threadsafe(hear, line)
 
-    process = spawn(argv, owner, env, read)
-    ended = asyncio.ensure_future(asyncio.to_thread(drain))
+    process = spawn(argv, owner, env, read, cwd)
+    ended = asyncio.ensure_future(asyncio.to_thread(_until_it_ends, process, pass_on))
     try:
         while not ended.done():
             until = min(started + timeout, heard + (timeout if idle is None else idle))
@@ -378,3 +384,34 @@ async def _run(
         if not ended.done():
             kill(process)
             await asyncio.wait({ended}, timeout=_KILL_WAIT_S)
+
+
+def _until_it_ends(process: subprocess.Popen[bytes], on_line: OnLine) -> int:
+    """Pass on the lines of the process; returns its exit code. A child that it leaves running is
+    not waited for, and may go on writing."""
+    output, rest = process.stdout, b""
+    assert output is not None
+    readable = select.poll()
+    readable.register(output, select.POLLIN)
+    ended = False
+    while not ended:
+        ended = process.poll() is not None
+        if readable.poll(0 if ended else _LOOK_EVERY_MS):
+            if not (chunk := os.read(output.fileno(), _PIPE_BYTES)):
+                output.close()
+                break
+            *lines, rest = (rest + chunk).split(b"\n")
+            for line in lines:
+                on_line(line.decode("utf-8", "replace").strip())
+    else:
+        threading.Thread(target=_discard, args=(output,), daemon=True).start()
+    if rest:
+        on_line(rest.decode("utf-8", "replace").strip())
+    return process.wait()
+
+
+def _discard(output: IO[bytes]) -> None:
+    """Read to the end: a closed pipe would kill the process that writes to it."""
+    with output:
+        while os.read(output.fileno(), _PIPE_BYTES):
+            pass

@@ -36,7 +36,7 @@ _DIRECTORIES = (
     "pg_xact",
 )
 _ITS_OWN = re.compile(
-    r"PG_VERSION|(postmaster|postgresql|pgregent)\..*|pg_(hba|ident)\.(base\.)?conf|.*\.signal"
+    r"PG_VERSION|(postmaster|postgresql|pgregent)\..*|pg_(hba|ident)\.(\w+\.)?conf|.*\.signal"
     r"|\.s\.PGSQL\..*|backup_label.*|backup_manifest|tablespace_map.*|current_logfiles|log"
 )
 """The files that are not linked from the member's directory, because the trial needs its own."""
@@ -137,7 +137,7 @@ async def _boot(folder: Path, config: ServerConfig, major: int) -> None:
         config.bin_dir, arguments, config.owner, timeout=TIMEOUT_S
     )
     if code:
-        raise Unavailable("postgres", _shown(said))
+        raise Unavailable("postgres", _shown(said, folder))
 
 
 def _configure(folder: Path, config: ServerConfig) -> ServerConfig:
@@ -150,8 +150,13 @@ def _configure(folder: Path, config: ServerConfig) -> ServerConfig:
     if auto.exists():
         render.write_file(folder / auto.name, auto.read_bytes(), config.owner, durably=False)
         render.strip_auto_conf(folder, config.owner)
+    for name, given in ((render.HBA_CONF, config.pg_hba), (render.IDENT_CONF, config.pg_ident)):
+        if not given and (config.conf_dir / name).exists():
+            (folder / name).symlink_to(config.conf_dir / name)
     conf_files.write_static(trial)
-    conf_files.write_hba(trial, open_to_clients=True)
+    if not (folder / render.HBA_CONF).exists():
+        lines = render.lines_conf(config.first_hba)
+        render.write_file(folder / render.HBA_CONF, lines, config.owner, durably=False)
     role = render.role_conf(render.Role())
     render.write_file(folder / render.ROLE_CONF, role, config.owner, durably=False)
     render.write_file(folder / "recovery.signal", b"", config.owner, durably=False)
@@ -182,9 +187,9 @@ async def _start(trial: ServerConfig, major: int, nothing_runs: bool) -> str:
     arguments = (*trial.places, *_OPTIONS, *small, *old)
     _, said = await tools.run_postgres(trial.bin_dir, arguments, trial.owner, timeout=TIMEOUT_S)
     if any(os.strerror(errno.ENOSPC) in line for line in said):
-        raise Unavailable("postgres", _shown(said))
+        raise Unavailable("postgres", _shown(said, trial.data_dir))
     if not any(_REACHED in line for line in said):
-        return _shown(said)
+        return _shown(said, trial.data_dir)
     if nothing_runs or major < KNOWS_ITS_MEMORY:
         return ""
     arguments = ("-C", "shared_memory_size", *trial.places, *_OPTIONS)
@@ -193,12 +198,18 @@ async def _start(trial: ServerConfig, major: int, nothing_runs: bool) -> str:
     return _too_much(needed, trial.parameters)
 
 
-def _shown(said: tuple[str, ...]) -> str:
-    """PostgreSQL's messages in one line, without those that only follow from others."""
+def _shown(said: tuple[str, ...], folder: Path) -> str:
+    """PostgreSQL's messages about the trial in `folder` in one line, without those that only follow
+    from others."""
+
+    def place(found: re.Match[str]) -> str:
+        if (file := folder / f"{found[2]}.conf").is_symlink():
+            return f"line {found[1]} of {file.readlink()}"
+        # pgregent writes one line above the first record, so entry N is in line N + 1.
+        return f"entry {int(found[1]) - 1} of {found[2]}"
+
     lines = [line.partition(": ")[2].strip() for line in said if not _NOISE.search(line)]
-    # pgregent writes one line above the first record, so entry N is in line N + 1.
-    text = "; ".join(line for line in lines if line)
-    return _FILE_LINE.sub(lambda found: f"entry {int(found[1]) - 1} of {found[2]}", text)
+    return _FILE_LINE.sub(place, "; ".join(line for line in lines if line))
 
 
 def _too_much(needed: int, parameters: Mapping[str, str]) -> str:

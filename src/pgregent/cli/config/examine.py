@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, cast
 
-from pgregent.adapters.postgres import check, installation
+from pgregent.adapters.postgres import check, installation, log_files
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.agent.settings import custom_conf_of, dcs_of_new_cluster, lacks_watchdog, server_of
 from pgregent.config.document import Document, Finding, Keys
@@ -51,6 +51,8 @@ def examine(file: str, environ: Mapping[str, str]) -> Examined:
             remarks[:0] = _keeps_members_out(found.document, server)
             if on_its_host and (lacking := lacks_watchdog(config)):
                 remarks.append(found.document.finding(("watchdog", "device"), lacking))
+            if on_its_host and (why := log_files.unusable(server)):
+                remarks.append(_placed(found.document, why, 0))
         except Refused as refused:
             said = str(refused).splitlines()
         before = len(initdb_hba(())) if config.uses_initdb_hba else 0

@@ -8,16 +8,14 @@ from pydantic import BaseModel, SecretStr
 
 from pgregent.adapters.postgres.layout import (
     CLUSTER_PARAMETERS,
-    DEFAULT_HBA,
     DEFAULT_PARAMETERS,
     FIXED_PARAMETERS,
 )
-from pgregent.agent.settings import dcs_of_new_cluster
+from pgregent.agent.settings import dcs_of_new_cluster, server_of
 from pgregent.config.document import Document, Keys, dotted
 from pgregent.config.load import Read
-from pgregent.config.logins import initdb_hba
 from pgregent.config.masked import HIDDEN, is_secret_name, masked
-from pgregent.config.parameters import CLUSTER_WIDE, LOG_FILES
+from pgregent.config.parameters import CLUSTER_WIDE
 from pgregent.config.schema import ANY_OTHER, AgentConfig
 from pgregent.config.section import NO_EFFECT, spellings
 from pgregent.ports.postgres import ReplicaMethod, Restoration
@@ -118,7 +116,7 @@ def _parameters(found: Read, config: AgentConfig, unknown: Collection[str]) -> I
                 place = _place(found.document, (*section, "parameters"), name)
                 every[name] = value, _source(found, place, _SHARED)
     every |= {name: (value, _ALWAYS) for name, value in FIXED_PARAMETERS.items() if value}
-    for name in sorted(every.keys() - unknown - (LOG_FILES - FIXED_PARAMETERS.keys())):
+    for name in sorted(every.keys() - unknown):
         yield ("postgresql.conf", name), *every[name]
 
 
@@ -131,11 +129,10 @@ def _place(document: Document, section: Keys, name: str) -> Keys:
 
 
 def _records(found: Read, config: AgentConfig) -> Iterator[Setting]:
-    """The lines of pg_hba.conf and pg_ident.conf."""
-    dcs = dcs_of_new_cluster(config)
-    of_initdb = len(initdb_hba(())) if config.uses_initdb_hba else 0
-    yield from _numbered(found, "pg_hba", config.server_hba(dcs) or DEFAULT_HBA, of_initdb)
-    yield from _numbered(found, "pg_ident", config.server_ident(dcs), 0)
+    """The lines of pg_hba.conf and pg_ident.conf in a new cluster."""
+    server = server_of(config, dcs_of_new_cluster(config), Path("/"), None)
+    yield from _numbered(found, "pg_hba", server.first_hba, len(server.initdb_hba))
+    yield from _numbered(found, "pg_ident", server.pg_ident, 0)
 
 
 def _numbered(found: Read, name: str, records: Sequence[str], of_initdb: int) -> Iterator[Setting]:

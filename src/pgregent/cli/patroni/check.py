@@ -10,7 +10,7 @@ from pgregent.adapters.postgres import parameter_changes, patroni_files, render,
 from pgregent.cli.patroni.plan import Planned, planned
 from pgregent.cli.patroni.scope import named, open_scope, patronis_config
 from pgregent.config.load import read
-from pgregent.core.adoption import Join, Nothing
+from pgregent.core.adoption import Nothing
 
 _SAME = "nothing"
 
@@ -49,12 +49,8 @@ def _parameters(changed: Mapping[str, tuple[str, str]]) -> Iterator[str]:
 
 def _lost(plan: Planned) -> Iterator[str]:
     server = plan.server
-    if isinstance(plan.plan, Join) and plan.changes["postgresql"].get("pg_hba"):
-        yield (
-            "all that the primary's pg_hba.conf lacks: the configuration has no lines, and `adopt` "
-            "takes them from there"
-        )
-        return
+    if not server.pg_hba:
+        return  # The file stays as it is.
     kept = {" ".join(line.split()) for line in server.pg_hba}
     for line in patroni_files.records(server.conf_dir / render.HBA_CONF):
         if " ".join(line.split()) not in kept:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from pgregent.adapters.postgres import foreign, patroni_files
+from pgregent.adapters.postgres import foreign
 from pgregent.adapters.postgres.check import check_data_dir, check_files, check_parameters
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.agent.patroni_word import word
@@ -56,7 +56,7 @@ async def planned(scope: Scope, *, patroni_runs: bool = False) -> Planned:
     gone = await ended(scope.entries, scope.base, told.running)
     running = () if patroni_runs else tuple(n for n in told.running if n not in gone)
     before, _ = await scope.dynamic.read()
-    changed = changes(scope, before)
+    changed = changes(before)
     dynamic = await scope.dynamic.with_changes(_as_here(scope, changed))
     server = await examined(scope, dynamic.dcs)
     seen, own = await foreign.look(server), scope.store.load(name)
@@ -130,23 +130,16 @@ async def examined(scope: Scope, dynamic: Dynamic) -> ServerConfig:
     return server
 
 
-def changes(scope: Scope, before: Mapping[str, Any]) -> Mapping[str, Any]:
-    """What the dynamic configuration `before` needs: what was left to PostgreSQL's own files, so
-    that clients get in as before, and slots keep WAL without a limit. Patroni's pause stays until
-    the primary's agent starts, which a standby cluster does not have."""
+def changes(before: Mapping[str, Any]) -> Mapping[str, Any]:
+    """What the dynamic configuration `before` needs so that slots keep WAL without a limit, as
+    before. Patroni's pause stays until the primary's agent starts, which a standby cluster does not
+    have."""
     shared: Mapping[str, Any] = before.get("postgresql") or {}
-    own = scope.config.postgresql
-    found: dict[str, Any] = {}
-    for name, given in (("pg_hba", own.pg_hba), ("pg_ident", own.pg_ident)):
-        records = patroni_files.records((own.config_dir or own.data_dir) / f"{name}.conf")
-        if records and not given and not shared.get(name):
-            found[name] = records
     parameters: Mapping[str, Any] = shared.get("parameters") or {}
     changed: dict[str, Any] = {n: v for n, v in UNLIMITED.items() if n not in parameters}
     if is_weak_commit(parameters.get("synchronous_commit")):
         changed["synchronous_commit"] = None
-    found["parameters"] = changed
-    return {"postgresql": found}
+    return {"postgresql": {"parameters": changed}}
 
 
 def _as_here(scope: Scope, changed: Mapping[str, Any]) -> Mapping[str, Any]:

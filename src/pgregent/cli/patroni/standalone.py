@@ -21,7 +21,7 @@ async def adopt_standalone(config: AgentConfig) -> None:
     """Make this host's server the first member. Raises Refused, Unavailable."""
     async with open_scope(config) as scope:
         with named(scope):
-            document = merged(scope.dynamic.document, changes(scope, scope.dynamic.document))
+            document = merged(scope.dynamic.document, changes(scope.dynamic.document))
             dynamic = await scope.dynamic.examine(document)
             server = await examined(scope, dynamic)
             _find_settings(server)
