@@ -126,8 +126,9 @@ async def fail_over(first: Agent, second: Agent) -> None:
     """Wait until the second member confirms commits, insert the row 4, and kill the first."""
 
     async def confirms() -> bool:
-        await second.status()
-        return (await second.get("/sync"))[0] == 200
+        # /sync answers 200 already while the rule changes, when nobody could take over yet.
+        status = await second.status()
+        return "would take over" in str(status and status["if_dies"].get("n1"))
 
     await pg.eventually("the second confirms commits", confirms, timeout=LIMIT)
     await ask(first, "INSERT INTO public.t VALUES (4)")
