@@ -12,7 +12,7 @@ from pgregent.config.types import PARAMETER, parameter_text
 _NAME = re.compile(r"[a-z_][a-z0-9_$]*(\.[a-z_][a-z0-9_$]*)?")
 _WAL_SEGMENT_MB = 16
 _WAL_SEGMENTS_MAX = 1 << 20
-_UNSAFE_COPY = re.compile(r"(test|\[)\s+!\s+-[fe]\s+\S+\s*(\])?\s*&&\s*(/\S*/)?cp\s")
+_UNSAFE_COPY = re.compile(r"(test|\[)\s+!\s+-[fe]\s+\S+\s*+(\])?\s*+&&\s*(/\S*/)?cp\s")
 
 OWN = frozenset(
     {"cluster_name", "hba_file", "hot_standby", "ident_file", "listen_addresses", "port"}
