@@ -125,7 +125,7 @@ async def test_a_pg_hba_without_the_agent_is_put_right(members: Members) -> None
     before = server.config
     await server.reconfigure(replace(before, pg_hba=NOT_THE_AGENT))
     await stays_alive(server, "pg_hba.conf")
-    await server.reconfigure(before)
+    await server.reconfigure(replace(before, pg_hba=before.first_hba))
     assert (await server.observe()).refusal == ""
 
 
