@@ -31,9 +31,9 @@ def test_one_that_has_caught_up_is_past_the_fork(
     story["n2"].start_agent()
     story.well()
     story.cluster.pace = 0.01
-    for name in ("n3", "n5"):
+    for name in ("n5", "n3"):
         story.block("sql", "n1", name)
-    story.run(0.3)
+        story.run(0.15)
     story.block("sql", "n1", "n4")
     story.run(0.3)
     story.isolate("n4", "peers", "dcs")

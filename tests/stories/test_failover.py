@@ -205,6 +205,7 @@ def test_diverged_log_is_repaired(use_pg_rewind: bool, way: str) -> None:
     story.run(0.3)
     assert story["n1"].disk.end > story["n2"].disk.end
     story["n1"].kill()
+    story.run(0.02)  # WAL that was under way is dropped with its connection.
     story.heal()
     story.until("a successor serves", lambda: story.serves("n2") or story.serves("n3"), 3.0)
     story["n1"].start_agent()

@@ -91,7 +91,8 @@ def test_a_large_server_gets_the_time_that_it_needs(
         yield from stop(self, immediate)
 
     def starts_slowly(self: Port, *args: Any) -> Work:
-        yield 10.0
+        self.node.hang_disk(True)
+        self.world.call(10.0, None, self.node.hang_disk, False)
         yield from start(self, *args)
 
     story = Story(clients=False)

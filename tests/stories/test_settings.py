@@ -158,6 +158,7 @@ def test_use_pg_rewind_is_how_a_diverged_member_is_repaired(use_pg_rewind: str, 
     story.run(0.3)
     assert story["n1"].disk.end > story["n2"].disk.end
     story["n1"].kill()
+    story.run(0.02)  # WAL that was under way is dropped with its connection.
     story.heal()
     story.until("a successor serves", lambda: story.serves("n2") or story.serves("n3"), 3.0)
     story["n1"].start_agent()

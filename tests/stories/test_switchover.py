@@ -173,7 +173,7 @@ def test_no_handover_from_a_server_that_was_shut_down_in_recovery(seed: int) -> 
     n3.kill(silently=True)
     n1.kill_server()
     story.until("an election runs", lambda: story.register.electing, 5.0)
-    story.until("n1 has sealed", lambda: n1.server is not None, 8.0)
+    story.until("n1 has sealed", lambda: n1.server is not None and n1.disk.standby, 8.0)
     assert n1.agent is not None
     state = n1.agent.state
     story.dcs.forget()

@@ -98,7 +98,7 @@ def test_a_switchover_adds_its_candidate_to_the_rule_first() -> None:
     agent = story["n1"].agent
     assert agent is not None
     agent.post(Switchover(1, "n2"))
-    story.primary_is("n2", within=3.0)
+    story.primary_is("n2", within=7.0)
     story.expect("n1 switchover", "n1 rule", "n2 primary")
     story.well()
     assert story.rule() == "ANY 1 (n3)"

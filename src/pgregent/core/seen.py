@@ -26,7 +26,9 @@ def see(state: State, register: Register) -> None:
         return
     created = known is not None and known.term == 0 and not known.follows
     claimed = created and state.is_primary
+    taken_over = not register.term and register.primary != state.me
     by_another = register.term and not _may_have_created(state, register)
+    by_another = by_another or (taken_over and state.durable.promoted > 0)
     if claimed and (by_another or state.postgres.system_id not in ("", register.system_id)):
         # Another member created the cluster first: this member's new data directory is of no use.
         state.durable = replace(state.durable, stage=Stage.CLONE)
