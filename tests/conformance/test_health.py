@@ -42,19 +42,24 @@ async def has_fault(server: LocalServer, text: str) -> None:
 
 
 async def test_settings_that_promises_rest_on(members: Members) -> None:
-    server = await primary(members)
+    server = await primary(members, fsync="on")
     for name in ("synchronous_commit", "fsync", "full_page_writes"):
         await run(server, f"ALTER SYSTEM SET {name} = off")
     await run(server, "ALTER SYSTEM SET work_mem = '5MB'")
     await run(server, "SELECT pg_reload_conf()")
 
-    async def is_undone() -> bool:
+    async def is_undone(work_mem: str = "5MB") -> bool:
         await server.observe()
-        query = "SELECT current_setting('work_mem'), current_setting('fsync')"
-        return await shown(server, query) == [("5MB", "on")]
+        query = "SELECT current_setting('work_mem') a, current_setting('fsync') b"
+        return await shown(server, query) == [(work_mem, "on")]
 
     await pg.eventually("ALTER SYSTEM is undone", is_undone)
     assert not render.in_auto_conf(server.config.data_dir)
+    with (server.config.data_dir / render.POSTGRESQL_CONF).open("a") as file:
+        file.write("fsync off\n")
+    await run(server, "ALTER SYSTEM SET work_mem = '6MB'")
+    await run(server, "SELECT pg_reload_conf()")
+    await pg.eventually("the edit is undone", lambda: is_undone("6MB"))
 
     await run(server, "CREATE ROLE shop; ALTER ROLE shop SET synchronous_commit = local")
     await server.apply_names(NOBODY, checkpoint=False)
@@ -92,7 +97,7 @@ async def test_a_smart_shutdown_is_not_held_up(members: Members) -> None:
     await pg.eventually("it has stopped", has_stopped)
 
 
-@pytest.mark.needs("root", "mkfs.ext4", "fsfreeze")
+@pytest.mark.needs("namespaces")
 async def test_a_disk_that_is_full_or_hangs(members: Members) -> None:
     server = await members.add("n1")
     data, disk = server.config.data_dir, Disk(members.root / "image", members.root / "disk")

@@ -13,6 +13,7 @@ from pgregent.core.types import Fault, Postgres
 
 ROOM_BYTES = 32 << 20
 """The free space that a start or a promotion needs: each writes a new WAL segment."""
+_NO_ANSWER = "no answer"
 QUIET_FOR = 0.4
 WRITE_EVERY = 1.0
 """Seconds. A trial write is made once the WAL has stood still for QUIET_FOR, and repeated after
@@ -55,8 +56,8 @@ class Disks:
                 writer.begin(now)
         for writer in self._writers:
             if (seconds := now - max(writer.waits_since, self._moved_at)) > 0:
-                text = f"the disk of {writer.place} completes no writes"
-                return Fault(f"{text}: {writer.error}" if writer.error else text, seconds, True)
+                text = f"the disk of {writer.place} completes no writes ({writer.error})"
+                return Fault(text, seconds, of_disk=True)
         return None
 
     def close(self) -> None:
@@ -74,7 +75,7 @@ class _Writer:
         self.place = place
         self.waits_since = float("inf")
         """When the first write was asked for that has not succeeded."""
-        self.error = ""
+        self.error = _NO_ANSWER
         self._asked, self._ended = threading.Event(), False
         threading.Thread(target=self._run, name="disk", daemon=True).start()
 
@@ -104,4 +105,4 @@ class _Writer:
                     if error.errno in (errno.EIO, errno.EROFS):
                         self.error = str(error.strerror)
                         continue
-                self.waits_since, self.error = float("inf"), ""
+                self.waits_since, self.error = float("inf"), _NO_ANSWER

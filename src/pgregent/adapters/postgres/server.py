@@ -382,7 +382,7 @@ class LocalServer:
                 raise Unavailable("postgres", f"it ended while it started: see {config.log_file}")
             if now() - max(began, await self._observer.recovered_at()) > config.start_timeout:
                 limit = f"{config.start_timeout:.0f} s"
-                raise Unavailable("postgres", f"not started, and no progress in {limit}")
+                raise Unavailable("postgres", f"not started in {limit} without progress")
             if self._observer.unopened is not None or self._side_work.left_at:
                 break
             self._side_work.find_end(self.config)

@@ -1,16 +1,19 @@
 """Watches the settings that pgregent's promises rest on, while the server runs.
 
-What ALTER SYSTEM has set of the agent's own parameters is undone. What users may choose, and what
-the agent cannot correct, is reported.
+Changes of the agent's own parameters, by ALTER SYSTEM or in postgresql.conf, are undone. What users
+may choose, and what the agent cannot correct, is reported.
 """
 
 import asyncio
 import contextlib
+import logging
+import re
 from collections.abc import Awaitable, Callable
 from typing import LiteralString
 
 from pgregent.adapters.postgres import conf_files, render, sql
 from pgregent.adapters.postgres.copies import Files
+from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.observe import Observer, now
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import DURABILITY_REDUCED, MEMBER_UNFIT, PgState, Postgres, Problem
@@ -34,9 +37,10 @@ WITH f AS MATERIALIZED (SELECT * FROM pg_file_settings)
 SELECT concat(sourcefile || ', line ' || sourceline || ': ', error) AS error FROM f
 WHERE error IS NOT NULL AND NOT EXISTS (SELECT FROM f WHERE applied) ORDER BY seqno LIMIT 1
 """
-_OFF: LiteralString = """
-SELECT name FROM unnest('{fsync,full_page_writes}'::text[]) name WHERE current_setting(name) = 'off'
-"""
+_PROMISED = ("fsync", "full_page_writes", "synchronous_commit")
+_LINE = re.compile(r"^[ \t]*(\w+)[ \t=]+(\S+)", re.MULTILINE)
+
+log = logging.getLogger("pgregent")
 
 
 class SettingsWatch:
@@ -57,11 +61,11 @@ class SettingsWatch:
             self.end()
             return
         reloaded = self._observer.loaded_at != self._loaded_at
-        # Other names are the core's matter: it applies its rule again, which also undoes the rest.
+        # Other names are the core's matter: it applies its rule again, which undoes ALTER SYSTEM.
         renamed = seen.state is PgState.PRIMARY and seen.names != names
-        if reloaded and not renamed and _has_ended(self._undoing):
+        if reloaded and _has_ended(self._undoing):
             self._loaded_at, self._checked_at = self._observer.loaded_at, float("-inf")
-            self._undoing = asyncio.create_task(self._undo_alter_system())
+            self._undoing = asyncio.create_task(self._undo(leave_names=renamed))
         if now() - self._checked_at >= CHECK_EVERY and _has_ended(self._checking):
             self._checked_at = now()
             self._checking = asyncio.create_task(self._check(synchronous=bool(seen.names)))
@@ -74,13 +78,18 @@ class SettingsWatch:
         self._undoing = self._checking = None
         self._loaded_at, self.problems = 0.0, ()
 
-    async def _undo_alter_system(self) -> None:
+    async def _undo(self, *, leave_names: bool) -> None:
         config = self._observer.config
         try:
-            if await asyncio.to_thread(render.in_auto_conf, config.data_dir):
+            if edited := await asyncio.to_thread(_was_edited, config):
+                log.warning("the agent's settings in postgresql.conf were changed; rewriting it")
+                await self._files(conf_files.write_static, self._observer.config)
+            altered = await asyncio.to_thread(render.in_auto_conf, config.data_dir)
+            if altered and not leave_names:
                 await self._files(conf_files._strip_auto_conf, config)
+            if edited or (altered and not leave_names):
                 await self._reload()
-        except (Refused, Unavailable):
+        except (OSError, Refused, Unavailable):
             await asyncio.sleep(CHECK_AFTER)
             self._loaded_at = 0.0
 
@@ -89,11 +98,9 @@ class SettingsWatch:
         with contextlib.suppress(Refused, Unavailable):
             async with self._observer.connection() as conn:
                 rejected = await sql.fetch(conn, _REJECTED, timeout=2.0)
-                off = await sql.fetch(conn, _OFF, timeout=2.0)
                 weak = await sql.fetch(conn, _WEAK, timeout=2.0) if synchronous else []
             self.problems = (
                 *(Problem(MEMBER_UNFIT, _rejects(row["error"])) for row in rejected),
-                *(Problem(DURABILITY_REDUCED, _is_off(row["name"])) for row in off),
                 *_not_waiting([row["whose"] or "all roles" for row in weak]),
             )
 
@@ -102,8 +109,13 @@ def _rejects(error: str) -> str:
     return f"PostgreSQL ignores every reload, so no failover can work: correct {error}"
 
 
-def _is_off(name: str) -> str:
-    return f"{name} is off, so a power cut can destroy commits: remove that setting"
+def _was_edited(config: ServerConfig) -> bool:
+    """Whether somebody has changed one of these settings in the agent's postgresql.conf."""
+    text = (config.conf_dir / render.POSTGRESQL_CONF).read_text(errors="replace")
+    found = {name.lower(): value for name, value in _LINE.findall(text)}
+    ours = config.all_parameters(config.name)
+    changed = any(found.get(name) != render.conf_value(ours[name]) for name in _PROMISED)
+    return changed or not render.ROLE_PARAMETERS.isdisjoint(found)
 
 
 def _not_waiting(whose: list[str]) -> list[Problem]:
