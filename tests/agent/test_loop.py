@@ -185,3 +185,13 @@ async def test_what_cannot_be_saved_is_not_acted_on(tmp_path: Path) -> None:
         with pytest.raises(Unavailable, match="cannot save"):
             await task
     assert not any(told for told, _ in listener.told)
+
+
+async def test_a_cancellation_from_a_library_is_no_regular_end(tmp_path: Path) -> None:
+    class Cancelling(MemoryDcs):
+        async def read(self, prefix: str) -> Mapping[str, Versioned]:
+            raise asyncio.CancelledError
+
+    agent, _ = member(tmp_path, Cancelling(), Clock())
+    with pytest.raises(Unavailable, match=r"cancelled Agent\._read_loop"):
+        await agent.run()

@@ -137,22 +137,24 @@ class Agent:
         self.post(PostgresExited(why, data_at_fault))
 
     async def run(self) -> None:
-        """Run the agent until the core ends it by Exit or Detach."""
+        """Run the agent until the core ends it by Exit or Detach. Raises for any other end."""
         await self._server.open(self._exited)
-        self._tasks = [
-            asyncio.create_task(work)
-            for work in (self._tick(), self._read_loop(), self._watch(), self._look_loop())
-        ]
-        self._tasks.append(asyncio.create_task(self._handle_events()))
+        loops = (self._tick, self._read_loop, self._watch, self._look_loop, self._handle_events)
+        self._tasks = [asyncio.create_task(loop(), name=loop.__qualname__) for loop in loops]
         done = asyncio.create_task(self._done.wait())
         await asyncio.wait([*self._tasks, done], return_when=asyncio.FIRST_COMPLETED)
         done.cancel()
-        failed = [t for t in self._tasks if t.done() and not t.cancelled()]
+        ended = [task for task in self._tasks if task.done()]
         for task in self._tasks:
             task.cancel()
         await self._executor.close()
-        for task in failed:
+        for task in ended:
+            if task.cancelled():
+                raise Unavailable("agent", f"a library has cancelled {task.get_name()}")
             task.result()
+        if not self._done.is_set():
+            raise Unavailable("agent", f"{ended[0].get_name()} has ended")
+        log.info("the agent ends as it was asked to: %s", self.state.why)
 
     async def farewell(self) -> None:
         """Wait for the last write of this member's key, for a second at most."""

@@ -7,7 +7,7 @@ import resource
 import signal
 import ssl
 import time
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
@@ -389,7 +389,7 @@ async def _serve(
     agent.peers, server.wants_restart = channel, partial(_restart, agent)
     _handle_signals(agent, reload)
     watching = [
-        asyncio.create_task(work)
+        _begin(work)
         for work in (
             changes.watch(reload.change),
             reload.run(),
@@ -401,12 +401,13 @@ async def _serve(
         )
     ]
     if keeper is not None:
-        watching.append(asyncio.create_task(keeper.run()))
+        watching.append(_begin(keeper.run()))
     try:
         await agent.run()
         await agent.farewell()
     finally:
         for task in watching:
+            task.remove_done_callback(_report_end)
             task.cancel()
         # A task that still writes could store a key again after keeper.leave() has removed it.
         await asyncio.wait(watching, timeout=0.5)
@@ -416,6 +417,18 @@ async def _serve(
         await server.close()
         await runner.cleanup()
         await callbacks.close()
+
+
+def _begin(work: Coroutine[None, None, None]) -> asyncio.Task[None]:
+    task = asyncio.create_task(work)
+    task.add_done_callback(_report_end)
+    return task
+
+
+def _report_end(task: asyncio.Task[None]) -> None:
+    """Log a part of the agent that has ended before the agent: nothing else would tell."""
+    error = None if task.cancelled() else task.exception()
+    log.error("%r has ended; restart the agent (SIGUSR1)", task.get_coro(), exc_info=error)
 
 
 def _key(config: AgentConfig) -> bytes:
