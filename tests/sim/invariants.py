@@ -70,6 +70,7 @@ class Checker:
         self._waived: set[int] = set()
         """The terms of asynchronous primaries whose last commits the next one may lack."""
         self._writes = 0
+        self._is_new = False
 
     def broken(self, what: str) -> None:
         self.violations.append(what)
@@ -88,6 +89,8 @@ class Checker:
         forgotten, self.register = self.forgotten, new
         if forgotten is not None and new.term:
             self._written_again(forgotten, new)
+        elif self._is_new:
+            self._is_new = False
         elif new.term and ((new.seq, new.round) < before[:2] or new.seq != before[0] + 1):
             self.broken(f"S7: the register went from {before} to {new}")
         if forgotten is None and new.term > before[2]:
@@ -108,6 +111,12 @@ class Checker:
         self.world.say(
             "dcs", f"seq {new.seq} round {new.round} term {new.term} {state}: {rules} ({new.why})"
         )
+
+    def begins_anew(self) -> None:
+        """The operator has replaced the cluster by a backup: nothing of it is expected any more."""
+        self.forgotten = self.register = None
+        self.newest_acked.clear()
+        self._is_new = True
 
     def forgets(self) -> None:
         """The DCS shows less than it did."""

@@ -16,8 +16,9 @@ The argument as a model that can be run: tests/model/amnesia.py.
 from dataclasses import replace
 
 from pgregent.core.effects import WriteRegister
+from pgregent.core.restored_backup import is_restored, others_have_no_data, serving_backup
 from pgregent.core.state import State
-from pgregent.core.types import NOBODY, Incarnation, Register, Term
+from pgregent.core.types import NOBODY, Incarnation, Postgres, Register, Term
 from pgregent.core.work import CAS_RETRY
 
 JUMP = 10
@@ -33,6 +34,14 @@ def plan_restore(state: State) -> None:
     """Write the register again, if this member may."""
     register = state.register
     if register is None or state.cas is not None or state.now - state.cas_failed_at < CAS_RETRY:
+        return
+    if state.postgres == Postgres() and state.now - state.started_at < state.settings.startup_grace:
+        return  # Its data directory has not been looked at yet, and may hold a restored backup.
+    if is_restored(state, register):
+        state.lost_why = "waiting until all other members answer with empty data directories"
+        if state.postgres.disk_timeline > register.term and others_have_no_data(state, register):
+            begun = serving_backup(state, register)
+            _write(state, begun, begun.why)
         return
     state.lost_why = _why_not(state, register)
     if not state.lost_why and register.term == 0:

@@ -188,7 +188,7 @@ def _promoted(state: State, effect: Promote, promoted: Promoted) -> None:
     _apply(state, None)
     position = Position(promoted.timeline, promoted.start)
     state.postgres = replace(state.postgres, state=PgState.PRIMARY, position=position)
-    state.began, state.restarted = True, False
+    state.began, state.restarted, state.fenced_on = True, False, -1
     state.promotion, state.promotions_failed = promoted, 0
     # As a standby this server had to drop the others' slots. Now they need slots to stream from it.
     state.slots_at = float("-inf")

@@ -20,11 +20,12 @@ from pgregent.core.lease import authority_until, has_authority
 from pgregent.core.logical_slots import sent_by_earlier_primaries
 from pgregent.core.proved import disown_if_short
 from pgregent.core.relay import is_proven
+from pgregent.core.restored_backup import is_restored, why_not_served
 from pgregent.core.slots import look_after_slots
 from pgregent.core.state import Leaving, Restarting, State
 from pgregent.core.types import Incarnation, PgState, Position, Register, Rule, Stage
 from pgregent.core.voting import WORD_PATIENCE, end_catching_up, seal_and_vote, try_appoint
-from pgregent.core.work import commit_barrier, do, probe, restart_if_sessions_fail, write
+from pgregent.core.work import commit_barrier, do, probe, remake, restart_if_sessions_fail, write
 
 SUCCESSION_WAIT = 3.0
 """Seconds that the standbys have to take over from a dead primary before it starts again."""
@@ -44,6 +45,12 @@ def plan_primary(state: State) -> None:
     """Become the primary, serve, or ask another member to take over."""
     register = state.register
     assert register is not None
+    if is_restored(state, register):
+        state.down, state.why = True, why_not_served(state, register)
+        if register.electing:
+            # The standbys go on with the cluster, and must not take this log for the primary's.
+            state.durable = remake(state.durable, Stage.CLONE)
+        return
     if register.electing:
         _in_election(state, register)
         return
@@ -51,7 +58,7 @@ def plan_primary(state: State) -> None:
     postgres = state.postgres
     match postgres.state:
         case PgState.PRIMARY if postgres.position and postgres.position.timeline != register.term:
-            timeline = postgres.position.timeline
+            timeline = state.fenced_on = postgres.position.timeline
             state.why = f"PostgreSQL is on timeline {timeline} instead of {register.term}"
             state.announce("fenced", state.why)
             do(state, Stop(immediate=True))
@@ -184,7 +191,7 @@ def _with_start(state: State, register: Register) -> Register:
 
 def _open(state: State, register: Register) -> None:
     state.server.opened, state.start_failures, state.whole = True, 0, False
-    state.has_served = True
+    state.has_served, state.fenced_on = True, -1
     outage = max(0.0, state.now - state.served_at) if state.served_at > 0 else 0.0
     entry = next((t for t in register.terms if t.term == register.term), None)
     why = entry.why if entry is not None and entry.why else "the register names it as the primary"

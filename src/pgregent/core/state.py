@@ -221,6 +221,8 @@ class State:
     """How many observations in a row showed names other than those of the applied rule."""
     names_were_empty: bool = True
     barriers: int = 0
+    fenced_on: int = -1
+    """The other timeline on which this primary's server was found running, and was stopped."""
     restarted: bool = False
     """This primary's server was started again within its term."""
     reclaim_armed: bool = True

@@ -1,0 +1,59 @@
+"""A backup that the operator has restored, and promoted, in the primary's data directory.
+
+That is how a Patroni cluster is restored in place: stop all members, delete its keys in the DCS,
+empty the standbys' directories, and start all. The state beside the data directory still describes
+the old cluster. The backup is served only once all others say that they have no data: so nothing is
+given up, and none of them can have become the primary.
+"""
+
+from dataclasses import replace
+
+from pgregent.core.durability import make_rule
+from pgregent.core.state import State
+from pgregent.core.types import PgState, Register, Stage, Term
+
+
+def is_restored(state: State, register: Register) -> bool:
+    """Whether this stopped primary's data is on another timeline than the one that it wrote."""
+    postgres, durable = state.postgres, state.durable
+    if not state.is_primary or postgres.state is not PgState.STOPPED or not postgres.was_primary:
+        return False
+    # After a promotion the control file names an earlier timeline, until the next checkpoint.
+    other = postgres.disk_timeline > register.term or postgres.disk_timeline == state.fenced_on
+    return other and durable.promoted == register.term and durable.stage is Stage.NONE
+
+
+def why_not_served(state: State, register: Register) -> str:
+    """The sentence with the remedy, while the backup is not served."""
+    return (
+        f"its data is on timeline {state.postgres.disk_timeline}, not {register.term}: to serve a "
+        "restored backup, move its state directory away and run `pgregent adopt --standalone` on "
+        "an empty DCS"
+    )
+
+
+def others_have_no_data(state: State, register: Register) -> bool:
+    """Whether the DCS is empty, and all other members say so and have empty data directories."""
+    names = {member.name for member in register.named} | state.peers.keys()
+    records = (state.heard_lately(name) for name in names - {state.me.name})
+    return state.lost_seq == 0 and all(
+        record is not None
+        and record.state is PgState.ABSENT
+        and record.dcs_lost
+        and record.register is not None
+        and record.register.is_copy_of(register)
+        for record in records
+    )
+
+
+def serving_backup(state: State, register: Register) -> Register:
+    """The register of a cluster that begins with the backup. It lists no earlier terms, so that a
+    member that comes back with old data sets that aside."""
+    term, why = state.postgres.disk_timeline, f"{state.me.name} serves a restored backup"
+    return replace(
+        register,
+        term=term,
+        rules=(make_rule(state, state.me, ()),),
+        terms=(Term(term, state.me, 0, 0, why, state.epoch),),
+        why=why,
+    )
