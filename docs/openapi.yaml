@@ -775,9 +775,9 @@ paths:
               type: object
               required: [number, start, end]
               properties:
-                number: {type: integer, description: "the segment's number: its first byte's LSN divided by 16 MB"}
+                number: {type: integer, description: "the segment's number: its first byte's LSN divided by wal_segment_size"}
                 start: {type: integer, description: "the part's first byte in the segment"}
-                end: {type: integer, description: "the byte behind the part"}
+                end: {type: integer, description: "the byte behind the part, which has at most 16 MB"}
       responses:
         "200":
           description: the bytes; the headers Pgregent-Timeline and Pgregent-MAC have the segment's timeline and a signature

@@ -12,9 +12,9 @@ def options(text: str) -> tuple[tuple[str, ...] | None, str]:
 
 
 def test_options_are_passed_on() -> None:
-    given = "[encoding: LATIN1, locale: C, data-checksums, no-locale, wal-segsize: 16]"
+    given = "[encoding: LATIN1, locale: C, data-checksums, no-locale, wal-segsize: 1024]"
     expected = ["--encoding=LATIN1", "--locale=C", "--data-checksums", "--no-locale"]
-    assert options(given) == ((*expected, "--wal-segsize=16"), "")
+    assert options(given) == ((*expected, "--wal-segsize=1024"), "")
     assert options("[data-checksums: true]") == (("--data-checksums",), "")
     assert options("{encoding: UTF8, no-locale: true}") == (("--encoding=UTF8", "--no-locale"), "")
     assert options("[data-checksums: false]")[0] is None
@@ -27,9 +27,8 @@ def test_what_pgregent_sets_itself_is_refused_also_abbreviated(given: str) -> No
     assert "which pgregent sets itself" in why
 
 
-@pytest.mark.parametrize("given", ["wal-segsize: 64", "wal-segsize", "wal-seg: 1"])
-def test_another_segment_size_is_refused(given: str) -> None:
-    """The timeline of a vote is read off the segments' names."""
+@pytest.mark.parametrize("given", ["wal-segsize: 48", "wal-segsize", "wal-seg: 2048"])
+def test_a_segment_size_that_initdb_would_refuse(given: str) -> None:
     config, why = options(f"[{given}]")
     assert config is None
-    assert "only 16 MB is supported" in why
+    assert "a power of two from 1 to 1024" in why

@@ -24,6 +24,7 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Unavailable
 from pgregent.core.types import ARCHIVE_GAP
 from tests.conformance import pg
+from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.test_copies import NOBODY, directory, follow, give, member
 from tests.conformance.test_settings import shown
 from tests.conformance.trio import RealTrio, real_trio
@@ -67,12 +68,12 @@ async def backlog(trio: RealTrio, command: str, segments: int) -> tuple[Path, li
     await n1.keep_slots(("n2",))
     await n2.clone(trio.upstream("n1"))
     await follow(trio, "n2", "n1")
-    after = wal.segment_number(await switch(n1)) + 1
+    after = wal.segment_number(await switch(n1), SEGMENT_SIZE) + 1
 
     async def slot_follows() -> bool:
         await n2.observe()
         at = await shown(n2, "SELECT slot_name, restart_lsn::text FROM pg_replication_slots")
-        return at == [(ARCHIVE_SLOT, wal.format_lsn(after * wal.SEGMENT_SIZE))]
+        return at == [(ARCHIVE_SLOT, wal.format_lsn(after * SEGMENT_SIZE))]
 
     await pg.eventually("the slot follows the archiver", slot_follows)
     (archive / "down").touch()
@@ -175,7 +176,8 @@ async def test_what_follows_a_switch_record_makes_no_gap(trio: RealTrio) -> None
     await promote(n2, 2)
     assert (await n2.observe()).problems == ()
     cut = content.rstrip(b"\0")[:-24].ljust(len(content), b"\0")
-    assert not archive_probe.is_same_wal(cut, content)
+    (archive / "cut").write_bytes(cut)
+    assert not archive_probe.is_same_wal(archive / "cut", archive / name)
 
 
 @pytest.mark.slow
@@ -189,7 +191,7 @@ async def test_a_walsender_sees_a_segment_that_comes_from_the_archive(trio: Real
     segment.write_bytes(content[:64].ljust(len(content), b"\0"))
     system_id = wal.controldata(config.bin_dir, config.data_dir).system_identifier
     with segment.open("rb") as walsenders:
-        restored.place(config, fetched, name, restored.Lineage(system_id, 1, b""))
+        restored.place(config, fetched, name, restored.Lineage(system_id, 1, b"", SEGMENT_SIZE))
         assert walsenders.read() == content
 
 
@@ -200,7 +202,8 @@ async def test_a_truncated_segment_is_a_gap_and_a_hanging_probe_keeps_no_wal(
     archive, (short, _) = await backlog(trio, "test ! -f {0}/%f && " + COPY, 2)
     (archive / short).write_bytes(b"cp was killed")
     n2 = member(trio, "n2")
-    (archive / f"{wal.segment_name(1, wal.segment_number(short) + 2)}.partial").touch()
+    last = wal.segment_name(1, wal.segment_number(short, SEGMENT_SIZE) + 2, SEGMENT_SIZE)
+    (archive / f"{last}.partial").touch()
 
     async def times_out(*_: object) -> bool:
         raise Unavailable("postgres", "the command hangs")

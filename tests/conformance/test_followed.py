@@ -18,6 +18,7 @@ from pgregent.adapters.postgres.other_cluster import GONE
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.types import SLOT_LOST, SLOT_MISSING, STANDBY_STUCK
 from tests.conformance import pg
+from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.test_copies import give
 from tests.conformance.test_restored import add, archived, forget_wal, rows, run
 from tests.conformance.test_settings import NOBODY, Members, members, upstream
@@ -287,7 +288,7 @@ async def test_a_nostream_standby_that_missed_two_timelines(members: Members) ->
     async def knows_what_is_archived() -> bool:
         seen = await a2.observe()
         watermark = archive_notes.read(a2.config.state_dir).watermark
-        return watermark == seen.replay_lsn // wal.SEGMENT_SIZE
+        return watermark == seen.replay_lsn // SEGMENT_SIZE
 
     # After a promotion it has to archive what other members gave it.
     await pg.eventually("a2 knows what is archived", knows_what_is_archived)

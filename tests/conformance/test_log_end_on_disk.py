@@ -11,6 +11,7 @@ from pgregent.adapters.postgres import render, sql, unopened, wal
 from pgregent.adapters.postgres.layout import ServerConfig
 from tests.conformance import pg as fixture
 from tests.conformance.pg import Pg, Servers, eventually, servers_of
+from tests.conformance.segments import SEGMENT_SIZE
 
 pytestmark = pytest.mark.postgresql(15, 18)
 
@@ -34,7 +35,7 @@ async def a_record_without_its_last_segment(server: Pg) -> None:
     await a_commit(server)
     await server.execute("SELECT pg_logical_emit_message(false, 'x', repeat('x', 20000000))")
     server.stop(signal.SIGQUIT)
-    (server.data_dir / "pg_wal" / wal.segment_name(1, 2)).unlink()
+    (server.data_dir / "pg_wal" / wal.segment_name(1, 2, SEGMENT_SIZE)).unlink()
 
 
 async def a_timeline_without_a_checkpoint(server: Pg) -> None:

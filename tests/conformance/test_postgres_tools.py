@@ -100,7 +100,7 @@ def link_or_copy(source: str, target: str) -> None:
 def test_initdb(servers: Servers) -> None:
     control = wal.controldata(servers.bin_dir, servers.template)
     assert control.state == "shut down" and control.shut_down
-    assert (control.timeline, control.wal_segment_size) == (1, wal.SEGMENT_SIZE)
+    assert (control.timeline, control.wal_segment_size) == (1, 16 << 20)
     assert control.checksum_version == 1
     hba = (servers.template / "pg_hba.conf").read_text()
     assert "scram-sha-256" in hba and "trust" not in hba.replace("# ", "").split("TYPE")[-1]

@@ -8,15 +8,15 @@ import pytest
 
 from pgregent.adapters.postgres import wal
 from pgregent.core.errors import Bug, Refused
+from tests.conformance.segments import SEGMENT_SIZE, fake_data_dir
 
-MB16 = wal.SEGMENT_SIZE
+MB16 = SEGMENT_SIZE
 REAL_4 = b"1\t0/3000148\tno recovery target specified\n"
 
 
 @pytest.fixture
 def data_dir(tmp_path: Path) -> Path:
-    (tmp_path / "pg_wal").mkdir()
-    return tmp_path
+    return fake_data_dir(tmp_path)
 
 
 def segments(data_dir: Path, *names: str) -> None:
@@ -58,9 +58,8 @@ def test_segments_of_a_timeline_that_was_rewound_do_not_count(data_dir: Path) ->
     assert wal.newest_segments(data_dir) == {5: (4, data_dir / "pg_wal" / own)}
 
 
-def test_timeline_with_other_segment_sizes_and_high_lsns(data_dir: Path) -> None:
-    segments(data_dir, "000000030000000200000001", "0000000500000002000000FF")
-    assert wal.wal_timeline_at(data_dir, (2 << 32) + (1 << 30) + 5, 1 << 30) == 3
+def test_timeline_with_high_lsns(data_dir: Path) -> None:
+    segments(data_dir, "0000000500000002000000FF")
     assert wal.wal_timeline_at(data_dir, 3 << 32) == 5
     with pytest.raises(Bug):
         wal.wal_timeline_at(data_dir, 0)

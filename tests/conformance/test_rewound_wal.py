@@ -20,6 +20,7 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg as fixture
 from tests.conformance.pg import Pg, Servers, eventually, servers_of, streams
+from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.trio import end
 
 pytestmark = pytest.mark.postgresql(15, 18)
@@ -93,12 +94,12 @@ class Pair:
         timeline 2; the rest of a new segment is zeros."""
         new, late = self.primary.data_dir / "pg_wal", self.standby.data_dir / "pg_wal"
         control = self.control()
-        number, redo = divmod(control.redo_lsn, wal.SEGMENT_SIZE)
+        number, redo = divmod(control.redo_lsn, SEGMENT_SIZE)
         end = (redo // MESSAGE + 2) * MESSAGE
-        recovered = control.min_recovery_end_lsn % wal.SEGMENT_SIZE
+        recovered = control.min_recovery_end_lsn % SEGMENT_SIZE
         assert redo < end < recovered, "recovery begins before the hole and ends after it"
         name = f"00000002{0:08X}{number:08X}"
-        received = (new / name).read_bytes()[:end].ljust(wal.SEGMENT_SIZE, b"\0")
+        received = (new / name).read_bytes()[:end].ljust(SEGMENT_SIZE, b"\0")
         history = (new / "00000002.history").read_bytes()
         for file, content in ((name, received), ("00000002.history", history)):
             (late / file).write_bytes(content)

@@ -11,10 +11,10 @@ import pytest
 from pgregent.adapters.postgres import member_slots, slot_files, slot_queries, sql, wal
 from pgregent.adapters.postgres.layout import DecodingSlot
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.adapters.postgres.wal import SEGMENT_SIZE
 from pgregent.core.types import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
+from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.test_copies import NOBODY, follow, give, member, session
 from tests.conformance.trio import RealTrio, label, real_trio
 from tests.ports import free_port

@@ -17,8 +17,9 @@ import pytest
 import pgregent
 from pgregent.adapters.postgres import render, sql, tools, wal
 from tests.conformance.pg import Pg, Servers, copy_tree, eventually, servers_of, streams
+from tests.conformance.segments import SEGMENT_SIZE
 
-MB16 = wal.SEGMENT_SIZE
+MB16 = SEGMENT_SIZE
 STOP_RECOVERY = 200
 # Dies (by DIE_BY) before the DIE_AT-th change or sync in the archive DIE_IN. FASTER: files that
 # other servers put in place, one just before each rename or link.

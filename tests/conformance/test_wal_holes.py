@@ -13,13 +13,13 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import wal
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.durability import standby_names
 from pgregent.core.errors import Unavailable
 from pgregent.core.types import Position
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
+from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.trio import Trio, any_of, label, real_standbys, real_trio
 
 NOBODY = standby_names()
@@ -97,12 +97,12 @@ async def halfway(bin_dir: Path) -> AsyncGenerator[Halfway]:
         assert (await n2.promote(2, NOBODY)).timeline == 2
         await n2.keep_slots(("n3",))
         # What n3 has of timeline 1's segment comes once more first, and then timeline 2's.
-        lets_through = votes[1].lsn % wal.SEGMENT_SIZE + (1 << 20)
+        lets_through = votes[1].lsn % SEGMENT_SIZE + (1 << 20)
         async with cable(trio.upstream("n2").port, lets_through) as (port, network):
             await n3.follow(label("n3"), NOBODY, Upstream("n2", "127.0.0.1", port))
             async with asyncio.timeout(20.0):
                 await network.used_up.wait()
-            name = f"00000002{0:08X}{votes[1].lsn // wal.SEGMENT_SIZE:08X}"
+            name = f"00000002{0:08X}{votes[1].lsn // SEGMENT_SIZE:08X}"
 
             async def has_begun() -> bool:
                 return (n3.config.data_dir / "pg_wal" / name).exists()

@@ -10,6 +10,7 @@ from pgregent.adapters.postgres import sql, wal, wal_records
 from pgregent.core.durability import standby_names
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
+from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.test_wal_holes import cable
 from tests.conformance.trio import Trio, label, real_standbys, real_trio
 
@@ -48,7 +49,7 @@ async def test_records_end_where_pg_waldump_finds_the_next_ones(bin_dir: Path) -
         command += ["-s", wal.format_lsn(began), "-e", wal.format_lsn(end)]
         dump = await asyncio.to_thread(subprocess.check_output, command, text=True)
         starts = [wal.parse_lsn(found[2]) for found in RECORD.finditer(dump)]
-        assert len(starts) >= 200 and starts[-1] // wal.SEGMENT_SIZE > began // wal.SEGMENT_SIZE
+        assert len(starts) >= 200 and starts[-1] // SEGMENT_SIZE > began // SEGMENT_SIZE
         # Up to 40 bytes before a record may be the header of its page.
         long = [n for n in range(1, len(starts) - 1) if starts[n + 1] - starts[n] > 80]
         for number in chance.choices(long, k=500):

@@ -13,6 +13,7 @@ from pgregent.core.durability import standby_names
 from pgregent.core.errors import Unavailable
 from pgregent.core.types import PgState
 from tests.conformance import pg
+from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.trio import Trio, any_of, label, real_standbys, real_trio
 
 NOBODY = standby_names()
@@ -27,7 +28,7 @@ async def _fill_segment(trio: Trio) -> int:
     try:
         await conn.execute("SELECT pg_switch_wal()")
         at = await _flushed(conn)
-        border = (at // wal.SEGMENT_SIZE + 1) * wal.SEGMENT_SIZE
+        border = (at // SEGMENT_SIZE + 1) * SEGMENT_SIZE
         await conn.execute(
             "SELECT count(pg_logical_emit_message(false, 'x', repeat('x', 8000)))"
             " FROM generate_series(1, %s)",
@@ -113,13 +114,13 @@ async def test_a_standby_that_did_not_vote(bin_dir: Path) -> None:
 def _lose(server: LocalServer, border: int, kept: int) -> None:
     """Leave of the WAL behind `border` only its first bytes, as if no more had been written."""
     for number, (_, path) in wal.newest_segments(server.config.data_dir).items():
-        if number * wal.SEGMENT_SIZE > border or not kept:
-            if number * wal.SEGMENT_SIZE >= border:
+        if number * SEGMENT_SIZE > border or not kept:
+            if number * SEGMENT_SIZE >= border:
                 path.unlink()
-        elif number * wal.SEGMENT_SIZE == border:
+        elif number * SEGMENT_SIZE == border:
             with open(path, "r+b") as segment:
                 segment.seek(kept)
-                segment.write(bytes(wal.SEGMENT_SIZE - kept))
+                segment.write(bytes(SEGMENT_SIZE - kept))
 
 
 async def test_the_old_primary(bin_dir: Path) -> None:
@@ -137,7 +138,7 @@ async def test_the_beginning_is_found_wherever_the_wal_ends(bin_dir: Path) -> No
         border, n1, _, _ = await _load_and_die(trio)
         data_dir = n1.config.data_dir
         known = wal.controldata(n1.config.bin_dir, data_dir).redo_lsn
-        _, path = wal.newest_segments(data_dir)[border // wal.SEGMENT_SIZE - 1]
+        _, path = wal.newest_segments(data_dir)[border // SEGMENT_SIZE - 1]
         whole = path.read_bytes()
         for kept in (100_000, 8192 * 3, 0):
             _lose(n1, border, kept)

@@ -28,6 +28,7 @@ _INITDB_OWN = frozenset(
     | {"waldir", "version", "show", *_INITDB_AUTH}
 )
 _SEGMENT_SIZE = "wal-segsize"
+_SEGMENT_MEGABYTES = frozenset(str(1 << bits) for bits in range(11))
 
 
 @dataclass(frozen=True, slots=True)
@@ -290,8 +291,10 @@ def _initdb_option(name: object, text: object, expected: str) -> str:
     own = name not in _INITDB_AUTH and any(full.startswith(name) for full in _INITDB_OWN)
     if own:
         raise ValueError(f"initdb's options without {name!r}, which pgregent sets itself")
-    if _SEGMENT_SIZE.startswith(name) and str(text) != "16":
-        raise ValueError(f"initdb's options without {name!r}: only 16 MB is supported")
+    if _SEGMENT_SIZE.startswith(name) and str(text) not in _SEGMENT_MEGABYTES:
+        raise ValueError(
+            f"{name!r} in megabytes, a power of two from 1 to 1024, as in `{name}: 64`"
+        )
     if text is False:
         raise ValueError(f"initdb's options without `{name}: false`: leave it out")
     return f"--{name}" if text in ("", True) else f"--{name}={parameter_text(text)}"

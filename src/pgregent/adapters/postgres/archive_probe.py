@@ -2,12 +2,16 @@
 
 import asyncio
 import contextlib
+import os
 import re
 import struct
+from collections.abc import AsyncGenerator
+from pathlib import Path
 
 from pgregent.adapters.postgres import tools
 from pgregent.adapters.postgres.layout import ServerConfig
-from pgregent.adapters.postgres.restored import NOTHING_REPLACED
+from pgregent.adapters.postgres.restored import NOTHING_REPLACED, extra_time_for
+from pgregent.adapters.postgres.segment_files import CHUNK, written_until
 from pgregent.core.errors import Refused, Unavailable
 
 COMMAND_S = 30.0
@@ -36,10 +40,19 @@ def reverse(archive_command: str) -> str:
 
 
 async def fetch(config: ServerConfig, restore_command: str, name: str) -> bytes | None:
-    """The content of an archived file; None if the command does not get it. Raises Unavailable if
-    the command hangs."""
+    """The content of an archived history file; None if the command does not get it. Raises
+    Unavailable if the command hangs."""
+    with contextlib.suppress(Refused, OSError):
+        async with _fetched(config, restore_command, name) as path:
+            return await asyncio.to_thread(path.read_bytes)
+    return None
+
+
+@contextlib.asynccontextmanager
+async def _fetched(config: ServerConfig, restore_command: str, name: str) -> AsyncGenerator[Path]:
+    """A temporary copy of an archived file. Raises Refused, Unavailable, OSError."""
     if not restore_command:
-        return None
+        raise Refused("there is no restore_command")
     path = config.data_dir.absolute() / "pg_wal" / f"probe.{name}"
     given = {"f": name, "p": f"pg_wal/{path.name}", "r": NOTHING_REPLACED}
     try:
@@ -49,11 +62,9 @@ async def fetch(config: ServerConfig, restore_command: str, name: str) -> bytes 
             tools.places(config.data_dir),
             config.owner,
             last_words=config.state_dir / "archive_probe.out",
-            timeout=COMMAND_S,
+            timeout=COMMAND_S + extra_time_for(config.data_dir, name),
         )
-        return await asyncio.to_thread(path.read_bytes)
-    except (Refused, OSError):
-        return None
+        yield path
     finally:
         with contextlib.suppress(OSError):
             path.unlink()
@@ -67,18 +78,25 @@ async def is_copied(config: ServerConfig, archive_command: str, name: str) -> bo
 
 async def has_same(config: ServerConfig, archive_command: str, name: str) -> bool:
     """Whether the archive can be read, and has this file of pg_wal with the same content."""
-    with contextlib.suppress(Unavailable, OSError):
-        if found := await fetch(config, reverse(archive_command) or config.restore_command, name):
-            own = config.data_dir / "pg_wal" / name
-            return is_same_wal(found, await asyncio.to_thread(own.read_bytes))
+    command = reverse(archive_command) or config.restore_command
+    with contextlib.suppress(Refused, Unavailable, OSError):
+        async with _fetched(config, command, name) as path:
+            return await asyncio.to_thread(is_same_wal, path, config.data_dir / "pg_wal" / name)
     return False
 
 
-def is_same_wal(archived: bytes, own: bytes) -> bool:
-    """Whether two files are equal, except after a switch record: a standby may go on in the next
-    segment without having received the zeros that follow it."""
-    end = -(-len(archived.rstrip(b"\0")) // 8) * 8
-    if len(archived) != len(own) or end < _HEADER.size:
-        return archived == own
-    switched = _HEADER.unpack_from(archived, end - _HEADER.size) == _SWITCH
-    return archived[:end] == own[:end] if switched else archived == own
+def is_same_wal(archived: Path, own: Path) -> bool:
+    """Whether two files are equal and not empty, except after a switch record: a standby may go on
+    in the next segment without having received the zeros that follow it. Raises OSError."""
+    with archived.open("rb") as theirs, own.open("rb") as ours:
+        length = os.fstat(theirs.fileno()).st_size
+        if not length or length != os.fstat(ours.fileno()).st_size:
+            return False
+        end = -(-written_until(theirs, length) // 8) * 8
+        theirs.seek(max(0, end - _HEADER.size))
+        last = theirs.read(_HEADER.size)
+        if _HEADER.size <= end <= length and _HEADER.unpack(last) == _SWITCH:
+            length = end
+        theirs.seek(0)
+        chunks = (min(CHUNK, length - start) for start in range(0, length, CHUNK))
+        return all(theirs.read(chunk) == ours.read(chunk) for chunk in chunks)

@@ -5,7 +5,7 @@ from typing import LiteralString
 
 from pgregent.adapters.postgres import sql, wal
 from pgregent.adapters.postgres.layout import ARCHIVE_SLOT
-from pgregent.adapters.postgres.wal import SEGMENT_SIZE
+from pgregent.adapters.postgres.segment_files import extra_time
 
 TIMEOUT = 5.0
 
@@ -32,11 +32,13 @@ class Status:
     slot_lsn: int | None
     """Where ARCHIVE_SLOT is; 0 if it is lost, None if there is none."""
     free_slots: int
+    segment_size: int
 
 
 _STATUS: LiteralString = """
 SELECT (SELECT system_identifier FROM pg_control_system()) AS system_id,
        current_setting('archive_mode') AS mode,
+       pg_size_bytes(current_setting('wal_segment_size')) AS segment_size,
        CASE WHEN coalesce(current_setting('archive_library', true), '') = ''
             THEN current_setting('archive_command') END AS command,
        CASE WHEN NOT r.standby THEN left(pg_walfile_name(pg_current_wal_insert_lsn()), 8)
@@ -54,6 +56,7 @@ FROM pg_stat_archiver, (SELECT pg_is_in_recovery() AS standby OFFSET 0) r
 """
 _UPSTREAM: LiteralString = """
 SELECT current_setting('archive_mode') <> 'off' AS archives,
+       pg_size_bytes(current_setting('wal_segment_size')) AS segment_size,
        CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_flush_lsn() END AS lsn,
        (SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = %s) AS slot
 """
@@ -79,6 +82,7 @@ async def status(conn: sql.Connection) -> Status:
         failing_on=row["failing_on"] or "",
         slot_lsn=None if row["slot"] is None else sql.lsn_of(row["slot"]),
         free_slots=row["free_slots"],
+        segment_size=row["segment_size"],
     )
 
 
@@ -88,16 +92,17 @@ async def watermark(conn: sql.Connection) -> int:
     Unavailable."""
     # In this order: a segment is marked .ready before the position or the slot has passed it.
     (row,) = await sql.fetch(conn, _UPSTREAM, (ARCHIVE_SLOT,), timeout=TIMEOUT)
-    found = [sql.lsn_of(lsn) // SEGMENT_SIZE for lsn in (row["lsn"], row["slot"]) if lsn]
+    size: int = row["segment_size"]
+    found = [sql.lsn_of(lsn) // size for lsn in (row["lsn"], row["slot"]) if lsn]
     if row["lsn"] and row["archives"]:
         (oldest,) = await sql.fetch(conn, _OLDEST_READY, timeout=TIMEOUT)
         if oldest["number"]:
-            found.append(wal.segment_number("0" * 8 + oldest["number"]))
+            found.append(wal.segment_number("0" * 8 + oldest["number"], size))
     return min(found, default=0)
 
 
-async def switch_segment(conn: sql.Connection) -> None:
+async def switch_segment(conn: sql.Connection, segment_size: int) -> None:
     """Give the archiver of a primary a new segment, even if nothing was written since the last.
     Waits for no standby. Raises Refused, Unavailable."""
     query = "SELECT pg_create_restore_point('pgregent'), pg_switch_wal()"
-    await sql.fetch(conn, query, timeout=TIMEOUT)
+    await sql.fetch(conn, query, timeout=TIMEOUT + extra_time(segment_size))

@@ -8,7 +8,6 @@ from pgregent.adapters.postgres import archive_queries, slot_queries, sql
 from pgregent.adapters.postgres.archive_notes import Notes
 from pgregent.adapters.postgres.archive_queries import Status
 from pgregent.adapters.postgres.layout import ARCHIVE_SLOT, ServerConfig
-from pgregent.adapters.postgres.wal import SEGMENT_SIZE
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import Upstream
 
@@ -36,7 +35,7 @@ class Watermark:
         self, config: ServerConfig, status: Status, upstream: Upstream | None, notes: Notes
     ) -> Notes:
         """The notes with the present watermark."""
-        before, self._end = self._end, max(status.lsn, status.receive_lsn) // SEGMENT_SIZE
+        before, self._end = self._end, max(status.lsn, status.receive_lsn) // status.segment_size
         if upstream is not None and not upstream.host:
             return replace(notes, watermark=self._end, guessed=False)  # It reads the archive.
         self.refused = True
@@ -81,5 +80,5 @@ async def keep(conn: sql.Connection, config: ServerConfig, status: Status, water
             await slot_queries.create_slot(conn, ARCHIVE_SLOT)
     elif not wanted or not status.slot_lsn or not status.free_slots:
         await slot_queries.drop_slot(conn, ARCHIVE_SLOT)
-    elif status.slot_lsn < (target := min(watermark * SEGMENT_SIZE, status.lsn)):
+    elif status.slot_lsn < (target := min(watermark * status.segment_size, status.lsn)):
         await slot_queries.advance(conn, ARCHIVE_SLOT, target)

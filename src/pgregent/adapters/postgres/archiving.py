@@ -21,6 +21,7 @@ from pgregent.adapters.postgres.copies import Files
 from pgregent.adapters.postgres.inherited import Inherited
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.observe import Observer
+from pgregent.adapters.postgres.segment_files import extra_time
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import ARCHIVE_FAILING, PgState, Postgres, Problem
 from pgregent.ports.postgres import FOLLOWED, Upstream
@@ -127,8 +128,9 @@ def _offer_shutdown_checkpoint(config: ServerConfig, notes: Notes) -> None:
     control = wal.controldata(config.bin_dir, config.data_dir)
     # A cold copy of another cluster is shut down too, but its timeline goes on.
     if control.state == "shut down" and control.system_identifier == notes.system_id:
-        number = control.checkpoint_lsn // wal.SEGMENT_SIZE
-        archive_status.offer(config, wal.segment_name(control.timeline, number))
+        size = control.wal_segment_size
+        name = wal.segment_name(control.timeline, control.checkpoint_lsn // size, size)
+        archive_status.offer(config, name)
 
 
 class _Passes:
@@ -207,9 +209,9 @@ class _Passes:
             notes, keep_from = await self._as_primary(config, conn, status, notes)
         elif status.mode == "on" and config.nostream and (not self.upstream or self.upstream.host):
             # The archive has what came from it. In an election, more may come from a member.
-            watermark = notes.watermark or status.lsn // wal.SEGMENT_SIZE
+            watermark = notes.watermark or status.lsn // status.segment_size
             if name := self._observer.restored:
-                watermark = wal.segment_number(name) + 1
+                watermark = wal.segment_number(name, status.segment_size) + 1
             notes, keep_from = replace(notes, watermark=watermark, guessed=False), 0
         elif status.mode == "on":
             notes = await self._watermark.learn(config, status, self.upstream, notes)
@@ -240,7 +242,7 @@ class _Passes:
             # PostgreSQL 14 counts a success up to half a second late.
             if idle and time.monotonic() - self._progress_at > PASS_EVERY:
                 self._switched_at = time.monotonic()
-                await archive_queries.switch_segment(conn)
+                await archive_queries.switch_segment(conn, status.segment_size)
         # A primary keeps .ready segments anyway. The slot tells standbys of withdrawn ones.
         return notes, notes.watermark if self._inherited.holds_segments else 0
 
@@ -258,7 +260,7 @@ class _Passes:
                 self._retried_at = now
                 self._wake_archiver()
             return (FAILING,)
-        return (STALLED,) if stuck_for > STALLED_AFTER else ()
+        return (STALLED,) if stuck_for > STALLED_AFTER + extra_time(status.segment_size) else ()
 
     def _wake_archiver(self) -> None:
         if (postmaster := self._observer.postmaster) is not None:

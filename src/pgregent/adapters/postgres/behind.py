@@ -24,7 +24,6 @@ from pgregent.adapters.postgres import (
 from pgregent.adapters.postgres.copies import Files
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.observe import LOOKS_WITHIN, Observer, now
-from pgregent.adapters.postgres.wal import SEGMENT_SIZE
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import ARCHIVE_GAP, Position, Problem
 from pgregent.ports.postgres import Upstream
@@ -41,8 +40,8 @@ LAST_COMMAND_S = 30.0
 """Seconds that restore_command may take for one file while a promotion waits."""
 ATTEMPTS = 3
 """How often a promotion tries an archive that fails."""
-STARTING_BATCH = 16
-"""Segments, at most, that a starting server gets before it has replayed them."""
+STARTING_BATCH = 256 << 20
+"""Bytes of WAL, or two segments, that a starting server gets before it has replayed them."""
 LARGEST_GAP = 56
 """Missing history files beyond which a promotion still looks: earlier releases did not archive
 those of skipped timelines."""
@@ -102,7 +101,8 @@ class Feeder:
                 raise Unavailable("postgres", f"{source.name} is not the primary yet")
             timeline = hosts.timeline(status)
             history = await sql.history(conn, timeline)
-            lineage = restored.Lineage(status.system_identifier, timeline, history)
+            size = status.wal_segment_size
+            lineage = restored.Lineage(status.system_identifier, timeline, history, size)
             if config.followed is not None and await self._has_left(lineage):
                 return  # The files of that lineage would hide that this standby needs a rewind.
             if config.nostream:
@@ -143,9 +143,9 @@ class Feeder:
 
     async def _feed(self, lineage: restored.Lineage, upstream: sql.Connection | None) -> None:
         """Get one segment after the other, until `upstream` can send the next one."""
-        config, number = self._config, -1
+        config, number, size = self._config, -1, lineage.segment_size
         while True:
-            wanted = (await self.until_replayed()).replay_lsn // SEGMENT_SIZE
+            wanted = (await self.until_replayed()).replay_lsn // size
             number = max(number + 1, wanted)
             if upstream is not None and not await _has_removed(upstream, number):
                 return
@@ -153,9 +153,9 @@ class Feeder:
             if name in self.placed:
                 continue  # Its last record goes on in the next segment.
             path = await restored.fetch(config, config.data_dir, name, timeout=self._timeout)
-            self._observer.fed = (number + 1) * SEGMENT_SIZE
+            self._observer.fed = (number + 1) * size
             await self._files(self._place, path, name, lineage)
-            self.placed = {name, *(n for n in self.placed if wal.segment_number(n) >= wanted)}
+            self.placed = {name, *(n for n in self.placed if wal.segment_number(n, size) >= wanted)}
             self._failing_since, self.archive_lacks = None, False
 
     def _place(self, path: Path, name: str, lineage: restored.Lineage) -> None:
@@ -183,8 +183,9 @@ class Feeder:
 
 async def _has_removed(upstream: sql.Connection, number: int) -> bool:
     """Whether a server lacks a segment that it has had: the next one may not exist yet."""
-    start = number * SEGMENT_SIZE
-    if hosts.wal_end(await sql.observe(upstream)) <= start:
+    status = await sql.observe(upstream)
+    start = number * status.wal_segment_size
+    if hosts.wal_end(status) <= start:
         return False
     return not await sql.has_wal(upstream, wal.format_lsn(start + 1))
 
@@ -198,21 +199,23 @@ async def feed_starting(
     control = await files(wal.controldata, config.bin_dir, config.data_dir)
     timeline = max(control.timeline, control.min_recovery_end_timeline)
     history = (await files(wal.history_files, config.data_dir)).get(timeline, b"")
-    lineage = restored.Lineage(control.system_identifier, timeline, history)
+    size = control.wal_segment_size
+    lineage = restored.Lineage(control.system_identifier, timeline, history, size)
     async with hosts.session(config, source) as upstream:
-        newer, end = hosts.timeline(await sql.observe(upstream)), first + STARTING_BATCH
+        newer = hosts.timeline(await sql.observe(upstream))
+        end = first + max(STARTING_BATCH // size, 2)
         theirs = await sql.history(upstream, newer)
         fork = wal.fork_point(theirs, timeline) or 0
-        if first < fork // SEGMENT_SIZE and control.min_recovery_end_lsn <= fork:
-            lineage = restored.Lineage(control.system_identifier, newer, theirs)
+        if first < fork // size and control.min_recovery_end_lsn <= fork:
+            lineage = restored.Lineage(control.system_identifier, newer, theirs, size)
             await files(restored.keep_history, config, config.data_dir, lineage)
-            end += end == fork // SEGMENT_SIZE  # The next batch could not tell, if it began there.
+            end += end == fork // size  # The next batch could not tell, if it began there.
         for number in range(first, end):
             if not observer.is_starting() or not await _has_removed(upstream, number):
                 return
             name = lineage.file_of(number)
             path = await restored.fetch(config, config.data_dir, name)
-            observer.fed = (number + 1) * SEGMENT_SIZE
+            observer.fed = (number + 1) * size
             await files(restored.place, config, path, name, lineage)
             observer.fed_at = now()
 

@@ -14,6 +14,7 @@ from pgregent.adapters.postgres import (
     sockets,
     sql,
     wal,
+    wal_sizes,
     wal_tail,
 )
 from pgregent.adapters.postgres.access_files import write_hba
@@ -84,10 +85,12 @@ def prepare_start(
     return raised
 
 
-def write_static(config: ServerConfig, control: wal.ControlData | None = None) -> bool:
+def write_static(
+    config: ServerConfig, control: wal.ControlData | None = None, *, segment_size: int = 0
+) -> bool:
     """Write the files that depend on the configuration alone, not on the member's role. `control`
     is given for a standby that is to start: its parameters are raised to its primary's where they
-    have to be. Returns whether any was raised."""
+    have to be. Returns whether any was raised. `segment_size`: in place of the data directory's."""
     include = _included(config)
     if config.custom_conf is not None:
         # The server includes a copy of the operator's file, which PostgreSQL's parser has accepted.
@@ -114,7 +117,9 @@ def write_static(config: ServerConfig, control: wal.ControlData | None = None) -
         # pg_rewind starts a server to finish recovery, which finds its data by this parameter.
         parameters["data_directory"] = str(config.data_dir)
     parameters["unix_socket_directories"] = _socket_directories(config)
-    text = render.postgresql_conf(parameters, defaults=DEFAULT_PARAMETERS, include=include)
+    sizes = wal_sizes.defaults(segment_size or wal_sizes.segment_size(config))
+    defaults = {**DEFAULT_PARAMETERS, **sizes}
+    text = render.postgresql_conf(parameters, defaults=defaults, include=include)
     _write(config, render.POSTGRESQL_CONF, text)
     access_files.write_ident(config)
     return raised

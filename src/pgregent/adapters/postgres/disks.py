@@ -5,14 +5,16 @@ import os
 import tempfile
 import threading
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
+from pgregent.adapters.postgres import wal
 from pgregent.adapters.postgres.layout import ServerConfig
+from pgregent.core.errors import Refused
 from pgregent.core.types import Fault, Postgres
 
 ROOM_BYTES = 32 << 20
-"""The free space that a start or a promotion needs: each writes a new WAL segment."""
+"""The free space that a start or a promotion needs at least: each writes a new WAL segment."""
 _NO_ANSWER = "no answer"
 QUIET_FOR = 0.4
 WRITE_EVERY = 1.0
@@ -20,14 +22,17 @@ WRITE_EVERY = 1.0
 WRITE_EVERY. WAL that moves shows by itself that the disk works, however slowly."""
 
 
-def full(*places: Path) -> str:
+def full(data_dir: Path, *others: Path) -> str:
     """Which of these directories lacks room, and the remedy; empty if none does."""
-    for place in places:
+    room = ROOM_BYTES
+    with suppress(Refused):
+        room = max(room, wal.segment_size(data_dir) + ROOM_BYTES // 2)
+    for place in (data_dir, *others):
         try:
             found = os.statvfs(place)
         except OSError:
             continue
-        if found.f_blocks and found.f_bavail * found.f_frsize < ROOM_BYTES:
+        if found.f_blocks and found.f_bavail * found.f_frsize < room:
             return f"the disk of {os.path.realpath(place)} is full: free some space"
     return ""
 
@@ -47,9 +52,9 @@ class Disks:
             self._end, self._moved_at = end, now
         with self._lock:
             if not self._writers:
-                data, wal = config.data_dir, config.data_dir / "pg_wal"
-                apart = os.path.islink(wal) or os.path.ismount(wal)
-                self._writers = [_Writer(place) for place in ((wal, data) if apart else (data,))]
+                data, pg_wal = config.data_dir, config.data_dir / "pg_wal"
+                apart = os.path.islink(pg_wal) or os.path.ismount(pg_wal)
+                self._writers = [_Writer(place) for place in ((pg_wal, data) if apart else (data,))]
         if now - self._moved_at >= QUIET_FOR and now - self._tried_at >= WRITE_EVERY:
             self._tried_at = now
             for writer in self._writers:

@@ -67,6 +67,7 @@ class Timelines:
         local = await asyncio.to_thread(wal.history_files, self.config.data_dir)
         await self._search(end.timeline, max(local, default=1), gap)
         ours = local.get(end.timeline, b"")
+        size = await asyncio.to_thread(wal.segment_size, self.config.data_dir)
         real = {
             number: history
             for files in (self._found, local)
@@ -75,8 +76,8 @@ class Timelines:
         }
         for number in sorted(real, reverse=True):
             if not other_cluster.left_at(end, ours, number, real[number]):
-                return restored.Lineage(system_id, number, real[number])
-        return restored.Lineage(system_id, end.timeline, ours)
+                return restored.Lineage(system_id, number, real[number], size)
+        return restored.Lineage(system_id, end.timeline, ours, size)
 
     async def _search(self, above: int, known: int, gap: int) -> None:
         """Ask for one history file after the other. Timelines up to `known` exist, even if the

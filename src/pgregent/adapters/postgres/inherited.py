@@ -17,7 +17,6 @@ from pgregent.adapters.postgres.archive_notes import Notes
 from pgregent.adapters.postgres.archive_queries import Status
 from pgregent.adapters.postgres.copies import Files
 from pgregent.adapters.postgres.layout import ServerConfig
-from pgregent.adapters.postgres.wal import SEGMENT_SIZE
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import ARCHIVE_FAILING, ARCHIVE_GAP, Problem
 
@@ -89,8 +88,11 @@ class Inherited:
         if self._history_offered and all(map(archive_status.is_segment, self._offers)):
             notes, self.problems = replace(notes, history=self.timeline), ()
         left = [*self._offers, *await asyncio.to_thread(archive_status.waiting, config)]
-        numbers = map(wal.segment_number, filter(archive_status.is_segment, left))
-        return replace(notes, watermark=min([status.lsn // SEGMENT_SIZE, *numbers]), guessed=False)
+        size = status.segment_size
+        numbers = (
+            wal.segment_number(name, size) for name in left if archive_status.is_segment(name)
+        )
+        return replace(notes, watermark=min([status.lsn // size, *numbers]), guessed=False)
 
     async def _offer(self, config: ServerConfig, names: Sequence[str]) -> None:
         if names:
@@ -109,7 +111,7 @@ class Inherited:
                 "or take a new base backup"
             )
             await self._files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
-        here, gone = await asyncio.to_thread(self._segments, config, status.system_id, watermark)
+        here, gone = await asyncio.to_thread(self._segments, config, status, watermark)
         if gone:
             text = (
                 f"WAL segments {gone[0]} to {gone[-1]} may be missing from the archive: the former "
@@ -126,14 +128,14 @@ class Inherited:
         return (config.data_dir / "pg_wal" / wal.history_name(self.timeline)).read_bytes()
 
     def _segments(
-        self, config: ServerConfig, system_id: int, watermark: int
+        self, config: ServerConfig, status: Status, watermark: int
     ) -> tuple[list[str], list[str]]:
         """The lineage's segments from `watermark` to the fork: those in pg_wal, and the others."""
-        history = self._history(config)
-        ends = [entry.switch_lsn // SEGMENT_SIZE for entry in wal.parse_history(history)]
+        history, size, system_id = self._history(config), status.segment_size, status.system_id
+        ends = [entry.switch_lsn // size for entry in wal.parse_history(history)]
         here, gone = list[str](), list[str]()
         for number in range(watermark, ends[-1] if ends else 0):
-            name = wal.file_of(history, self.timeline, number)
+            name = wal.file_of(history, self.timeline, number, size)
             try:
                 archive.check_segment(str(config.data_dir / "pg_wal" / name), name, system_id)
                 here.append(name)

@@ -15,13 +15,15 @@ from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.render import remove_file
 from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
 from pgregent.adapters.postgres.slot_queries import DecodingSlot
-from pgregent.adapters.postgres.wal import SEGMENT_SIZE, format_lsn
+from pgregent.adapters.postgres.wal import format_lsn
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import SLOT_LOST, SLOT_UNPROTECTED, Problem
 
 _OF_TABLE_SYNC = re.compile(r"pg_\d+_sync_\d+_\d+")
 """The short-lived slots by which a subscription copies its tables."""
 REPLAY_TIMEOUT = 5.0
+UNREPORTED = 16 << 20
+"""Bytes of WAL that an old primary may have sent to consumers although it reported none."""
 
 log = logging.getLogger("pgregent")
 
@@ -171,7 +173,7 @@ class LogicalSlots:
         slots = following(config, await slot_queries.decoding_slots(conn))
         # The old primary may have written as much again since its last report.
         ahead = max(0, sent - fork)
-        skipped = await slot_queries.skip_wal(conn, fork + 2 * ahead + SEGMENT_SIZE)
+        skipped = await slot_queries.skip_wal(conn, fork + 2 * ahead + UNREPORTED)
         exposed = [name for name, slot in slots.items() if not (slot.failover and config.use_slots)]
         if accepts_loss and slots:  # Even `failover` slots wait for nobody while no standby runs.
             text = (

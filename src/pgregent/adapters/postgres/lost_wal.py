@@ -26,9 +26,7 @@ def keep(config: ServerConfig, lost_from: int) -> Path | None:
     try:
         shutil.rmtree(begun, ignore_errors=True)
         begun.mkdir(mode=0o700)
-        for segment in wal_tail.readable_segments(
-            data, lost_from // wal_tail.SEGMENT_SIZE
-        ).values():
+        for segment in wal_tail.readable_segments(data, lost_from).values():
             shutil.copy2(segment, begun)
         if config.owner is not None:
             for path in (begun, *begun.iterdir()):

@@ -10,8 +10,8 @@ from pathlib import Path
 from pgregent.adapters.postgres import wal
 from pgregent.adapters.postgres.copies import Files
 from pgregent.adapters.postgres.layout import ServerConfig
-from pgregent.adapters.postgres.render import refusal, write_file
-from pgregent.adapters.postgres.wal import SEGMENT_SIZE
+from pgregent.adapters.postgres.render import refusal
+from pgregent.adapters.postgres.segment_files import PART, NewSegment
 from pgregent.adapters.postgres.wal_records import PAGE
 from pgregent.core.errors import Refused
 
@@ -22,7 +22,7 @@ and end; also returns the segment's timeline."""
 
 def read(data_dir: Path, number: int, start: int, end: int) -> tuple[int, bytes]:
     """The timeline of segment `number`, and its bytes from `start` to `end`. Raises Refused."""
-    if not 0 <= start < end <= SEGMENT_SIZE:
+    if not 0 <= start < end <= min(wal.segment_size(data_dir), start + PART):
         raise Refused(f"a segment has no part from {start} to {end}")
     found = wal.newest_segments(data_dir).get(number)
     if found is None:
@@ -39,19 +39,20 @@ def read(data_dir: Path, number: int, start: int, end: int) -> tuple[int, bytes]
 async def complete(config: ServerConfig, files: Files, fetch: Fetch, end: int, until: int) -> None:
     """Add the WAL from `end`, where this standby's log ends, up to `until`. Raises Refused,
     Unavailable."""
-    at = end // PAGE * PAGE
+    at, size = end // PAGE * PAGE, await files(wal.segment_size, config.data_dir)
     while at < until:
-        number, start = divmod(at, SEGMENT_SIZE)
-        at = min(until, (number + 1) * SEGMENT_SIZE)
-        timeline, data = await fetch(number, start, at - number * SEGMENT_SIZE)
-        path = config.data_dir / "pg_wal" / wal.segment_name(timeline, number)
-        await files(_add, config, path, start, data)
-
-
-def _add(config: ServerConfig, path: Path, start: int, data: bytes) -> None:
-    """Put `data` at `start` into a segment, behind what this standby has of it."""
-    try:
-        before = path.read_bytes()[:start] if start else b""
-    except OSError as error:
-        raise refusal(error, f"cannot complete {path}") from error
-    write_file(path, (before + data).ljust(SEGMENT_SIZE, b"\0"), config.owner)
+        number, start = divmod(at, size)
+        at = min(until, (number + 1) * size)
+        stop = at - number * size
+        timeline, data = await fetch(number, start, min(start + PART, stop))
+        path = config.data_dir / "pg_wal" / wal.segment_name(timeline, number, size)
+        with await files(NewSegment, path, config.owner) as segment:
+            if start:
+                await files(segment.copy, path, start)
+            await files(segment.write, start, data)
+            for offset in range(start + PART, stop, PART):
+                found, data = await fetch(number, offset, min(offset + PART, stop))
+                if found != timeline:
+                    raise Refused(f"the other member's log has changed while {path.name} was read")
+                await files(segment.write, offset, data)
+            await files(segment.finish, size)

@@ -13,6 +13,7 @@ from pathlib import Path
 from pgregent.adapters.postgres import hosts, sql, unopened, wal
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.observe import Observer
+from pgregent.adapters.postgres.segment_files import written_until
 from pgregent.adapters.postgres.wal_records import PAGE
 from pgregent.core.errors import Refused
 from pgregent.core.types import Position
@@ -86,16 +87,18 @@ async def _diverged_at(
         return left if left < reached else 0  # Else that standby is only behind.
     if left and timeline == end.timeline:
         return GONE
+    size = status.wal_segment_size
 
     async def read(lsn: int, length: int) -> bytes:
-        name = wal.file_of(theirs, timeline, lsn // wal.SEGMENT_SIZE)
+        name = wal.file_of(theirs, timeline, lsn // size, size)
         query = "SELECT pg_read_binary_file(%s, %s, %s, true) AS content"
-        arguments = (f"pg_wal/{name}", lsn % wal.SEGMENT_SIZE, length)
+        arguments = (f"pg_wal/{name}", lsn % size, length)
         return bytes((await sql.fetch(conn, query, arguments, timeout=5.0))[0]["content"] or b"")
 
     common = left or min(end.lsn, reached)
-    name = wal.file_of(ours, end.timeline, (common - 1) // wal.SEGMENT_SIZE)
-    start, own = await asyncio.to_thread(_last_bytes, config.data_dir / "pg_wal" / name, common)
+    name = wal.file_of(ours, end.timeline, (common - 1) // size, size)
+    segment = config.data_dir / "pg_wal" / name
+    start, own = await asyncio.to_thread(_last_bytes, segment, common, size)
     if own and await read(start, len(own)) not in (own, b""):
         return GONE
     # The walreceiver may have overwritten that segment with the other side's, but not pg_control.
@@ -108,36 +111,37 @@ async def _diverged_at(
     return left
 
 
-def _last_bytes(segment: Path, end: int) -> tuple[int, bytes]:
+def _last_bytes(segment: Path, end: int, size: int) -> tuple[int, bytes]:
     """The last WAL before `end` in a segment, without the zeros after a switch, and its LSN. Empty
     if the file is gone."""
-    first = (end - 1) // wal.SEGMENT_SIZE * wal.SEGMENT_SIZE
+    first = (end - 1) // size * size
     try:
         with segment.open("rb") as file:
-            written = file.read(end - first).rstrip(b"\0")
+            written = written_until(file, end - first)
+            start = file.seek(max(0, written - COMPARED_BYTES))
+            return first + start, file.read(written - start)
     except OSError:
         return first, b""
-    last = written[-COMPARED_BYTES:]
-    return first + len(written) - len(last), last
 
 
 async def awaited_removed_segment(
     config: ServerConfig, observer: Observer, source: Upstream
 ) -> int | None:
     """The number of the segment for which a server waits that lets nobody in yet, if `source` no
-    longer has it. Raises Unavailable."""
+    longer has it. Raises Refused, Unavailable."""
     postmaster, awaited = observer.postmaster, set[int | None]()
     for _ in range(LOOKS):
         if postmaster is None:
             return None
-        awaited.add(await asyncio.to_thread(unopened.awaited, postmaster, config.owner))
+        awaited.add(await asyncio.to_thread(unopened.awaited, config, postmaster))
         await asyncio.sleep(LOOK_EVERY)
     number = awaited.pop()
     if awaited or number is None or postmaster != observer.postmaster:
         return None
     if not observer.is_starting():
         return None
-    has_it = await _has_next(config, source, Position(0, number * wal.SEGMENT_SIZE))
+    size = await asyncio.to_thread(wal.segment_size, config.data_dir)
+    has_it = await _has_next(config, source, Position(0, number * size))
     return None if has_it else number
 
 

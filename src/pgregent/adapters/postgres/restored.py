@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import os
 import re
+import shutil
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -18,7 +19,7 @@ from pathlib import Path
 from pgregent.adapters.postgres import archive, sql, tools, wal
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.render import fsync_dir, refusal, write_file
-from pgregent.adapters.postgres.wal import SEGMENT_SIZE
+from pgregent.adapters.postgres.segment_files import PART, NewSegment, extra_time
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import Upstream
 
@@ -41,10 +42,11 @@ class Lineage:
     system_id: int
     timeline: int
     history: bytes
+    segment_size: int
 
     def file_of(self, number: int) -> str:
         """The name of the file that has all WAL of this lineage in the segment `number`."""
-        return wal.file_of(self.history, self.timeline, number)
+        return wal.file_of(self.history, self.timeline, number, self.segment_size)
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +66,8 @@ async def visit(config: ServerConfig, source: Upstream) -> AsyncGenerator[Primar
         if status.in_recovery:
             raise Unavailable("postgres", f"{source.name} is not the primary yet")
         history = await sql.history(conn, status.timeline)
-        yield Primary(status.system_identifier, status.timeline, history, source.name, conn)
+        size = status.wal_segment_size
+        yield Primary(status.system_identifier, status.timeline, history, size, source.name, conn)
     finally:
         await sql.close(conn)
 
@@ -74,20 +77,33 @@ async def complete(config: ServerConfig, data_dir: Path, source: Upstream) -> No
     `source`. Raises Refused, Unavailable."""
     async with visit(config, source) as primary:
         number = await asyncio.to_thread(_first_segment, config, data_dir, primary)
-        while (end := (await sql.observe(primary.conn)).flush_lsn) > number * SEGMENT_SIZE:
+        size = primary.segment_size
+        while (end := (await sql.observe(primary.conn)).flush_lsn) > number * size:
             name = primary.file_of(number)
             try:
                 path = await fetch(config, data_dir, name)
                 await asyncio.to_thread(place, config, path, name, primary)
             except Refused as error:
-                content = await sql.read_wal(primary.conn, name)
-                if not content:
-                    raise Refused(f"{source.name} has removed {name}, and {error}") from error
                 # What is not flushed yet, the primary may still lose.
-                content = content[: end - number * SEGMENT_SIZE].ljust(SEGMENT_SIZE, b"\0")
-                path = data_dir / "pg_wal" / name
-                await asyncio.to_thread(write_file, path, content, config.owner)
+                path, flushed = data_dir / "pg_wal" / name, min(end - number * size, size)
+                if not await download(config, primary, name, path, flushed):
+                    raise Refused(f"{source.name} has removed {name}, and {error}") from error
             number += 1
+
+
+async def download(
+    config: ServerConfig, primary: Primary, name: str, path: Path, length: int
+) -> bool:
+    """Make `path` a segment that has the first `length` bytes of the primary's file `name`. False
+    if the primary has removed that. Raises Refused, Unavailable."""
+    with await asyncio.to_thread(NewSegment, path, config.owner) as segment:
+        for start in range(0, length, PART):
+            part = await sql.read_wal(primary.conn, name, start, min(PART, length - start))
+            if not part:
+                return False
+            await asyncio.to_thread(segment.write, start, part)
+        await asyncio.to_thread(segment.finish, primary.segment_size)
+    return True
 
 
 def _first_segment(config: ServerConfig, data_dir: Path, primary: Primary) -> int:
@@ -113,7 +129,7 @@ def _first_segment(config: ServerConfig, data_dir: Path, primary: Primary) -> in
             "not descend from: take a new backup"
         )
     keep_history(config, data_dir, primary)
-    return start // SEGMENT_SIZE
+    return start // primary.segment_size
 
 
 def keep_history(config: ServerConfig, data_dir: Path, lineage: Lineage) -> None:
@@ -137,13 +153,19 @@ async def fetch(
             tools.places(data_dir),
             config.owner,
             last_words=config.state_dir / "restore_command.out",
-            timeout=timeout,
+            timeout=timeout + extra_time_for(data_dir, name),
         )
     except Refused as error:
         absent = isinstance(error, tools.CommandFailed) and error.code in NOT_FOUND_CODES
         kind = NotArchived if absent else Refused
         raise kind(f"restore_command does not get {name}: {error}") from error
     return path
+
+
+def extra_time_for(data_dir: Path, name: str) -> float:
+    """Seconds by which a command may take longer for the file `name` because segments are large.
+    Raises Refused."""
+    return 0.0 if name.endswith(".history") else extra_time(wal.segment_size(data_dir))
 
 
 def place(config: ServerConfig, path: Path, name: str, lineage: Lineage) -> None:
@@ -167,5 +189,9 @@ def _overwrite_open_file(source: Path, segment: Path) -> None:
     """Give an existing segment the content that is about to replace it. A walsender keeps reading
     the file that it has open, and would send a cascading standby what follows the old end of WAL.
     Raises OSError."""
-    with contextlib.suppress(FileNotFoundError), segment.open("r+b") as file:
-        file.write(source.read_bytes())
+    with (
+        contextlib.suppress(FileNotFoundError),
+        segment.open("r+b") as file,
+        source.open("rb") as new,
+    ):
+        shutil.copyfileobj(new, file)

@@ -17,11 +17,11 @@ from pathlib import Path
 from pgregent.adapters.postgres import archive, wal
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.render import refusal, remove_file, write_file
-from pgregent.adapters.postgres.wal import SEGMENT_SIZE
+from pgregent.adapters.postgres.segment_files import NewSegment
 from pgregent.core.errors import Refused
 
-MOST = 1000
-"""Segments, at most, that are kept: 16 GB."""
+MOST_BYTES = 16_000 << 20
+"""The segments that are kept take at most so much space."""
 _BEGINS = re.compile(r"START WAL LOCATION: (\S+)")
 _STATES = ("ready", "done")
 
@@ -53,7 +53,8 @@ def hold(data_dir: Path, until: ExitStack) -> Mapping[str, Held]:
     ranked = sorted(states, key=lambda name: name[8:], reverse=True)
     ranked.sort(key=lambda name: states[name] != "ready")
     # Other connections and files of this process need the rest.
-    most = min(MOST, max(resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 4, 1))
+    descriptors = max(resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 4, 1)
+    most = min(MOST_BYTES // wal.segment_size(data_dir), descriptors)
     if left := sum(states[name] == "ready" for name in ranked[most:]):
         log.warning("the archive may miss %d WAL segments that a rewind removes", left)
     held: dict[str, Held] = {}
@@ -76,13 +77,13 @@ def put_back(config: ServerConfig, held: Mapping[str, Held], timeline: int, end:
     """Put back what a rewind has removed and this server still needs. `timeline` and `end` are
     where the log of its source ended before the rewind. Raises Refused if recovery needs WAL that
     neither server has any more."""
-    data = config.data_dir
+    data, size = config.data_dir, wal.segment_size(config.data_dir)
     history = wal.history_files(data).get(timeline, b"")
-    first, there = _first_segment(data), frozenset(wal.segment_names(data))
+    first, there = _recovery_start(data) // size, frozenset(wal.segment_names(data))
     segments = {name: one for name, one in held.items() if "." not in name}
-    waiting = {wal.segment_number(name) for name, one in segments.items() if one.waits}
-    for number in sorted({*waiting, *range(first, (end - 1) // SEGMENT_SIZE + 1)}):
-        name = wal.file_of(history, timeline, number)
+    waiting = {wal.segment_number(name, size) for name, one in segments.items() if one.waits}
+    for number in sorted({*waiting, *range(first, (end - 1) // size + 1)}):
+        name = wal.file_of(history, timeline, number, size)
         one = segments.get(name)
         if one is None and name not in there and number >= first:
             raise Refused(f"recovery would need {name}, which neither server has any more")
@@ -99,8 +100,8 @@ def put_back(config: ServerConfig, held: Mapping[str, Held], timeline: int, end:
             _mark(config, name, "ready")
 
 
-def _first_segment(data_dir: Path) -> int:
-    """The segment in which recovery begins."""
+def _recovery_start(data_dir: Path) -> int:
+    """The LSN at which recovery begins."""
     label = data_dir / "backup_label"
     try:
         begins = _BEGINS.search(label.read_text())
@@ -108,14 +109,15 @@ def _first_segment(data_dir: Path) -> int:
         raise refusal(error, f"cannot read {label}") from error
     if begins is None:
         raise Refused(f"{label} does not say where recovery begins")
-    return wal.parse_lsn(begins[1]) // SEGMENT_SIZE
+    return wal.parse_lsn(begins[1])
 
 
 def _write(config: ServerConfig, name: str, fd: int) -> None:
     path = config.data_dir / "pg_wal" / name
     try:
-        with open(fd, "rb", closefd=False) as file:
-            write_file(path, file.read(), config.owner)
+        with NewSegment(path, config.owner) as segment:
+            segment.copy(fd, os.fstat(fd).st_size)
+            segment.finish()
     except OSError as error:
         raise refusal(error, f"cannot put {path} back") from error
 

@@ -5,11 +5,12 @@ from dataclasses import dataclass
 from psycopg.sql import SQL, Identifier
 
 from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.segment_files import extra_time
 from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
 from pgregent.adapters.postgres.wal import format_lsn
 
-MOST_SKIPPED = 64
-"""WAL segments, at most, that a new primary leaves empty: 1 GB."""
+LEAST_SKIPPED, MOST_SKIPPED = 32 << 20, 1 << 30
+"""Bytes in the segments that a new primary ends early. It may always end two."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -299,15 +300,15 @@ async def take_turn(conn: sql.Connection, *, timeout: float = 5.0) -> bool:
 
 
 async def skip_wal(conn: sql.Connection, beyond: int, *, timeout: float = 5.0) -> int:
-    """Leave WAL segments empty until the next record comes after `beyond`, at least one whole
-    segment and at most MOST_SKIPPED. Returns where WAL goes on. Raises Refused, Unavailable."""
-    reached = 0
-    for number in range(MOST_SKIPPED):
+    """Leave WAL segments empty until the next record comes after `beyond`, within LEAST_SKIPPED
+    and MOST_SKIPPED. Returns where WAL goes on. Raises Refused, Unavailable."""
+    reached, size = 0, (await sql.observe(conn, timeout=timeout)).wal_segment_size
+    for ended in range(size, max(MOST_SKIPPED, 2 * size) + 1, size):
         # PostgreSQL switches only if something was written since the last switch.
         query = "SELECT pg_logical_emit_message(false, 'pgregent', 'skip'), pg_switch_wal()"
-        await sql.fetch(conn, query, timeout=timeout)
+        await sql.fetch(conn, query, timeout=timeout + extra_time(size))
         rows = await sql.fetch(conn, "SELECT pg_current_wal_insert_lsn() AS lsn", timeout=timeout)
         reached = sql.lsn_of(rows[0]["lsn"])
-        if number and reached >= beyond:
+        if ended >= LEAST_SKIPPED and reached >= beyond:
             break
     return reached

@@ -20,7 +20,7 @@ import psycopg
 from psycopg import errors, sql
 from psycopg.rows import DictRow, dict_row
 
-from pgregent.adapters.postgres.wal import SEGMENT_SIZE, parse_lsn, segment_name
+from pgregent.adapters.postgres.wal import parse_lsn, segment_name
 from pgregent.core.errors import Bug, Refused, Unavailable
 
 APPLICATION_NAME = "pgregent"
@@ -176,6 +176,7 @@ class PgStatus:
     walreceiver: Walreceiver | None
     walsenders: tuple[Walsender, ...]
     replayed_at: float
+    wal_segment_size: int
     loaded_at: float = 0.0
     """See the function of this name."""
 
@@ -374,6 +375,7 @@ async def fetch(
 _OBSERVE: LiteralString = """
 SELECT r.in_recovery,
        current_setting('server_version_num')::int AS version,
+       pg_size_bytes(current_setting('wal_segment_size')) AS wal_segment_size,
        (SELECT system_identifier FROM pg_control_system()) AS system_identifier,
        extract(epoch FROM pg_postmaster_start_time())::float8 AS started_at,
        extract(epoch FROM pg_conf_load_time())::float8 AS loaded_at,
@@ -433,6 +435,7 @@ def _status(row: Mapping[str, Any]) -> PgStatus:
         walreceiver=walreceiver,
         walsenders=tuple(_walsender(sender) for sender in _json(row["walsenders"])),
         replayed_at=row["replayed_at"] or 0.0,
+        wal_segment_size=row["wal_segment_size"],
         loaded_at=row["loaded_at"],
     )
 
@@ -823,19 +826,22 @@ async def history(conn: Connection, timeline: int, *, timeout: float = 5.0) -> b
     return bytes(rows[0]["content"] or b"")
 
 
-async def read_wal(conn: Connection, name: str, *, timeout: float = 60.0) -> bytes:
-    """A segment's file in pg_wal; empty where there is none. Raises Unavailable."""
-    query = "SELECT pg_read_binary_file(%s, 0, 16777216, true) AS content"
-    rows = await fetch(conn, query, (f"pg_wal/{name}",), timeout=timeout)
+async def read_wal(
+    conn: Connection, name: str, start: int, length: int, *, timeout: float = 60.0
+) -> bytes:
+    """A part of a segment's file in pg_wal; empty where there is none. Raises Unavailable."""
+    query = "SELECT pg_read_binary_file(%s, %s, %s, true) AS content"
+    rows = await fetch(conn, query, (f"pg_wal/{name}", start, length), timeout=timeout)
     return bytes(rows[0]["content"] or b"")
 
 
 async def has_wal(conn: Connection, lsn: str, *, timeout: float = 5.0) -> bool:
     """Whether a server still has the segment that `lsn` ends in. Raises Unavailable."""
+    size = (await observe(conn, timeout=timeout)).wal_segment_size
     rows = await fetch(
         conn,
         "SELECT EXISTS (SELECT FROM pg_ls_waldir() WHERE right(name, 16) = %s) AS kept",
-        (segment_name(1, (parse_lsn(lsn) - 1) // SEGMENT_SIZE)[8:],),
+        (segment_name(1, (parse_lsn(lsn) - 1) // size, size)[8:],),
         timeout=timeout,
     )
     return bool(rows[0]["kept"])

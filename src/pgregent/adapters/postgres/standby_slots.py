@@ -22,16 +22,15 @@ from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.logical_slots import are_in_use, following, listed, log_in
 from pgregent.adapters.postgres.render import fsync_dir, refusal, write_file
 from pgregent.adapters.postgres.slot_queries import DecodingSlot
-from pgregent.adapters.postgres.wal import SEGMENT_SIZE
 from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.core.types import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED, Problem
 from pgregent.ports.postgres import Upstream
 
-MOST_SEGMENTS = 64
-"""WAL segments, at most, that are fetched for one slot: 1 GB."""
+MOST_FETCHED = 1 << 30
+"""Bytes of WAL, at most, that are fetched for one slot."""
 RESTART_AFTER, RESTART_AFTER_MAX = 20.0, 600.0
 """Seconds between two restarts for the same slot; doubled after each that did not help."""
-ADVANCE_STEP = 16 * SEGMENT_SIZE
+ADVANCE_STEP = 256 << 20
 """Bytes of WAL that one query reads to advance a copy."""
 HELD_FOR = 60.0
 """Seconds, at most, for which a new copy's WAL and catalogs are held at the primary, until the
@@ -179,6 +178,7 @@ class StandbySlots:
         """Returns the slots that take a restart: those without a copy, and those that PostgreSQL's
         own synchronization has made."""
         oldest = min(await self._files(wal.newest_segments, config.data_dir), default=0)
+        oldest *= await self._files(wal.segment_size, config.data_dir)
         missing, own = set(wanted), await log_in(config)
         try:
             status = await sql.observe(own)
@@ -293,10 +293,11 @@ class StandbySlots:
                 state = await slot_queries.read_state(primary.conn, name)
                 start = slot_files.restart_lsn(state)
                 snapshot = await slot_queries.read_snapshot(primary.conn, start)
-            original = _Original(name, state, snapshot, since // SEGMENT_SIZE, holder)
-            if len(await self._lacking(config, original)) > MOST_SEGMENTS:
+            original = _Original(name, state, snapshot, since // primary.segment_size, holder)
+            most = MOST_FETCHED // primary.segment_size
+            if len(await self._lacking(config, original)) > most:
                 raise Refused(
-                    f"it needs more than {MOST_SEGMENTS} WAL segments that only {source.name} has: "
+                    f"it needs more than {most} WAL segments that only {source.name} has: "
                     "let its consumer catch up"
                 )
         except BaseException:
@@ -313,11 +314,9 @@ class StandbySlots:
         async with restored.visit(config, source) as primary:
             for number in reversed(await self._lacking(config, original)):
                 file = primary.file_of(number)
-                content = await sql.read_wal(primary.conn, file)
-                if not content:
+                path, size = config.data_dir / "pg_wal" / "RECOVERYXLOG", primary.segment_size
+                if not await restored.download(config, primary, file, path, size):
                     raise Refused(f"{primary.name} has removed {file}")
-                path = config.data_dir / "pg_wal" / "RECOVERYXLOG"
-                await self._files(write_file, path, content, config.owner)
                 await self._files(restored.place, config, path, file, primary)
         if original.name in config.decoding_slots:
             await self._files(slot_files.note_made, config, [original.name])
@@ -339,9 +338,9 @@ async def _advance(
     config: ServerConfig, copy: DecodingSlot, original: DecodingSlot, oldest: int
 ) -> bool:
     """Advance a copy as far as its original, or as this standby has replayed. False if the copy is
-    of no use. `oldest` is the number of this standby's oldest WAL segment. Raises Unavailable."""
+    of no use. `oldest` is the LSN at which this standby's WAL begins. Raises Unavailable."""
     # Patroni copies a slot without its WAL, and PostgreSQL does not call such a copy lost.
-    lost = copy.lost or copy.restart_lsn // SEGMENT_SIZE < oldest
+    lost = copy.lost or copy.restart_lsn < oldest
     if lost or (copy.database, copy.plugin) != (original.database, original.plugin):
         return False
     if original.confirmed_lsn <= copy.confirmed_lsn:

@@ -27,7 +27,6 @@ from pgregent.adapters.postgres.render import (
     write_file,
 )
 from pgregent.adapters.postgres.wal import (
-    SEGMENT_SIZE,
     ControlData,
     controldata,
     format_lsn,
@@ -254,18 +253,18 @@ async def finish_recovery(
 
 
 async def last_record(
-    bin_dir: Path, folder: Path, start: int, last: int, *, timeout: float = 3600.0
+    bin_dir: Path, folder: Path, start: int, last: int, size: int, *, timeout: float = 3600.0
 ) -> int:
     """Where the last valid record of a log begins. pg_waldump checks each record from `start`,
-    where one begins, in the segments of timeline 1 in `folder`, up to number `last`. It runs as
-    this process's user. Raises Refused, Unavailable("postgres")."""
+    where one begins, in the segments of timeline 1 in `folder`, up to number `last`, which have
+    `size` bytes each. It runs as this process's user. Raises Refused, Unavailable("postgres")."""
     argv = [
         str(bin_dir / "pg_waldump"),
         "--quiet",
         f"--path={folder.absolute()}",
         f"--start={format_lsn(start)}",
-        segment_name(1, start // SEGMENT_SIZE),
-        segment_name(1, last),
+        segment_name(1, start // size, size),
+        segment_name(1, last, size),
     ]
     ended = await _run(argv, owner=None, timeout=timeout)
     found = _LAST_RECORD.search(ended.last_words)

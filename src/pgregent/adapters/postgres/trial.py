@@ -18,7 +18,7 @@ from collections.abc import AsyncGenerator, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from pgregent.adapters.postgres import conf_files, installation, render, tools
+from pgregent.adapters.postgres import conf_files, installation, render, tools, wal_sizes
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 
@@ -88,9 +88,14 @@ async def values(config: ServerConfig, names: Iterable[str]) -> Mapping[str, str
 async def _tried(config: ServerConfig, nothing_runs: bool) -> str:
     async with _throw_away(config) as folder:
         major = (await asyncio.to_thread(installation.postgres_version, config.bin_dir)).major
-        await _boot(folder, config, major)
+        size = await asyncio.to_thread(wal_sizes.segment_size, config)
+        # Each trial writes a segment, which must not have 1 GB.
+        await _boot(folder, config, major, min(size, wal_sizes.INITDB_DEFAULT))
         trial = await asyncio.to_thread(_configure, folder, config)
-        return await _start(trial, major, nothing_runs)
+        found = await _start(trial, major, nothing_runs)
+    if found or size <= wal_sizes.INITDB_DEFAULT:
+        return found
+    return wal_sizes.too_small(await values(config, wal_sizes.BUILT_IN_MB), size)
 
 
 @contextlib.asynccontextmanager
@@ -127,10 +132,10 @@ def _make(folder: Path, owner: render.Owner | None, major: int) -> None:
             os.chown(path, owner.uid, owner.gid)
 
 
-async def _boot(folder: Path, config: ServerConfig, major: int) -> None:
+async def _boot(folder: Path, config: ServerConfig, major: int, size: int) -> None:
     """Have PostgreSQL write a control file, as initdb does. Raises Unavailable if that fails, which
     says nothing of the member's configuration: the disk may be full."""
-    first = ("--boot", *(("-x1",) if major < KNOWS_ITS_MEMORY else ()), "-X", "16777216", "-F")
+    first = ("--boot", *(("-x1",) if major < KNOWS_ITS_MEMORY else ()), "-X", str(size), "-F")
     options = ("-c", "shared_buffers=1MB", "-D", str(folder))
     arguments = (*first, *options)
     code, said = await tools.run_postgres(
@@ -153,7 +158,7 @@ def _configure(folder: Path, config: ServerConfig) -> ServerConfig:
     for name, given in ((render.HBA_CONF, config.pg_hba), (render.IDENT_CONF, config.pg_ident)):
         if not given and (config.conf_dir / name).exists():
             (folder / name).symlink_to(config.conf_dir / name)
-    conf_files.write_static(trial)
+    conf_files.write_static(trial, segment_size=wal_sizes.segment_size(config))
     if not (folder / render.HBA_CONF).exists():
         lines = render.lines_conf(config.first_hba)
         render.write_file(folder / render.HBA_CONF, lines, config.owner, durably=False)

@@ -17,7 +17,7 @@ from pgregent.adapters.postgres.installation import spawn
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.adapters.postgres.observe import Observer
 from pgregent.adapters.postgres.postmaster import children_titled
-from pgregent.adapters.postgres.render import Owner, refusal
+from pgregent.adapters.postgres.render import refusal
 from pgregent.adapters.postgres.wal_records import end_of
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import Position
@@ -28,6 +28,9 @@ LOOK_EVERY = 1.0
 """Seconds between looks whether a standby has read its log and stays closed."""
 RETRY_AFTER = 30.0
 """Seconds before the log is read once more if that failed."""
+TAIL_BYTES = 16 << 20
+"""A log that is known to be whole is read from the last multiple of this on. A record nearly always
+begins behind that."""
 _OPEN = re.compile(rb"/([0-9A-F]{24}|RECOVERYXLOG)$", re.MULTILINE)
 """A segment among the files that a process has open; pg_wal may be a link to another directory."""
 _RECOVERS = re.compile(rb"startup (?:recovering|waiting for) ([0-9A-F]{24})")
@@ -57,20 +60,21 @@ def _stays_closed(config: ServerConfig, postmaster: int) -> bool:
     """Whether this is a standby that waits for WAL and has nowhere to get it from."""
     receives = config.passfile.exists()
     standby = (config.data_dir / "standby.signal").exists()
-    return standby and not receives and awaited(postmaster, config.owner) is not None
+    return standby and not receives and awaited(config, postmaster) is not None
 
 
-def awaited(postmaster: int, owner: Owner | None) -> int | None:
+def awaited(config: ServerConfig, postmaster: int) -> int | None:
     """The number of the segment for which recovery waits; None if it reads one: it has a segment
-    open while it does."""
+    open while it does. Raises Refused."""
     for pid in children_titled(postmaster, b"postgres: "):
         with contextlib.suppress(OSError):
             if title := _RECOVERS.search(Path(f"/proc/{pid}/cmdline").read_bytes()):
                 # In a container, root may not see what other users' processes have open.
-                listing = spawn(["ls", "-l", f"/proc/{pid}/fd"], owner)
+                listing = spawn(["ls", "-l", f"/proc/{pid}/fd"], config.owner)
                 files = listing.communicate()[0]
                 waits = listing.returncode == 0 and not _OPEN.search(files)
-                return wal.segment_number(title[1].decode()) if waits else None
+                size = wal.segment_size(config.data_dir)
+                return wal.segment_number(title[1].decode(), size) if waits else None
     return None
 
 
@@ -79,19 +83,18 @@ async def log_end(config: ServerConfig, flushed: int = 0) -> Position:
     may take minutes, or only the end behind `flushed`, up to which the log is known to be whole.
     Call this only while nothing writes WAL. Raises Refused, Unavailable."""
     control = await asyncio.to_thread(wal.controldata, config.bin_dir, config.data_dir)
-    folder = config.state_dir / "log"
-    # In nearly every segment a record begins.
-    start = max(control.redo_lsn, (flushed - 1) // wal.SEGMENT_SIZE * wal.SEGMENT_SIZE)
+    folder, size = config.state_dir / "log", control.wal_segment_size
+    start = max(control.redo_lsn, (flushed - 1) // TAIL_BYTES * TAIL_BYTES)
     try:
-        last = await asyncio.to_thread(_link, config.data_dir, folder, start)
-        begin = await tools.last_record(config.bin_dir, folder, start, last)
-        end = end_of(folder, 1, begin)
+        last = await asyncio.to_thread(_link, config.data_dir, folder, start, size)
+        begin = await tools.last_record(config.bin_dir, folder, start, last, size)
+        end = end_of(folder, 1, begin, size)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
     return Position(wal.wal_timeline_at(config.data_dir, end) or control.timeline, end)
 
 
-def _link(data_dir: Path, folder: Path, start: int) -> int:
+def _link(data_dir: Path, folder: Path, start: int, size: int) -> int:
     """Make a `folder` of links to the segments that recovery reads from `start` on; returns the
     number of the last one. All have names of timeline 1, since pg_waldump reads a single timeline.
     Zeros follow them: without another segment, it would not name the last record. Raises Refused.
@@ -100,12 +103,12 @@ def _link(data_dir: Path, folder: Path, start: int) -> int:
     try:
         shutil.rmtree(folder, ignore_errors=True)
         directory.mkdir(parents=True)
-        segments = wal_tail.readable_segments(data_dir, start // wal.SEGMENT_SIZE)
+        segments = wal_tail.readable_segments(data_dir, start)
         for number, path in segments.items():
-            (directory / wal.segment_name(1, number)).symlink_to(path.absolute())
+            (directory / wal.segment_name(1, number, size)).symlink_to(path.absolute())
         last = max(segments, default=0) + 1
-        with open(directory / wal.segment_name(1, last), "wb") as zeros:
-            zeros.truncate(wal.SEGMENT_SIZE)
+        with open(directory / wal.segment_name(1, last, size), "wb") as zeros:
+            zeros.truncate(size)
     except OSError as error:
         raise refusal(error, f"cannot link WAL into {directory}") from error
     return last

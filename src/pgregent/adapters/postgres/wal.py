@@ -2,6 +2,7 @@
 
 import os
 import re
+import struct
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
@@ -12,7 +13,6 @@ from typing import BinaryIO
 from pgregent.adapters.postgres.render import Owner, fsync_dir, refusal, write_file
 from pgregent.core.errors import Bug, Refused, Unavailable
 
-SEGMENT_SIZE = 16 * 1024 * 1024
 # Every member writes the same bytes: archives compare files, and members copy them from each other.
 STUB = b"# pgregent: nobody was promoted to this timeline\n"
 
@@ -20,6 +20,25 @@ _SEGMENT = re.compile(r"([0-9A-F]{8})([0-9A-F]{8})([0-9A-F]{8})")
 _HISTORY = re.compile(r"([0-9A-F]{8})\.history")
 _LSN = re.compile(r"([0-9A-Fa-f]{1,8})/([0-9A-Fa-f]{1,8})")
 _ENTRY = re.compile(r"\s*(\d+)\s+([0-9A-Fa-f]{1,8}/[0-9A-Fa-f]{1,8})(?:\s+(.*))?")
+_FLOAT_FORMAT = struct.pack("=d", 1234567.0)
+"""A constant in the control file. Its offset depends on the version; what follows it does not."""
+_SIZES = struct.Struct("=12xI")
+"""Behind it: blcksz, relseg_size, xlog_blcksz and xlog_seg_size."""
+_SEGMENT_SIZES = frozenset(1 << bits for bits in range(20, 31))
+
+
+def segment_size(data_dir: Path) -> int:
+    """The bytes in a WAL segment of this cluster. Cheap, and right also while a server writes the
+    control file: this part of it never changes. Raises Refused."""
+    path = data_dir / "global" / "pg_control"
+    try:
+        sizes = path.read_bytes().partition(_FLOAT_FORMAT)[2]
+    except OSError as error:
+        raise refusal(error, f"cannot read {path}") from error
+    size: int = _SIZES.unpack_from(sizes)[0] if len(sizes) >= _SIZES.size else 0
+    if size not in _SEGMENT_SIZES:
+        raise Refused(f"{path} has no WAL segment size; is it of PostgreSQL 14 to 18, and intact?")
+    return size
 
 
 def parse_lsn(text: str) -> int:
@@ -37,7 +56,7 @@ def format_lsn(lsn: int) -> str:
     return f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"
 
 
-def wal_timeline_at(data_dir: Path, lsn: int, segment_size: int = SEGMENT_SIZE) -> int | None:
+def wal_timeline_at(data_dir: Path, lsn: int) -> int | None:
     """The timeline of the WAL that ends at `lsn`; None: no segment file covers it.
 
     It is the highest timeline among the segment files that hold the byte before `lsn` (> 0). Files
@@ -46,8 +65,9 @@ def wal_timeline_at(data_dir: Path, lsn: int, segment_size: int = SEGMENT_SIZE) 
     """
     if lsn <= 0:
         raise Bug(f"no WAL ends at {lsn}")
-    wanted = (lsn - 1) // segment_size
-    per_file = (1 << 32) // segment_size
+    size = segment_size(data_dir)
+    wanted = (lsn - 1) // size
+    per_file = (1 << 32) // size
     timelines = [
         int(found[1], 16)
         for name in _names(data_dir / "pg_wal")
@@ -160,15 +180,15 @@ def forks(data_dir: Path) -> dict[int, HistoryEntry]:
     return dict(zip(children, lineage, strict=False))
 
 
-def segment_name(timeline: int, number: int) -> str:
-    """The file name of a segment; the first one has number 0."""
-    log, rest = divmod(number, (1 << 32) // SEGMENT_SIZE)
+def segment_name(timeline: int, number: int, size: int) -> str:
+    """The file name of a segment of `size` bytes; the first one has number 0."""
+    log, rest = divmod(number, (1 << 32) // size)
     return f"{timeline:08X}{log:08X}{rest:08X}"
 
 
-def segment_number(name: str) -> int:
-    """The number of the segment that the file `name` is of."""
-    return int(name[8:16], 16) * ((1 << 32) // SEGMENT_SIZE) + int(name[16:24], 16)
+def segment_number(name: str, size: int) -> int:
+    """The number of the segment of `size` bytes that the file `name` is of."""
+    return int(name[8:16], 16) * ((1 << 32) // size) + int(name[16:24], 16)
 
 
 def segment_names(data_dir: Path) -> list[str]:
@@ -176,22 +196,22 @@ def segment_names(data_dir: Path) -> list[str]:
     return [name for name in _names(data_dir / "pg_wal") if _SEGMENT.fullmatch(name)]
 
 
-def file_of(history: bytes, timeline: int, number: int) -> str:
+def file_of(history: bytes, timeline: int, number: int, size: int) -> str:
     """The name of the file that has all WAL in the segment `number` of the lineage of `timeline`,
     which has this `history`: later timelines' files begin with what earlier ones wrote."""
     lineage = parse_history(history)
     timelines = [*(entry.timeline for entry in lineage), timeline]
-    begun = (entry.switch_lsn // SEGMENT_SIZE <= number for entry in lineage)
-    return segment_name(timelines[sum(begun)], number)
+    begun = (entry.switch_lsn // size <= number for entry in lineage)
+    return segment_name(timelines[sum(begun)], number, size)
 
 
 def newest_segments(data_dir: Path) -> dict[int, tuple[int, Path]]:
     """Timeline and file of each segment, by number: the highest timeline that has it, abandoned
     ones aside. Raises Refused."""
     timelines = {name: int(name[:8], 16) for name in sorted(segment_names(data_dir))}
-    known = _with_history(set(timelines.values()), data_dir)
+    known, size = _with_history(set(timelines.values()), data_dir), segment_size(data_dir)
     return {
-        segment_number(name): (timeline, data_dir / "pg_wal" / name)
+        segment_number(name, size): (timeline, data_dir / "pg_wal" / name)
         for name, timeline in timelines.items()
         if timeline in known
     }
@@ -333,43 +353,49 @@ def fill_holes(data_dir: Path, end: int = 0) -> tuple[str, ...]:
     """
     filled: list[str] = []
     ancestors: list[HistoryEntry] = []
+    size = segment_size(data_dir)
     for child, entry in forks(data_dir).items():
         ancestors.append(entry)
-        new, old = _first_segment(data_dir, child, entry), _newest_parent(data_dir, ancestors)
+        new = _first_segment(data_dir, child, entry, size)
+        old = _newest_parent(data_dir, ancestors, size)
         if entry.switch_lsn < end or old is None or not new.exists():
             continue
         try:
-            if _fill(new, _first_segment(data_dir, old.timeline, entry), old.switch_lsn):
+            if _fill(
+                new, _first_segment(data_dir, old.timeline, entry, size), old.switch_lsn, size
+            ):
                 filled.append(new.name)
         except OSError as error:
             raise refusal(error, f"cannot complete {new}") from error
     return tuple(filled)
 
 
-def _first_segment(data_dir: Path, timeline: int, fork: HistoryEntry) -> Path:
+def _first_segment(data_dir: Path, timeline: int, fork: HistoryEntry, size: int) -> Path:
     """The file of `timeline` for the segment that holds `fork`."""
-    return data_dir / "pg_wal" / segment_name(timeline, fork.switch_lsn // SEGMENT_SIZE)
+    return data_dir / "pg_wal" / segment_name(timeline, fork.switch_lsn // size, size)
 
 
-def _newest_parent(data_dir: Path, ancestors: Sequence[HistoryEntry]) -> HistoryEntry | None:
+def _newest_parent(
+    data_dir: Path, ancestors: Sequence[HistoryEntry], size: int
+) -> HistoryEntry | None:
     """The newest ancestor that has a file of the segment that holds the last fork, and was left in
     that segment. A timeline that this server only heard of has no file here."""
     fork = ancestors[-1]
     for entry in reversed(ancestors):
-        same = entry.switch_lsn // SEGMENT_SIZE == fork.switch_lsn // SEGMENT_SIZE
-        if same and _first_segment(data_dir, entry.timeline, fork).exists():
+        same = entry.switch_lsn // size == fork.switch_lsn // size
+        if same and _first_segment(data_dir, entry.timeline, fork, size).exists():
             return entry
     return None
 
 
-def _fill(new: Path, old: Path, fork: int) -> bool:
+def _fill(new: Path, old: Path, fork: int, size: int) -> bool:
     """Copy what `new` lacks before the fork from `old`; returns whether anything was missing."""
-    changed, size = False, fork % SEGMENT_SIZE
+    changed, before = False, fork % size
     with open(new, "r+b") as to, open(old, "rb") as of:
-        if not _reaches(of, fork):
+        if not _reaches(of, fork, size):
             return False
-        for start in range(0, size, _CHUNK):
-            length = min(_CHUNK, size - start)
+        for start in range(0, before, _CHUNK):
+            length = min(_CHUNK, before - start)
             have, whole = to.read(length), of.read(length)
             completed = have if have == whole else _completed(have, whole)
             if completed != have:
@@ -382,11 +408,11 @@ def _fill(new: Path, old: Path, fork: int) -> bool:
     return changed
 
 
-def _reaches(segment: BinaryIO, lsn: int) -> bool:
+def _reaches(segment: BinaryIO, lsn: int, size: int) -> bool:
     """Whether the page with the last byte before `lsn` was written. A written page has its own
     address in its header; else there are zeros, or the address of older WAL."""
     page = (lsn - 1) // _PAGE * _PAGE
-    segment.seek(page % SEGMENT_SIZE + 8)
+    segment.seek(page % size + 8)
     address = int.from_bytes(segment.read(8), sys.byteorder)
     segment.seek(0)
     return address == page

@@ -4,7 +4,7 @@ import sys
 from pathlib import Path
 from typing import BinaryIO
 
-from pgregent.adapters.postgres.wal import SEGMENT_SIZE, segment_name
+from pgregent.adapters.postgres.wal import segment_name, segment_size
 
 PAGE, SHORT_HEADER, LONG_HEADER = 8192, 24, 40
 LEAST_RECORD = 24
@@ -15,54 +15,55 @@ def whole_until(data_dir: Path, timeline: int, start: int, end: int, most: int) 
     """Where the last record ends that was received completely. This reads from `start`, where a
     record begins. The WAL was received up to `end`, which may be within a record if the primary
     died while sending. Returns `end` if it is more than `most` records away, or if the files do not
-    tell."""
-    with _Log(data_dir, timeline) as log:
+    tell. Raises Refused."""
+    size = segment_size(data_dir)
+    with _Log(data_dir, timeline, size) as log:
         for _ in range(most):
             if start >= end:
                 return end
-            begin = _behind_header(start)
+            begin = _behind_header(start, size)
             length = log.length_at(begin)
             if length < LEAST_RECORD:
                 # The server may have begun the next segment early, as pg_switch_wal() has it do.
-                start += -start % SEGMENT_SIZE or SEGMENT_SIZE
+                start += -start % size or size
                 continue
-            if (after := behind(begin, length)) > end:
+            if (after := behind(begin, length, size)) > end:
                 return start
             start = after
     return end
 
 
-def end_of(data_dir: Path, timeline: int, begin: int) -> int:
+def end_of(data_dir: Path, timeline: int, begin: int, size: int) -> int:
     """Where the record ends, for recovery, that begins at `begin`. Only the record with which a
     server begins the next segment early is a header alone, and the rest of its segment counts."""
-    with _Log(data_dir, timeline) as log:
+    with _Log(data_dir, timeline, size) as log:
         length = log.length_at(begin)
-    end = behind(begin, length)
-    return end + -end % SEGMENT_SIZE if length == LEAST_RECORD else end
+    end = behind(begin, length, size)
+    return end + -end % size if length == LEAST_RECORD else end
 
 
-def _behind_header(lsn: int) -> int:
+def _behind_header(lsn: int, size: int) -> int:
     """Where the next record begins if the last one ended at `lsn`."""
-    if lsn % SEGMENT_SIZE == 0:
+    if lsn % size == 0:
         return lsn + LONG_HEADER
     return lsn + SHORT_HEADER if lsn % PAGE == 0 else lsn
 
 
-def behind(begin: int, length: int) -> int:
+def behind(begin: int, length: int, size: int) -> int:
     """Where a record of `length` bytes ends that begins at `begin`: records continue behind the
-    headers of pages, and begin at multiples of 8."""
+    headers of pages, and begin at multiples of 8. `size` is that of a segment."""
     at, left = begin, length + -length % 8
     while left > (room := PAGE - at % PAGE):
         left -= room
-        at = _behind_header(at + room)
+        at = _behind_header(at + room, size)
     return at + left
 
 
 class _Log:
     """The segment files of a timeline, or of its parents where it has none."""
 
-    def __init__(self, data_dir: Path, timeline: int) -> None:
-        self._directory, self._timeline = data_dir / "pg_wal", timeline
+    def __init__(self, data_dir: Path, timeline: int, size: int) -> None:
+        self._directory, self._timeline, self._size = data_dir / "pg_wal", timeline, size
         self._number, self._file = -1, None
 
     _file: BinaryIO | None
@@ -76,7 +77,7 @@ class _Log:
 
     def length_at(self, begin: int) -> int:
         """The length of the record that begins there; 0 if no file tells."""
-        number, offset = divmod(begin, SEGMENT_SIZE)
+        number, offset = divmod(begin, self._size)
         if number != self._number:
             self.__exit__()
             self._number, self._file = number, self._open(number)
@@ -87,6 +88,7 @@ class _Log:
 
     def _open(self, number: int) -> BinaryIO | None:
         """The file of the newest timeline that has this segment; None if there is none."""
-        names = (self._directory / segment_name(t, number) for t in range(self._timeline, 0, -1))
+        timelines = range(self._timeline, 0, -1)
+        names = (self._directory / segment_name(t, number, self._size) for t in timelines)
         path = next((name for name in names if name.exists()), None)
         return None if path is None else open(path, "rb")

@@ -13,7 +13,6 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import wal
 from pgregent.adapters.postgres.render import refusal
-from pgregent.adapters.postgres.wal import SEGMENT_SIZE
 from pgregent.adapters.postgres.wal_records import (
     LEAST_RECORD,
     LONG_HEADER,
@@ -22,7 +21,6 @@ from pgregent.adapters.postgres.wal_records import (
     behind,
 )
 
-_PAGES = SEGMENT_SIZE // PAGE
 _CONTINUES = 1
 """The flag of a page that begins within a record (XLP_FIRST_IS_CONTRECORD)."""
 
@@ -32,18 +30,19 @@ def cut(data_dir: Path, known: int) -> bool:
     Returns whether there was one. `known` is a position in the WAL that this server surely has.
     Call this only while no walreceiver runs. Raises Refused."""
     path: Path | None = None
+    size = wal.segment_size(data_dir)
     try:
-        segments = readable_segments(data_dir, known // SEGMENT_SIZE)
-        number = _begun_in(segments) if segments else None
+        segments = readable_segments(data_dir, known)
+        number = _begun_in(segments, size) if segments else None
         if number is None:
             return False
         path = segments[number]
         with open(path, "r+b") as segment:
-            segment.seek(SEGMENT_SIZE - PAGE)
+            segment.seek(size - PAGE)
             offset = _last_record(segment.read(PAGE))
             if offset is None:
                 return False
-            segment.seek(SEGMENT_SIZE - PAGE + offset)
+            segment.seek(size - PAGE + offset)
             segment.write(bytes(PAGE - offset))
             segment.flush()
             os.fsync(segment.fileno())
@@ -52,38 +51,49 @@ def cut(data_dir: Path, known: int) -> bool:
     return True
 
 
-def readable_segments(data_dir: Path, first: int) -> dict[int, Path]:
-    """The segments from `first` on that recovery can read one after the other."""
+def readable_segments(data_dir: Path, lsn: int) -> dict[int, Path]:
+    """The segments, from the one with `lsn` on, that recovery can read one after the other."""
     files, forks = wal.newest_segments(data_dir), wal.forks(data_dir)
     found: dict[int, Path] = {}
-    last, number = 0, first
+    size = wal.segment_size(data_dir)
+    last, number = 0, lsn // size
     while number in files:
         timeline, path = files[number]
         # A later timeline begins in a file of its own for the segment that holds its fork.
         fork = forks.get(timeline) if found and timeline > last else None
-        gap = fork is not None and fork.switch_lsn // SEGMENT_SIZE < number
-        if timeline < last or gap or not _written(path, number * SEGMENT_SIZE, 1):
+        gap = fork is not None and fork.switch_lsn // size < number
+        if timeline < last or gap or not _written(path, number * size, 1):
             break
         found[number], last = path, timeline
         number += 1
     return found
 
 
-def _begun_in(segments: Mapping[int, Path]) -> int | None:
+def _begun_in(segments: Mapping[int, Path], size: int) -> int | None:
     """The segment in which the record begins that may go on in a segment which is not complete."""
     last = max(segments)
-    start = last * SEGMENT_SIZE
-    pages = _written(segments[last], start, _PAGES)
-    if pages < _PAGES:
-        if behind(start + LONG_HEADER, _continued(segments[last])) <= start + pages * PAGE:
+    start = last * size
+    if not _is_complete(segments[last], start, size):
+        continued_until = behind(start + LONG_HEADER, _continued(segments[last]), size)
+        pages = _written(segments[last], start, (continued_until - start) // PAGE + 1)
+        if continued_until <= start + pages * PAGE:
             return None  # Whatever is not complete begins in this segment.
         last -= 1
     while last in segments:
-        start = last * SEGMENT_SIZE
-        if behind(start + LONG_HEADER, _continued(segments[last])) <= start + SEGMENT_SIZE:
+        start = last * size
+        if behind(start + LONG_HEADER, _continued(segments[last]), size) <= start + size:
             return last
         last -= 1
     return None
+
+
+def _is_complete(path: Path, address: int, size: int) -> bool:
+    """Whether all pages of a segment were written. The last one mostly tells, and spares a vote
+    from reading up to 1 GB."""
+    with open(path, "rb") as segment:
+        segment.seek(size - PAGE + 8)
+        last = int.from_bytes(segment.read(8), sys.byteorder)
+    return last == address + size - PAGE and _written(path, address, size // PAGE) == size // PAGE
 
 
 def _written(path: Path, address: int, most: int) -> int:
