@@ -56,6 +56,7 @@ async def test_records_end_where_pg_waldump_finds_the_next_ones(bin_dir: Path) -
             cut = chance.randrange(starts[number] + 1, starts[number + 1] - 40)
             found = wal_records.whole_until(config.data_dir, 1, began, cut, 1000)
             assert starts[number - 1] < found <= starts[number]
+            assert wal_records.surely_whole_until(config.data_dir, 1, cut) == found
 
 
 async def test_the_beginning_of_a_record_is_not_in_a_vote(bin_dir: Path) -> None:

@@ -51,6 +51,7 @@ UNOPENED = "tests/stories/test_unopened.py::"
 REINITIALIZE = "tests/stories/test_reinitialize.py::"
 LOSSES = "tests/stories/test_accepted_loss.py::"
 HEALTH = "tests/stories/test_health.py::"
+RESTORED = "tests/stories/test_restored.py::"
 RESTART = "tests/stories/test_restart.py::"
 ASYNCHRONOUS = "tests/stories/test_asynchronous.py::"
 
@@ -1064,5 +1065,14 @@ state.read_at = state.now
         why="A standby with a full disk is appointed, and cannot start to vote again.",
         caught_by=HEALTH + "test_a_standby_with_a_full_disk_is_not_appointed",
         says="a standby serves",
+    ),
+    Mutant(
+        name="only replayed WAL counts against a snapshot",
+        file="core/proved.py",
+        old="record.flushed_lsn if current and not record.relayed else 0",
+        new="0",
+        why="A restored primary starts behind a standby whose replay is held back.",
+        caught_by=RESTORED + "test_wal_that_was_flushed_and_not_replayed_shows_a_restored_primary",
+        says="S1: ",
     ),
 )

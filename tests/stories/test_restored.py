@@ -268,3 +268,20 @@ def test_a_former_primary_that_does_not_open_follows() -> None:
     story.until("another serves", lambda: story.serves("n2") or story.serves("n3"), 5.0)
     story["n1"].start_agent()
     story.well()
+
+
+def test_wal_that_was_flushed_and_not_replayed_shows_a_restored_primary() -> None:
+    story = Story(2)
+    server = story["n2"].server
+    assert server is not None
+    server.blocked = True
+    story.run(0.5)
+    snapshot = story["n1"].snapshot()
+    story.acknowledges("n1")
+    story.run(1.0)
+    story.isolate("n2", "dcs")  # So that it cannot take over before n1 is back.
+    story["n1"].restore(snapshot)
+    story["n1"].start_agent()
+    story.run(8.0)
+    story.heal()
+    story.well(60)

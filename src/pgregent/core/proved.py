@@ -5,8 +5,8 @@ restored from a snapshot, or its disk lost what it had synced; and the member ma
 commits that it lacks. So the member gets a new identity, as after a rewind: it can stream on, but
 no election relies on its log for earlier commits.
 
-The evidence is what standbys have replayed: that WAL was flushed on its primary and on the standby.
-A flushed position proves less, since it may lie within a record that recovery then leaves out.
+The evidence is the complete records that standbys have flushed: their primary had flushed them, too.
+A position within a record proves nothing, since recovery leaves that record out.
 """
 
 from dataclasses import replace
@@ -28,9 +28,12 @@ def note_proved(state: State, record: Record) -> None:
         _note(state, identity, position)
     if record.state is not PgState.STANDBY or record.position is None or not record.replay_lsn:
         return
-    timeline = timeline_at(record.register, record.position.timeline, record.replay_lsn)
-    replayed = Position(timeline, record.replay_lsn)
-    _note(state, record.incarnation.id, replayed)
+    # WAL of an earlier term, or from another standby, may still be left for a newer timeline.
+    current = record.position.timeline == record.upstream_timeline == record.register.term
+    lsn = max(record.replay_lsn, record.flushed_lsn if current and not record.relayed else 0)
+    timeline = timeline_at(record.register, record.position.timeline, lsn)
+    reached = Position(timeline, lsn)
+    _note(state, record.incarnation.id, reached)
     if timeline != record.position.timeline:
         # Until a promotion is recorded, its timeline may begin earlier than the register says. So
         # this WAL may not be from the writer of the timeline before.
@@ -41,7 +44,7 @@ def note_proved(state: State, record: Record) -> None:
         return
     for term in register.terms:
         if term.term == timeline:
-            _note(state, term.writer.id, replayed)
+            _note(state, term.writer.id, reached)
 
 
 def _note(state: State, identity: str, position: Position) -> None:

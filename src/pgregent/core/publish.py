@@ -102,6 +102,7 @@ def record_of(state: State) -> Record:
         logical_slots=postgres.logical_slots,
         problems=problems(state),
         stalled=is_stalled(state),
+        flushed_lsn=postgres.flushed_lsn,
         restarts=state.restarting is Restarting.STARTING and state.is_primary and state.dcs_ok,
     )
 

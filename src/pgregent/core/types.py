@@ -325,6 +325,8 @@ class Postgres:
     those of which it has a usable copy."""
     problems: tuple[Problem, ...] = ()
     fault: Fault | None = None
+    flushed_lsn: int = 0
+    """On a standby, the end of a complete record that it has flushed and not replayed; else 0."""
     left_at: int = 0
     """In a standby cluster, the LSN from which on this standby's log is not the other cluster's; 0
     if all of it is, as far as is known; -1 if the other cluster lacks the WAL that comes next."""
@@ -423,6 +425,8 @@ class Record:
     problems: tuple[Problem, ...] = ()
     stalled: bool = False
     """Whether its server has a Fault, however short."""
+    flushed_lsn: int = 0
+    """See Postgres."""
     restarts: bool = False
     """Whether this primary is starting its server after a planned stop."""
 

@@ -19,7 +19,7 @@ from pgregent.adapters.postgres.layout import ServerConfig, needed_by_standbys
 from pgregent.adapters.postgres.postmaster import postmaster_status
 from pgregent.adapters.postgres.probe import cannot_connect_now, first_word
 from pgregent.adapters.postgres.progress import Progress
-from pgregent.adapters.postgres.wal_records import whole_until
+from pgregent.adapters.postgres.wal_records import surely_whole_until, whole_until
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import Fault, PgState, Position, Postgres, Walsender
 
@@ -92,6 +92,7 @@ class Observer:
             float("-inf")
         )
         self._flushed: int = 0
+        self._whole_lsn = 0
         self._silent_to_new = False
         """Whether the last fresh connection got no answer."""
         self._login: asyncio.Task[bool] | None = None
@@ -324,7 +325,13 @@ class Observer:
         async with self.connection() as conn:
             status = await sql.observe(conn, timeout=BUSY_LIMIT)
             await self._compare_settings(conn, status)
-            return status, await self.log_end(conn, status) if status.in_recovery else None
+            end = await self.log_end(conn, status) if status.in_recovery else None
+        self._whole_lsn = 0
+        if end is not None and end.lsn > status.replay_lsn and status.walreceiver is not None:
+            self._whole_lsn = await asyncio.to_thread(
+                surely_whole_until, self.config.data_dir, end.timeline, end.lsn
+            )
+        return status, end
 
     def _note_flush(self, status: sql.PgStatus) -> None:
         """Note since when WAL has been waiting for a flush: the disk may not answer any more."""
@@ -380,6 +387,7 @@ class Observer:
             PgState.STANDBY,
             position=end,
             replay_lsn=status.replay_lsn,
+            flushed_lsn=self._whole_lsn,
             streaming=receiver is not None and receiver.status == "streaming",
             upstream_timeline=receiver.received_timeline if receiver is not None else 0,
             replay_paused=status.replay_paused,

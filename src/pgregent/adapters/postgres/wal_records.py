@@ -9,6 +9,10 @@ from pgregent.adapters.postgres.wal import segment_name, segment_size
 PAGE, SHORT_HEADER, LONG_HEADER = 8192, 24, 40
 LEAST_RECORD = 24
 """The size of a record's header, and the least that its length can be."""
+_ADDRESS_AT, _CONTINUED_AT = 8 if sys.byteorder == "little" else 12, 16
+"""Where a page's header has the lower half of its own LSN, and how many bytes are left of a record
+that began on an earlier page."""
+_LAST_PAGES = 64
 
 
 def whole_until(data_dir: Path, timeline: int, start: int, end: int, most: int) -> int:
@@ -31,6 +35,29 @@ def whole_until(data_dir: Path, timeline: int, start: int, end: int, most: int) 
                 return start
             start = after
     return end
+
+
+def surely_whole_until(data_dir: Path, timeline: int, end: int) -> int:
+    """The end of a record that was received completely, if the WAL was received up to `end`. This
+    reads only the last pages, however far replay is behind; 0 if they do not tell. Raises
+    Refused."""
+    size, last = segment_size(data_dir), (end - 1) // PAGE * PAGE
+    with _Log(data_dir, timeline, size) as log:
+        for page in range(last, max(0, last - _LAST_PAGES * PAGE), -PAGE):
+            begin = _behind_header(page, size)
+            if begin > end or log.length_at(page + _ADDRESS_AT) != page % (1 << 32):
+                continue
+            continued = log.length_at(page + _CONTINUED_AT)
+            found, after = 0, behind(begin, continued, size)
+            while after <= end:
+                found = after if after != begin else 0
+                start = _behind_header(after, size)
+                if start >= end or (length := log.length_at(start)) < LEAST_RECORD:
+                    break
+                after = behind(start, length, size)
+            if found:
+                return found
+    return 0
 
 
 def end_of(data_dir: Path, timeline: int, begin: int, size: int) -> int:
@@ -76,7 +103,7 @@ class _Log:
             self._file.close()
 
     def length_at(self, begin: int) -> int:
-        """The length of the record that begins there; 0 if no file tells."""
+        """The 32-bit number there, as which a record begins with its length; 0 if no file tells."""
         number, offset = divmod(begin, self._size)
         if number != self._number:
             self.__exit__()
