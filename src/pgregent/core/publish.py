@@ -14,6 +14,9 @@ PUT_EVERY = 5.0
 """Seconds between writes of this member's key. It is changed only if it is outdated, or if another
 member may not hear this one: etcd keeps every version until somebody compacts it."""
 PUT_AGAIN_AFTER = 1.0
+IDLE_WAL = 64
+"""Bytes of WAL that are not worth a write: some seconds after its last commit, PostgreSQL logs
+which transactions are running."""
 PUT_EVERY_DECISIVE = 0.3
 """Seconds between beats in the DCS while another member may not hear this one, if less than a
 majority of the nodes can elect. Such members need a second sign that the primary is gone, which is
@@ -178,7 +181,17 @@ def _put(state: State, record: Record, last: Record | None) -> None:
 
 def _says_the_same(stored: Record | None, record: Record) -> bool:
     """Whether the records differ only in what nobody takes from the DCS."""
-    return stored is not None and record == replace(
+    if stored is None:
+        return False
+    if _has_hardly_moved(stored, record):
+        stored = replace(
+            stored,
+            position=record.position,
+            replay_lsn=record.replay_lsn,
+            proved=record.proved,
+            told=record.told,
+        )
+    return record == replace(
         stored,
         beat=record.beat,
         heard=record.heard,
@@ -186,6 +199,20 @@ def _says_the_same(stored: Record | None, record: Record) -> bool:
         why=record.why,
         problems=record.problems,
         stalled=record.stalled,
+    )
+
+
+def _has_hardly_moved(stored: Record, record: Record) -> bool:
+    """Whether all positions that the records tell of are the same but for IDLE_WAL bytes."""
+
+    def positions(one: Record) -> dict[str, Position]:
+        own = {"": one.position or Position(0, 0), "replayed": Position(0, one.replay_lsn)}
+        return {**own, **one.proved, **{f"told {name}": at for name, at in one.told.items()}}
+
+    old, new = positions(stored), positions(record)
+    return old.keys() == new.keys() and all(
+        old[key].timeline == at.timeline and abs(at.lsn - old[key].lsn) <= IDLE_WAL
+        for key, at in new.items()
     )
 
 
