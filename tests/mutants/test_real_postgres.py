@@ -5,14 +5,15 @@ import os
 import signal
 from collections.abc import AsyncGenerator
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from pgregent.adapters.postgres import conf_files, sql
 from pgregent.adapters.postgres import server as adapter
-from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.postmaster import children_titled
-from pgregent.adapters.postgres.render import BASE_CONF
+from pgregent.adapters.postgres.render import BASE_CONF, ROLE_CONF
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.durability import standby_names
 from pgregent.core.errors import Unavailable
@@ -124,3 +125,29 @@ async def test_a_barrier_waits_also_where_the_operators_sessions_do_not(
     await n2.seal(1, NOBODY)
     with pytest.raises(Unavailable, match="no standby has acknowledged"):
         await n1.barrier(any_of("n2"))
+
+
+@pytest.mark.needs("root")
+async def test_a_seal_needs_no_free_space(trio: Trio, tmp_path: Path) -> None:
+    n2 = trio.servers["n2"]
+    assert isinstance(n2, LocalServer)
+    with pg.small_disk(tmp_path / "disk", 1) as disk:
+        config = replace(n2.config, data_dir=disk / "data")
+        for folder in (config.data_dir, config.state_dir):
+            folder.mkdir()
+        conf_files.write_role(config, label("n2"), NOBODY, trio.upstream("n1"))
+        config.passfile.unlink()
+        with suppress(OSError):
+            (disk / "ballast").write_bytes(bytes(1 << 20))
+        conf_files.write_role(config, "", NOBODY, None)
+        assert "primary_conninfo = ''" in (config.data_dir / ROLE_CONF).read_text()
+
+
+async def test_a_delay_from_alter_system_does_not_hold_up_a_promotion(trio: Trio) -> None:
+    n1, n2 = await pair(trio)
+    await ask(trio, "n2", "ALTER SYSTEM SET recovery_min_apply_delay = '1h'")
+    await ask(trio, "n2", "SELECT pg_reload_conf()")
+    await n1.apply_names(any_of("n2"), True)
+    await n1.barrier(any_of("n2"))
+    await n2.seal(1, NOBODY)
+    assert (await n2.promote(2, NOBODY)).timeline == 2

@@ -27,6 +27,7 @@ from pgregent.adapters.postgres.layout import (
 )
 from pgregent.adapters.postgres.postmaster import remove_stale_pid_file
 from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
+from pgregent.core.errors import Refused
 from pgregent.ports.postgres import Upstream
 
 log = logging.getLogger("pgregent")
@@ -66,7 +67,7 @@ def prepare_start(
     if config.config_dir is not None:
         given = {render.HBA_CONF: config.pg_hba, render.IDENT_CONF: config.pg_ident}
         render.keep_access_files(config.config_dir, [name for name in given if given[name]])
-    _strip_auto_conf(config)
+    strip_auto_conf(config)
     control = wal.controldata(config.bin_dir, data) if standby else None
     raised = write_static(config, control)
     if why := log_files.unusable(config):
@@ -143,9 +144,10 @@ def _socket_directories(config: ServerConfig) -> str:
     return ", ".join(filter(None, (config.outside_data_dir(own), given)))
 
 
-def _strip_auto_conf(config: ServerConfig) -> None:
+def strip_auto_conf(config: ServerConfig, *also: str) -> None:
+    """Undo what ALTER SYSTEM has set of the agent's own parameters, and of these."""
     kept_in = config.state_dir / REMOVED_CONF
-    stripped = render.strip_auto_conf(config.data_dir, config.owner, kept_in)
+    stripped = render.strip_auto_conf(config.data_dir, config.owner, kept_in, also)
     if stripped:
         names = ", ".join(dict.fromkeys(name for name, _ in stripped))
         log.warning(
@@ -192,7 +194,7 @@ def write_role(
     without a `slot` of its own there, and which standbys confirm its commits. `at_once`: replay
     without the delay that the user may have set. See render.Role for `read_only`. `standbys`: the
     members that have to have a commit before logical consumers get it."""
-    _strip_auto_conf(config)
+    strip_auto_conf(config, *(["recovery_min_apply_delay"] if at_once else []))
     if upstream is None or config.nostream or not upstream.host:
         config.passfile.unlink(missing_ok=True)
         # PostgreSQL itself runs restore_command for another cluster's WAL, since no commit here
@@ -224,7 +226,13 @@ def write_role(
             slot=own if upstream.slot is None else upstream.slot,
             synchronous_standby_names=names,
         )
-    _write(config, render.ROLE_CONF, render.role_conf(role), durably=False)
+    text = render.role_conf(role)
+    try:
+        _write(config, render.ROLE_CONF, text, durably=False)
+    except Refused:
+        # On a full disk a standby must still be able to seal: an election may need its vote.
+        if not render.overwrite(config.conf_dir / render.ROLE_CONF, text):
+            raise
 
 
 def _among_hosts(upstream: Upstream) -> Mapping[str, str]:

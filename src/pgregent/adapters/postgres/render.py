@@ -370,6 +370,18 @@ def write_file(
         raise refusal(error, f"cannot write {path}") from error
 
 
+def overwrite(path: Path, text: str) -> bool:
+    """Put `text` into the blocks that a configuration file has, padded with empty lines. That needs
+    no free space. Returns whether it was done."""
+    data = text.encode()
+    try:
+        with open(os.open(path, os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC), "wb", 0) as file:
+            size = os.fstat(file.fileno()).st_size
+            return len(data) <= size and file.write(data.ljust(size, b"\n")) == size
+    except OSError:
+        return False
+
+
 def group_reads(data_dir: Path) -> bool:
     """Whether the data directory was made with initdb's option --allow-group-access: the group may
     then read all files in it, for example to back them up."""
@@ -452,14 +464,17 @@ def _auto_conf(data_dir: Path) -> list[tuple[str, tuple[str, str] | None]]:
 
 
 def strip_auto_conf(
-    data_dir: Path, owner: Owner | None = None, kept_in: Path | None = None
+    data_dir: Path,
+    owner: Owner | None = None,
+    kept_in: Path | None = None,
+    also: Collection[str] = (),
 ) -> tuple[tuple[str, str], ...]:
-    """Remove OWNED_PARAMETERS from postgresql.auto.conf; returns (name, raw value) of each. Their
-    lines are added to the file `kept_in`, where an operator finds them.
+    """Remove OWNED_PARAMETERS, and `also` these, from postgresql.auto.conf; returns (name, raw
+    value) of each. Their lines are added to the file `kept_in`, where an operator finds them.
 
     Raises Refused when one of the files cannot be read or written.
     """
-    stripped = in_auto_conf(data_dir)
+    stripped = in_auto_conf(data_dir, OWNED_PARAMETERS.union(also))
     if not stripped:
         return ()
     removed = "".join(f"{name} = {value}\n" for name, value in stripped)

@@ -86,7 +86,7 @@ class SettingsWatch:
                 await self._files(conf_files.write_static, self._observer.config)
             altered = await asyncio.to_thread(render.in_auto_conf, config.data_dir)
             if altered and not leave_names:
-                await self._files(conf_files._strip_auto_conf, config)
+                await self._files(conf_files.strip_auto_conf, config)
             if edited or (altered and not leave_names):
                 await self._reload()
         except (OSError, Refused, Unavailable):
