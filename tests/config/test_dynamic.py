@@ -100,13 +100,14 @@ def test_warnings_are_those_of_the_file() -> None:
 @pytest.mark.parametrize(
     ("dynamic", "expected"),
     [
-        ("{}", 30),
-        ("{primary_stop_timeout: 0, postgresql: {pg_ctl_timeout: 7}}", 7),
-        ("{primary_stop_timeout: 5, postgresql: {pg_ctl_timeout: 7}}", 5),
-        ("{master_stop_timeout: 5}", 5),
+        ("{}", (30, 0)),
+        ("{primary_stop_timeout: 0, postgresql: {pg_ctl_timeout: 7}}", (7, 0)),
+        ("{primary_stop_timeout: 5, postgresql: {pg_ctl_timeout: 7}}", (7, 5)),
+        ("{master_stop_timeout: 5}", (30, 5)),
     ],
 )
-def test_primary_stop_timeout_bounds_a_clean_stop(dynamic: str, expected: float) -> None:
+def test_primary_stop_timeout_bounds_a_clean_stop(dynamic: str, expected: tuple[int, int]) -> None:
     config, found = check_config(MINIMAL + f"bootstrap: {{dcs: {dynamic}}}\n")
     assert config is not None, found
-    assert config.stop_timeout(config.bootstrap.dcs) == expected
+    dcs = config.bootstrap.dcs
+    assert (config.stop_timeout(dcs), dcs.primary_stop_timeout) == expected

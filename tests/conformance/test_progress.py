@@ -35,9 +35,12 @@ async def test_a_slow_checkpoint_outlasts_the_limit(members: Members) -> None:
         await asyncio.wait({waiting})
 
 
-async def test_a_shutdown_without_progress_is_killed(members: Members) -> None:
+@pytest.mark.parametrize("limit", [{"stop_timeout": 1.0}, {"stop_timeout": 99, "stop_limit": 0.5}])
+async def test_a_shutdown_is_killed_without_progress_or_at_the_operators_limit(
+    members: Members, limit: dict[str, float]
+) -> None:
     server = await primary(members)
-    server.config = replace(server.config, stop_timeout=1.0)
+    server.config = replace(server.config, **limit)
     (checkpointer,) = children_titled(server.processes()[1] or 0, b"postgres: n1: checkpointer")
     os.kill(checkpointer, signal.SIGSTOP)
     async with asyncio.timeout(30):

@@ -86,6 +86,7 @@ def server_of(
         replica_methods=config.replica_methods(dynamic),
         restore_command=config.restore_command(dynamic),
         stop_timeout=config.stop_timeout(dynamic),
+        stop_limit=dynamic.primary_stop_timeout,
         pgpass=postgresql.pgpass,
         use_unix_socket=postgresql.use_unix_socket,
         start_timeout=max(START_TIMEOUT_MIN, dynamic.primary_start_timeout),

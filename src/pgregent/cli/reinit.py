@@ -9,8 +9,8 @@ from pgregent.cli.operate import chosen_members, follow, own_why
 from pgregent.cli.target import Target, ask_or_fail, target_options
 from pgregent.core.errors import Refused, Unavailable
 
-_TIMEOUT_S = 86400.0
-"""Seconds to wait for a copy: a day, since a large database takes hours."""
+_TIMEOUT_S = 7 * 86400.0
+"""Seconds to wait for a copy: a large database on a slow disk takes days."""
 
 
 @click.command("reinit")

@@ -49,8 +49,8 @@ class DcsPostgresql(Section):
     )
     pg_ctl_timeout: Annotated[float, seconds(1, 3600)] = Field(
         default=30,
-        description="how long a clean stop of PostgreSQL may take before the agent kills it; above "
-        "90, give systemd more time for the agent, too (`TimeoutStopSec`)",
+        description="how long a clean stop of PostgreSQL may make no progress before the agent "
+        "kills it",
     )
 
 
@@ -94,14 +94,15 @@ class Dcs(Section):
     primary_start_timeout: Annotated[float, seconds(0, 86400)] = Field(
         default=300,
         validation_alias=AliasChoices("primary_start_timeout", "master_start_timeout"),
-        description="how long a starting server may be silent before the agent stops it and tries "
-        "again; a failed primary is only started in place if no standby can take over",
+        description="how long a starting server may make no progress, and how long standbys wait "
+        "for a planned restart; a failed primary is only started in place if no standby can take "
+        "over",
     )
     primary_stop_timeout: Annotated[float, seconds(0, 3600)] = Field(
         default=0,
         validation_alias=AliasChoices("primary_stop_timeout", "master_stop_timeout"),
         description="how long a clean stop of PostgreSQL may take before the agent kills it; 0: as "
-        "pg_ctl_timeout says",
+        "long as it makes progress",
     )
     maximum_lag_on_syncnode: Annotated[int, integer(-1, 2**62)] = Field(
         default=-1,

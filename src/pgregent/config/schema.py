@@ -214,8 +214,8 @@ class Postgresql(_Listening):
     )
     pg_ctl_timeout: Annotated[float | None, seconds(1, 3600), RELOADED] = Field(
         default=None,
-        description="how long a clean stop of this member's server may take before the agent "
-        "kills it",
+        description="how long a clean stop of this member's server may make no progress before the "
+        "agent kills it",
     )
     use_unix_socket: Flag = Field(
         default=False,
@@ -307,8 +307,8 @@ class Tags(Section):
     )
     failover_priority: Annotated[int, integer(0, 1000)] = Field(
         default=1,
-        description="0 means nofailover; of several standbys with equally much WAL, the one with "
-        "the highest priority is promoted",
+        description="0 means nofailover. The highest priority wins a switchover among the standbys "
+        "that keep up, and a failover among those with equally much WAL",
     )
     sync_priority: Annotated[int, integer(0, 1000)] = Field(
         default=1,
@@ -382,7 +382,7 @@ class Watchdog(Section):
         description="for `required`; its module must not have `nowayout`",
     )
     safety_margin: Annotated[int, integer(-1, 86400)] = Field(
-        default=5, description=f"{NO_EFFECT}: the device waits for 2 s"
+        default=5, description=f"{NO_EFFECT}: the device waits for 2 s, or the least that it can"
     )
 
 
@@ -520,6 +520,5 @@ class AgentConfig(Section):
         return arguments(self.postgresql.basebackup or dcs.postgresql.basebackup)
 
     def stop_timeout(self, dcs: Dcs) -> float:
-        """Seconds that a clean stop of this member's server may take."""
-        own = self.postgresql.pg_ctl_timeout or dcs.postgresql.pg_ctl_timeout
-        return dcs.primary_stop_timeout or own
+        """Seconds for which a clean stop of this member's server may make no progress."""
+        return self.postgresql.pg_ctl_timeout or dcs.postgresql.pg_ctl_timeout

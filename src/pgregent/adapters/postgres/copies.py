@@ -123,7 +123,7 @@ async def _checkpoint_at(config: ServerConfig, source: Upstream) -> sql.PgStatus
     control file shows the old timeline, and pg_rewind would say that no rewind is required."""
     conn = await sql.connect(sql.Server(source.host, source.port), config.visitor, timeout=5.0)
     try:
-        await sql.checkpoint(conn, timeout=300.0)
+        await sql.checkpoint(conn, timeout=tools.SILENT_S)
         return await sql.observe(conn)
     finally:
         await sql.close(conn)

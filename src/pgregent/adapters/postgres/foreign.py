@@ -22,6 +22,7 @@ from pgregent.adapters.postgres.postmaster import (
     pid_file_head,
     postmaster_of,
 )
+from pgregent.adapters.postgres.progress import Progress
 from pgregent.core.adoption import DataDir, Ended
 from pgregent.core.errors import Refused, Unavailable
 
@@ -31,7 +32,7 @@ _STANDBYS = (
 """pg_receivewal replays nothing."""
 POLL_S = 0.01
 ARCHIVER_PATIENCE_S = 0.5
-CHECKPOINT_S = 60.0
+CHECKPOINT_S = 3600.0
 POSTGRES_S = 10.0
 
 log = logging.getLogger("pgregent")
@@ -120,8 +121,8 @@ def _lineage(config: ServerConfig, timeline: int) -> tuple[Ended, ...]:
 
 async def end(config: ServerConfig) -> None:
     """Shut down a server that no guard started, so that the guard can start it. A checkpoint comes
-    first, because clients have to wait for the one of the shutdown. What still runs after
-    `stop_timeout` is killed before the guard starts. Raises Unavailable."""
+    first, because clients have to wait for the one of the shutdown. A shutdown that makes no
+    progress is killed before the guard starts. Raises Unavailable."""
     postmaster = foreign_postmaster(config.data_dir, config.state_dir)
     if postmaster is None:
         return
@@ -152,13 +153,13 @@ async def end_beside_guard(config: ServerConfig) -> int | None:
 
 
 async def _shut_down(config: ServerConfig, postmaster: int) -> None:
-    """Do a fast shutdown, and wait for its end for at most `stop_timeout`."""
-    began = time.monotonic()
+    """Do a fast shutdown, and wait for its end while it makes progress."""
+    began, progress = time.monotonic(), Progress(postmaster)
     with contextlib.suppress(ProcessLookupError):
         os.kill(postmaster, signal.SIGINT)
     while postmaster_of(config.data_dir) == postmaster:
         waited = time.monotonic() - began
-        if waited > config.stop_timeout:
+        if 0 < config.stop_limit < waited or await progress.idle_for() > config.stop_timeout:
             return
         if waited > ARCHIVER_PATIENCE_S:
             await asyncio.to_thread(archiver.end, config, postmaster)

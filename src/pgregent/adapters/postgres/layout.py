@@ -145,7 +145,9 @@ class ServerConfig:
     restore_command: str = ""
     """Gets a file from the WAL archive. The agent runs it, not PostgreSQL."""
     stop_timeout: float = 30.0
-    """Seconds that a clean stop may take before the server is killed."""
+    """Seconds for which a clean stop may make no progress before the server is killed."""
+    stop_limit: float = 0.0
+    """Seconds that it may take in all; 0: any time."""
     start_timeout: float = 300.0
     """Seconds in which a server has to answer after its start."""
     watchdog: Path | None = None
@@ -181,6 +183,7 @@ class ServerConfig:
             nostream=new.nostream,
             followed=new.followed,
             stop_timeout=new.stop_timeout,
+            stop_limit=new.stop_limit,
             start_timeout=new.start_timeout,
         )
 

@@ -41,7 +41,7 @@ async def _stop(
     guard: Guard, config: ServerConfig, postmaster: int | None, consumers: frozenset[int]
 ) -> None:
     until = time.monotonic() + CONSUMER_TIMEOUT
-    stopping = asyncio.ensure_future(guard.stop("fast", NO_LIMIT))
+    stopping = asyncio.ensure_future(guard.stop("fast", config.stop_limit or NO_LIMIT))
     try:
         while not (await asyncio.wait({stopping}, timeout=ARCHIVER_PATIENCE))[0]:
             if postmaster is not None:

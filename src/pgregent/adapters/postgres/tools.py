@@ -41,6 +41,11 @@ _LAST_RECORD = re.compile(r"error in WAL record at ([0-9A-F]+/[0-9A-F]+): ")
 """pg_waldump's last words: the last valid record, and then what is wrong behind it."""
 OnLine = Callable[[str], None]
 _LINES_KEPT = 12
+LONGEST_S = 7 * 86400.0
+"""Seconds that a program may take whose work grows with the database."""
+SILENT_S = 3600.0
+"""Seconds without a line of progress. Waiting for a checkpoint, a crash recovery within pg_rewind
+and the last sync of a copy are all silent."""
 _KILL_WAIT_S = 5.0
 _LOOK_EVERY_MS = 50
 _PIPE_BYTES = 1 << 20
@@ -130,8 +135,8 @@ async def basebackup(
     *,
     options: Sequence[str] = (),
     owner: Owner | None = None,
-    timeout: float = 86400.0,
-    idle_timeout: float = 300.0,
+    timeout: float = LONGEST_S,
+    idle_timeout: float = SILENT_S,
     on_line: OnLine | None = None,
 ) -> None:
     """Clone `source` into `target` (absent or empty) with the WAL that it needs. `options` win
@@ -169,8 +174,8 @@ async def rewind(
     *,
     config_file: Path | None = None,
     owner: Owner | None = None,
-    timeout: float = 86400.0,
-    idle_timeout: float = 300.0,
+    timeout: float = LONGEST_S,
+    idle_timeout: float = SILENT_S,
 ) -> RewindOutcome:
     """Make the stopped `data_dir` a copy of `source` from their last common point on.
 
@@ -232,7 +237,7 @@ async def finish_recovery(
     *,
     config_file: Path | None = None,
     owner: Owner | None = None,
-    timeout: float = 3600.0,
+    timeout: float = LONGEST_S,
 ) -> None:
     """End the recovery of a stopped standby on the timeline that it has reached, in single-user
     mode. Call this only before a rewind, which has to undo the records that this appends.
@@ -253,7 +258,7 @@ async def finish_recovery(
 
 
 async def last_record(
-    bin_dir: Path, folder: Path, start: int, last: int, size: int, *, timeout: float = 3600.0
+    bin_dir: Path, folder: Path, start: int, last: int, size: int, *, timeout: float = LONGEST_S
 ) -> int:
     """Where the last valid record of a log begins. pg_waldump checks each record from `start`,
     where one begins, in the segments of timeline 1 in `folder`, up to number `last`, which have
