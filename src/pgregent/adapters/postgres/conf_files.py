@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from pgregent.adapters.postgres import (
     access_files,
     log_files,
+    own_files,
     pgpass,
     post_bootstrap,
     render,
@@ -60,6 +61,7 @@ def prepare_start(
     owner, data = config.owner, config.data_dir
     post_bootstrap.refuse_begun(data)
     remove_stale_pid_file(data, config.state_dir)
+    own_files.put_back(config)
     _make_socket_dir(config)
     if not config.conf_dir.exists():
         _make_config_dir(config)

@@ -13,6 +13,7 @@ from pgregent.adapters.postgres import (
     access_files,
     beside,
     from_backup,
+    own_files,
     post_bootstrap,
     render,
     rewound_wal,
@@ -94,6 +95,8 @@ async def rewind(config: ServerConfig, files: Files, source: Upstream) -> None:
     until = ExitStack()
     try:
         held = await files(rewound_wal.hold, config.data_dir, until)
+        await files(own_files.save, config)
+        await files(until.enter_context, own_files.writable(config.data_dir))
         outcome = await tools.rewind(
             config.bin_dir,
             config.data_dir,
@@ -133,6 +136,7 @@ def swap(config: ServerConfig) -> Path | None:
     """Put the complete new data directory in place; returns where the old one was set aside."""
     data = volumes.home(config)
     aside: Path | None = None
+    own_files.save(config)
     if data.exists() and any(data.iterdir()):
         aside = _next_aside(data)
         data.rename(aside)

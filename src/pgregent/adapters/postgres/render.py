@@ -397,13 +397,19 @@ def remove_file(path: Path) -> None:
         raise refusal(error, f"cannot remove {path}") from error
 
 
+def is_agents(file: Path) -> bool:
+    """Whether an agent has written this file. As the base, it would include itself."""
+    with file.open("rb") as opened:
+        return opened.readline() == HEADER.encode()
+
+
 def keep_base(conf_dir: Path, data_dir: Path, owner: Owner | None = None) -> None:
-    """Rename the original postgresql.conf to postgresql.base.conf, once. If `conf_dir` has neither,
-    copy the postgresql.base.conf of `data_dir`. Raises Refused."""
+    """Rename the original postgresql.conf to postgresql.base.conf, once. If `conf_dir` has no such
+    file, copy the postgresql.base.conf of `data_dir`. Raises Refused."""
     base, original = conf_dir / BASE_CONF, conf_dir / POSTGRESQL_CONF
     if base.exists():
         return
-    if not original.exists():
+    if not original.exists() or is_agents(original):
         before = data_dir / BASE_CONF
         none = b"# There was no postgresql.conf when pgregent took over.\n"
         write_file(base, before.read_bytes() if before.exists() else none, owner)

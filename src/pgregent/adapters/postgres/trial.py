@@ -181,7 +181,7 @@ def _base(config: ServerConfig) -> bytes:
     if config.custom_conf is not None:
         return config.custom_conf
     for name in (render.BASE_CONF, render.POSTGRESQL_CONF):
-        if (path := config.conf_dir / name).exists():
+        if (path := config.conf_dir / name).exists() and not render.is_agents(path):
             return render.custom_conf(path)
     return b""
 

@@ -114,6 +114,11 @@ def _signed(config: ServerConfig, source: Upstream, space: sql.Tablespace) -> tu
     If the source sees that file, both members use the same directory. Raises Refused."""
     link = home(config) / "pg_tblspc" / str(space.oid)
     here = _without_mark(Path(os.readlink(link) if link.is_symlink() else space.location))
+    if here.resolve().is_relative_to(home(config).resolve()):
+        raise Refused(
+            f"the tablespace {space.name} is in {here}, inside the data directory that a copy "
+            "replaces: move its tables to a tablespace elsewhere, and drop it"
+        )
     if not here.is_dir():
         raise Refused(
             f"{source.name} has the tablespace {space.name} in {space.location}, and there is no "
