@@ -855,7 +855,7 @@ components:
       content:
         text/plain: {schema: {type: string}}
     Forbidden:
-      description: refused from this address, or without a client certificate
+      description: refused from this address, for a page of another origin, or without a client certificate
       content:
         text/plain: {schema: {type: string}}
   schemas:

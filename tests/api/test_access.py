@@ -176,3 +176,31 @@ async def test_without_any_of_it_only_members_may(
         assert may or "restapi.authentication" in text
     async with port([], allowlist=["127.0.0.1"]) as at:
         assert (await asked(at))[0] == 200
+
+
+OTHER = "http://other.example"
+
+
+@pytest.mark.parametrize(
+    ("headers", "allowed", "status"),
+    [
+        ({"Origin": OTHER}, "", 403),
+        ({"Origin": OTHER}, "*", 403),
+        ({"Origin": OTHER, "Sec-Fetch-Site": "cross-site"}, OTHER, 200),
+        ({"Origin": "null"}, "null", 403),
+        ({"Origin": "http://db1:3000", "Host": "db1:8008"}, "", 403),
+        ({"Origin": "http://db1:8008", "Host": "DB1:8008"}, "", 200),
+        ({"Sec-Fetch-Site": "same-site"}, "", 403),
+        ({"Origin": "https://proxy.example", "Sec-Fetch-Site": "same-origin"}, "", 200),
+    ],
+)
+async def test_a_page_of_another_origin_changes_nothing(
+    headers: dict[str, str], allowed: str, status: int
+) -> None:
+    extra = {"access-control-allow-origin": allowed} if allowed else {}
+    async with port(http_extra_headers=extra) as at:
+        for path in (CHANGE, SIGNED):
+            assert (await asked(at, path, headers=headers))[0] == status
+        assert (await asked(at, "/primary", "GET", headers))[0] == 200
+        upgrade = {**headers, "Upgrade": "websocket"}
+        assert (await asked(at, "/primary", "GET", upgrade))[0] == status

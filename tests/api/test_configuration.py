@@ -1,7 +1,9 @@
 """GET, PATCH and PUT /config on a real store."""
 
+import asyncio
 import contextlib
 import json
+import threading
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,7 +15,8 @@ import pytest
 from pgregent.adapters.dcs.local import LocalDcs
 from pgregent.agent.dynamic import DynamicConfig
 from pgregent.api import configuration
-from pgregent.config.load import parse_dynamic
+from pgregent.config.dynamic import Dcs as Dynamic
+from pgregent.config.load import FINDINGS_MAX, parse_dynamic, parse_stored
 from pgregent.ports.dcs import CasConflict, CasResult, CasUnknown, Dcs
 from tests.api.members import LOOPBACK, node, primary, served
 from tests.conformance.fakes.memory_dcs import MemoryDcs
@@ -203,3 +206,76 @@ async def test_a_store_that_does_not_answer(tmp_path: Path) -> None:
         assert (await asked.ask("PATCH", {"ttl": 40}))[0] == 503
         assert (await asked.ask("PUT", BEGUN))[0] == 502
         assert await asked.ask("GET") == (200, BEGUN)
+
+
+MANY = {f"unknown_key_{i}": 1 for i in range(15_000)}
+
+
+@pytest.mark.parametrize(
+    ("body", "words"),
+    [
+        pytest.param(b'{"a":' * n + b"1" + b"}" * n, "more than 30 levels", id=f"depth {n}")
+        for n in (31, 900, 5000)
+    ]
+    + [
+        pytest.param({"a": [0] * 20_000}, "more than 20000 values", id="values"),
+        pytest.param({"a": "x" * 8193}, "more than 8192 characters", id="text"),
+        pytest.param({"x" * 8193: 1}, "more than 8192 characters", id="key"),
+    ],
+)
+async def test_a_body_beyond_the_limits(there: Agent, body: Any, words: str) -> None:
+    status, answer = await there.ask("PATCH", body)
+    assert (status, words in answer["error"]) == (400, True), answer
+    assert await there.stored() == BEGUN
+
+
+async def test_only_the_first_mistakes_are_named(there: Agent) -> None:
+    status, answer = await there.ask("PATCH", MANY)
+    assert status == 422
+    assert answer["error"].startswith("15000 mistakes in the new configuration, the first 30")
+    assert answer["error"].count("unknown key") == FINDINGS_MAX
+
+
+def test_only_the_first_unknown_keys_in_the_dcs_are_named() -> None:
+    warnings = parse_stored(json.dumps(MANY), "the DCS").warnings
+    assert warnings[FINDINGS_MAX:] == ("the DCS: 14970 more warnings",)
+
+
+async def test_the_event_loop_validates_nothing(
+    there: Agent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Neither what a client sends, nor what the DCS holds."""
+    threads: list[threading.Thread] = []
+    validate = Dynamic.model_validate
+
+    def noting(value: object) -> Dynamic:
+        threads.append(threading.current_thread())
+        return validate(value)
+
+    monkeypatch.setattr(Dynamic, "model_validate", noting)
+    (tmp_path / "other").mkdir()
+    other = DynamicConfig(there.dcs, KEY, tmp_path / "other", Dynamic())
+    await other.load(lambda _: None)
+    assert (await there.ask("PATCH", {"ttl": 40}))[0] == 200
+    changes: asyncio.Queue[Dynamic] = asyncio.Queue()
+    watching = asyncio.create_task(other.watch(changes.put))
+    try:
+        assert (await changes.get()).ttl == 40
+    finally:
+        watching.cancel()
+    assert len(threads) == 3
+    assert threading.current_thread() not in threads
+
+
+async def test_a_client_that_hangs_up_within_its_body(
+    there: Agent, caplog: pytest.LogCaptureFixture
+) -> None:
+    reader, writer = await asyncio.open_connection(LOOPBACK, there.port)
+    head = b"PATCH /config HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 9\r\n\r\n"
+    writer.write(head)
+    assert b"100" in await reader.readuntil(b"\r\n\r\n")
+    writer.write_eof()
+    await reader.read()
+    writer.close()
+    assert await there.ask("GET") == (200, BEGUN)
+    assert not [record for record in caplog.records if record.exc_info]

@@ -7,6 +7,7 @@ ignores keys of a newer release in the DCS and leaves them there, but stores no 
 know.
 """
 
+import asyncio
 import json
 import logging
 import os
@@ -15,10 +16,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, cast
 
+from pgregent.config.bounded_json import parse_json
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.dynamic import document
 from pgregent.config.load import LoadedDynamic, parse_dynamic, parse_patronis, parse_stored
 from pgregent.config.slots import SLOTS_KEYS
+from pgregent.config.worker import off_loop
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasDone, CasResult, Dcs
 
@@ -54,6 +57,7 @@ class DynamicConfig:
         self._key = key
         self._copy = state_dir / COPY
         self._text = document(bootstrap)
+        self._keeping = asyncio.Lock()
         self.in_force = bootstrap
 
     @property
@@ -68,7 +72,7 @@ class DynamicConfig:
         if not version:
             raise Unavailable("dcs", f"{self._key} is not there yet")
         if not isinstance(before, dict):
-            raise Unavailable("dcs", f"{self._key} is no JSON object: replace it with PUT")
+            raise Unavailable("dcs", f"{self._key} is no JSON object, or too large: use PUT")
         return cast(dict[str, Any], before), version
 
     async def _read(self) -> tuple[object, int]:
@@ -78,8 +82,8 @@ class DynamicConfig:
         if entry is None:
             return None, 0
         try:
-            return json.loads(entry.value), entry.version
-        except (ValueError, RecursionError):
+            return await off_loop(parse_json, entry.value), entry.version
+        except ValueError:
             return None, entry.version
 
     async def patch(self, changes: Mapping[str, Any]) -> CasResult:
@@ -102,7 +106,7 @@ class DynamicConfig:
         may have keys in vain. Stores nothing. Raises Refused and Unavailable like `patch`."""
         before, _ = await self.read()
         text, where = _compact(merged(before, changes)), f"the DCS key {self._key}"
-        loaded = parse_patronis(text, where)
+        loaded = await off_loop(parse_patronis, text, where)
         await self._check(loaded.dcs)
         return loaded
 
@@ -111,7 +115,7 @@ class DynamicConfig:
         text = await self._checked(document)
         result = await self._dcs.cas(self._key, version, text.encode())
         if isinstance(result, CasDone):
-            self._keep(text)
+            await self._keep(text)
         return result
 
     async def replace(self, document: Mapping[str, Any]) -> None:
@@ -119,7 +123,7 @@ class DynamicConfig:
         it is not known whether the document was stored."""
         text = await self._checked(document)
         await self._dcs.put(self._key, text.encode())
-        self._keep(text)
+        await self._keep(text)
 
     async def _checked(self, document: Mapping[str, Any]) -> str:
         """The document as text for the DCS. Raises the errors of `examine`."""
@@ -135,7 +139,8 @@ class DynamicConfig:
         """The configuration that the document is. Raises Refused for what no agent would run with,
         and Unavailable."""
         stored, _ = await self._read()
-        dynamic = parse_dynamic(_compact(document), "the new configuration", stored).dcs
+        text = _compact(document)
+        dynamic = (await off_loop(parse_dynamic, text, "the new configuration", stored)).dcs
         await self._check(dynamic)
         return dynamic
 
@@ -148,21 +153,21 @@ class DynamicConfig:
             text, where, kept = self._copy.read_text("utf-8", "replace"), str(self._copy), True
         try:
             stored = await self._stored(text, where)
-            loaded = parse_stored(stored, f"the DCS key {self._key}")
+            loaded = await off_loop(parse_stored, stored, f"the DCS key {self._key}")
             text = stored
         except Unavailable as error:
             log.info("the dynamic configuration is taken from %s: %s", where, error)
-            loaded = parse_stored(text, where)
+            loaded = await off_loop(parse_stored, text, where)
         except Refused as error:
             if not kept:
                 raise
-            loaded = parse_stored(text, where)
+            loaded = await off_loop(parse_stored, text, where)
             log.error("the dynamic configuration is taken from %s: %s", where, error)
         if json.loads(text) != self.document:
             for warning in loaded.warnings:
                 on_warning(warning)
-        self._keep(text)
         self.in_force = loaded.dcs
+        await self._keep(text)
         return loaded.dcs
 
     async def watch(self, on_change: Check) -> None:
@@ -175,12 +180,12 @@ class DynamicConfig:
                 if text == told:
                     continue
                 told = text
-                loaded = parse_stored(text, f"the DCS key {self._key}")
+                loaded = await off_loop(parse_stored, text, f"the DCS key {self._key}")
                 await on_change(loaded.dcs)
                 for warning in loaded.warnings:
                     log.warning("%s", warning)
-                self._keep(text)
                 self.in_force = loaded.dcs
+                await self._keep(text)
             except Unavailable as error:
                 log.debug("cannot read the dynamic configuration: %s", error)
             except Refused as error:
@@ -192,15 +197,19 @@ class DynamicConfig:
         """What the DCS holds. If that is nothing, first store `ours`, which comes from `where`."""
         found = (await self._dcs.read(self._key)).get(self._key)
         if found is None:
-            parse_stored(ours, where)
+            await off_loop(parse_stored, ours, where)
             await self._dcs.cas(self._key, 0, ours.encode())
             found = (await self._dcs.read(self._key)).get(self._key)
         if found is None:
             raise Unavailable("dcs", f"{self._key} could not be stored")
         return found.value.decode("utf-8", "replace")
 
-    def _keep(self, text: str) -> None:
+    async def _keep(self, text: str) -> None:
         self._text = text
+        async with self._keeping:
+            await asyncio.to_thread(self._write_copy, text)
+
+    def _write_copy(self, text: str) -> None:
         new = self._copy.with_suffix(".new")
         try:
             new.unlink(missing_ok=True)

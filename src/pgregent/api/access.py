@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from aiohttp import web
 
+from pgregent.api import origin
 from pgregent.config.rest import BasicAuth, RestSecurity
 
 SAFE = frozenset({"GET", "HEAD", "OPTIONS"})
@@ -38,6 +39,10 @@ class Access:
 
     async def refusal(self, request: web.Request) -> web.Response | None:
         """The answer that refuses the request; None if the request may be carried out."""
+        # Browsers let any page open a WebSocket, and send messages through it.
+        changes = request.method not in SAFE or "Upgrade" in request.headers
+        if changes and origin.is_foreign(request, self.rest.extra_headers):
+            return web.Response(status=403, text=origin.REFUSAL)
         if request.path in self.unproven() and not await self._is_known(request):
             return web.Response(status=403, text=_STRANGER)
         if request.method in SAFE:

@@ -1,27 +1,40 @@
 """Reads and checks a request's body, and gives up on one that does not come."""
 
 import asyncio
-import json
 from typing import Any, cast
 
 from aiohttp import web
 
 from pgregent.api.signed import HEADER, is_signed
-from pgregent.ports.keyring import Key
+from pgregent.config.bounded_json import TooLarge, parse_json
+from pgregent.config.worker import off_loop
+from pgregent.ports.keyring import Key, learn
 
 BODY_S = 2.0
 _KINDS = {int: "a whole number", str: "a text", dict: "an object", list: "a list"}
 
 
 async def read(request: web.Request) -> bytes:
-    """The whole body. Raises HTTPRequestTimeout (408) if it does not come in time, and 413 if it is
-    too long."""
+    """The whole body. Raises HTTPRequestTimeout (408) if it does not come in time, 413 if it is too
+    long, and 400 if it breaks off or cannot be decoded."""
     try:
         async with asyncio.timeout(BODY_S):
             return await request.read()
     except TimeoutError as error:
         why = f"the body has not come within {BODY_S:g} s"
         raise web.HTTPRequestTimeout(reason=why) from error
+    except (ConnectionError, web.RequestPayloadError) as error:
+        raise web.HTTPBadRequest(reason="the body is not what its headers announce") from error
+
+
+async def _parsed(data: bytes, expected: str) -> Any:
+    """The JSON in a body; None if it is none. Raises HTTPBadRequest (400) beyond the limits."""
+    try:
+        return await off_loop(parse_json, data)
+    except TooLarge as error:
+        raise web.HTTPBadRequest(reason=f"expected {expected} as the body, but {error}") from None
+    except ValueError:
+        return None
 
 
 async def read_object(request: web.Request, *, optional: bool = False) -> dict[str, Any]:
@@ -32,12 +45,9 @@ async def read_object(request: web.Request, *, optional: bool = False) -> dict[s
     data = await read(request)
     if optional and not data:
         return {}
-    try:
-        found: Any = json.loads(data)
-    except (ValueError, RecursionError):
-        found = None
+    what = "a JSON object" if optional else "a JSON object that is not empty"
+    found = await _parsed(data, what)
     if not isinstance(found, dict) or not (found or optional):
-        what = "a JSON object" if optional else "a JSON object that is not empty"
         raise web.HTTPBadRequest(reason=f"expected {what} as the body")
     return cast(dict[str, Any], found)
 
@@ -52,15 +62,19 @@ async def read_signed(request: web.Request, key: Key, **expected: type) -> dict[
     Raises HTTPUnauthorized (401) if the request is not signed with `key`, HTTPBadRequest (400) for
     another body, and the errors of `read`."""
     body = await read(request)
-    if not is_signed(key, request.path, body, request.headers.get(HEADER, "")):
+    signature = request.headers.get(HEADER, "")
+    if not is_signed(key, request.path, body, signature):
+        await learn(key)
+    if not is_signed(key, request.path, body, signature):
         raise web.HTTPUnauthorized(reason="the request is not signed with the cluster's key")
+    words = (f"{name} ({_KINDS[kind]})" for name, kind in expected.items())
+    what = f"JSON with {', '.join(words)}"
+    asked = await _parsed(body, what)
     try:
-        asked = cast(dict[str, Any], json.loads(body))
         found = {key: asked[key] for key in expected}
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except (KeyError, TypeError):
         found = dict[str, Any]()
     # Not isinstance: true and false would be whole numbers.
     if {key: type(value) for key, value in found.items()} != expected:
-        words = (f"{key} ({_KINDS[kind]})" for key, kind in expected.items())
-        raise web.HTTPBadRequest(reason=f"expected JSON with {', '.join(words)}")
+        raise web.HTTPBadRequest(reason=f"expected {what}")
     return found

@@ -11,6 +11,7 @@ from aiohttp import web
 from pgregent.api import health, metrics, patroni
 from pgregent.api.access import Access
 from pgregent.api.node import Node
+from pgregent.config.bounded_json import BYTES_MAX
 from pgregent.core.errors import Refused
 
 IDLE_S = 10.0
@@ -28,7 +29,7 @@ METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 def application(routes: Iterable[web.RouteDef], access: Access | None = None) -> web.Application:
     """The web application that answers on `routes`; who may change something is up to `access`."""
-    app = web.Application(middlewares=[_answer_in_time])
+    app = web.Application(middlewares=[_answer_in_time], client_max_size=BYTES_MAX)
     if access is not None:
 
         @web.middleware

@@ -5,10 +5,11 @@ from collections.abc import Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TypeVar, cast
+from typing import cast
 
-from pydantic import BaseModel, ValidationError
+from pydantic import ValidationError
 
+from pgregent.config.bounded_json import TooLarge, parse_json
 from pgregent.config.document import Document, Finding, dotted, parse_yaml
 from pgregent.config.dynamic import Dcs
 from pgregent.config.environment import WHOLE, overlay, whole_text
@@ -24,9 +25,9 @@ from pgregent.config.spellings import rename_etcd, respell, settle
 from pgregent.core.errors import Refused
 
 _DYNAMIC = "bootstrap.dcs"
-_DYNAMIC_CHARS_MAX = 1 << 20
-
-M = TypeVar("M", bound=BaseModel)
+FINDINGS_MAX = 30
+"""How many mistakes, and how many warnings, are worded for a dynamic configuration: the search for
+a key that was meant takes time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +76,7 @@ def read(path: Path | None, environ: Mapping[str, str]) -> Read:
         rename_etcd(document)
     config = _checked(document)
     rest = document if config is not None else _without_mistakes(document)
-    right = config if config is not None else _validated(rest, AgentConfig, "")
+    right = config if config is not None else _validated(rest)
     remarks = document.remarks if right is None else file_warnings(rest, right)
     return Read(where, document, config, right, (*warnings, *remarks))
 
@@ -128,11 +129,16 @@ def parse_dynamic(text: str, where: str, stored: object = None) -> LoadedDynamic
 
 
 def _dynamic(document: Document, where: str, ignored: list[Finding]) -> LoadedDynamic:
-    dcs = _validated(document, Dcs, _DYNAMIC)
-    if dcs is None:
-        raise Refused(all_of(where, document.mistakes))
-    warnings = tuple(w.worded(where) for w in (*ignored, *dynamic_warnings(document)))
-    return LoadedDynamic(dcs, warnings)
+    try:
+        dcs = Dcs.model_validate(document.value)
+    except ValidationError as error:
+        first = [worded(document, e, Dcs, _DYNAMIC) for e in error.errors()[:FINDINGS_MAX]]
+        raise Refused(all_of(where, first, error.error_count() - len(first))) from None
+    found = (*ignored, *dynamic_warnings(document))
+    warnings = [w.worded(where) for w in found[:FINDINGS_MAX]]
+    if more := len(found) - len(warnings):
+        warnings.append(f"{where}: {more} more warnings")
+    return LoadedDynamic(dcs, tuple(warnings))
 
 
 def parse_patronis(text: str, where: str) -> LoadedDynamic:
@@ -155,10 +161,11 @@ def parse_stored(text: str, where: str) -> LoadedDynamic:
 def _parse_json(text: str, where: str) -> Document:
     document = Document()
     try:
-        document.value = json.loads(text[: _DYNAMIC_CHARS_MAX + 1])
-    except (ValueError, RecursionError) as error:
-        reason = str(error) or "nested too deeply"
-        raise Refused(f"{where}: not valid JSON: {reason}") from None
+        document.value = parse_json(text)
+    except TooLarge as error:
+        raise Refused(f"{where}: {error}: make it smaller") from None
+    except ValueError as error:
+        raise Refused(f"{where}: not valid JSON: {error}") from None
     try:
         json.dumps(document.value, ensure_ascii=False).encode()
     except UnicodeEncodeError:
@@ -171,17 +178,18 @@ def _ignore_stored(document: Document, stored: Document) -> list[Finding]:
     found: list[Finding] = []
     for keys in list(unknown_keys(Dcs, document.value)):
         if stored.has(keys) and stored.at(keys) == document.at(keys):
-            text = f"{unknown_key(Dcs, _DYNAMIC, keys)}; ignored, a newer pgregent may have it"
-            found.append(document.finding(keys, text))
+            what = unknown_key(Dcs, _DYNAMIC, keys) if len(found) < FINDINGS_MAX else "unknown key"
+            found.append(document.finding(keys, f"{what}; ignored, a newer pgregent may have it"))
             del document.at(keys[:-1])[keys[-1]]
     return found
 
 
-def all_of(where: str, mistakes: Sequence[Finding]) -> str:
-    """The mistakes, one a line, below their number if there are several."""
+def all_of(where: str, mistakes: Sequence[Finding], more: int = 0) -> str:
+    """The mistakes, one a line, below their number if there are several. `more` are left out."""
     lines = [m.worded(where) for m in mistakes]
     if len(lines) > 1:
-        lines.insert(0, f"{len(lines)} mistakes in {where}")
+        shown = f", the first {len(lines)} of them" if more else ""
+        lines.insert(0, f"{len(lines) + more} mistakes in {where}{shown}")
     return "\n".join(lines)
 
 
@@ -192,7 +200,7 @@ def _checked(document: Document) -> AgentConfig | None:
     if isinstance(document.value, dict):
         respell(document)
         take_out(document)
-        config = _validated(document, AgentConfig, "")
+        config = _validated(document)
         _expect_one_dcs(document)
     document.mistakes.sort(key=lambda m: (m.file, m.line))
     return None if document.mistakes else config
@@ -208,11 +216,11 @@ def _judge_doubles(document: Document) -> None:
             document.remarks.append(replace(double, text=text))
 
 
-def _validated(document: Document, model: type[M], section: str) -> M | None:
+def _validated(document: Document) -> AgentConfig | None:
     try:
-        return model.model_validate(document.value)
+        return AgentConfig.model_validate(document.value)
     except ValidationError as error:
-        document.mistakes += [worded(document, e, model, section) for e in error.errors()]
+        document.mistakes += [worded(document, e, AgentConfig, "") for e in error.errors()]
         return None
 
 

@@ -3,9 +3,14 @@
 from collections.abc import Iterable
 from difflib import get_close_matches
 
+_CHARS_MAX = 100
+"""Comparing takes longer than in proportion to the length, and no known name is this long."""
+
 
 def nearest(name: str, known: Iterable[str], alike: float = 0.6) -> str | None:
     """The known name that was probably meant, or None; `alike`: 0 (anything) to 1 (the same)."""
+    if len(name) > _CHARS_MAX:
+        return None
     by_lower = {k.lower(): k for k in known}
     matches = get_close_matches(name.lower(), by_lower, n=1, cutoff=alike)
     return by_lower[matches[0]] if matches else None

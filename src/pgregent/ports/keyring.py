@@ -4,6 +4,7 @@ The key is derived from the replication password, and a new password reaches one
 other.
 """
 
+import asyncio
 import time
 from collections.abc import Callable
 
@@ -24,6 +25,7 @@ class Keyring:
         self._until: dict[bytes, float] = {}
         self._of_file = of_file
         self._learned_at = float("-inf")
+        self._learning = asyncio.Lock()
 
     def renew(self, key: bytes) -> None:
         """Sign with `key` from now on."""
@@ -37,17 +39,15 @@ class Keyring:
         earlier = (key for key, until in self._until.items() if until > at)
         return tuple(dict.fromkeys((self._newest, *earlier)))
 
-    def learn(self) -> tuple[bytes, ...]:
-        """Read the key of the member's file, and accept it from now on. Returns it if it is new."""
-        at = time.monotonic()
-        if at - self._learned_at < LEARN_EVERY:
-            return ()
-        self._learned_at = at
-        found = self._of_file()
-        if found is None or found in self.accepted():
-            return ()
-        self._until[found] = at + EARLIER_S
-        return (found,)
+    async def learn(self) -> None:
+        """Read the key of the member's file, in a thread, and accept it from now on."""
+        async with self._learning:
+            if time.monotonic() - self._learned_at < LEARN_EVERY:
+                return
+            found = await asyncio.to_thread(self._of_file)
+            self._learned_at = time.monotonic()
+            if found is not None and found not in self.accepted():
+                self._until[found] = self._learned_at + EARLIER_S
 
 
 Key = bytes | Keyring
@@ -60,18 +60,20 @@ def accepted(key: Key) -> tuple[bytes, ...]:
 
 
 def holder(key: Key, holds: Callable[[bytes], bool]) -> bytes | None:
-    """The accepted key for which `holds` is true. If none is, the member's file is read for a new
-    key."""
-    found = next(filter(holds, accepted(key)), None)
-    if found is None and isinstance(key, Keyring):
-        found = next(filter(holds, key.learn()), None)
-    return found
+    """The accepted key for which `holds` is true."""
+    return next(filter(holds, accepted(key)), None)
 
 
-def to_try(key: Key, attempt: int) -> bytes:
+async def learn(key: Key) -> None:
+    """Look for a new key in the member's file: somebody uses none of the accepted ones."""
+    if isinstance(key, Keyring):
+        await key.learn()
+
+
+async def to_try(key: Key, attempt: int) -> bytes:
     """The key to sign with for a peer that has refused `attempt` times: each accepted key in turn.
     Once the peer has refused them all, the member's file is read for a new one."""
-    if isinstance(key, Keyring) and attempt >= len(key.accepted()):
-        key.learn()
+    if attempt >= len(accepted(key)):
+        await learn(key)
     keys = accepted(key)
     return keys[attempt % len(keys)]

@@ -11,6 +11,7 @@ import socket
 import ssl
 import time
 from collections.abc import Generator, Mapping
+from functools import partial
 
 import aiohttp
 from aiohttp import web
@@ -22,7 +23,7 @@ from pgregent.adapters.peers import auth
 from pgregent.adapters.peers.auth import Role
 from pgregent.adapters.peers.websocket import GOODBYE_S, MAX_FRAME_BYTES, Ended, Wire
 from pgregent.core.errors import Bug, Refused
-from pgregent.ports.keyring import Key, accepted, holder, to_try
+from pgregent.ports.keyring import Key, accepted, holder, learn, to_try
 from pgregent.ports.peers import Evidence, OnEvent, PeerClosed, PeerConnected, PeerMessage
 
 PATH = "/pgregent/channel"
@@ -209,7 +210,7 @@ class PeerChannel:
         claim = auth.Hello(self._me, name, self._role)
         challenge = await wire.receive(HANDSHAKE_S)
         attempt = self._attempts.get(name, 0)
-        key, self._attempts[name] = to_try(self._key, attempt), attempt + 1
+        key, self._attempts[name] = await to_try(self._key, attempt), attempt + 1
         hello = auth.make_hello(key, claim, challenge)
         await wire.send(hello)
         auth.check_welcome(key, challenge, hello, await wire.receive(HANDSHAKE_S))
@@ -264,8 +265,10 @@ class PeerChannel:
         challenge = auth.make_challenge()
         await wire.send(challenge)
         frame = await wire.receive(HANDSHAKE_S)
-        theirs = holder(self._key, lambda one: auth.is_hello_of(one, challenge, frame))
-        key = theirs or accepted(self._key)[0]
+        holds = partial(auth.is_hello_of, challenge=challenge, frame=frame)
+        if holder(self._key, holds) is None:
+            await learn(self._key)
+        key = holder(self._key, holds) or accepted(self._key)[0]
         hello = auth.check_hello(key, challenge, frame)
         self._check_claim(hello)
         await wire.send(auth.make_welcome(key, challenge, frame))

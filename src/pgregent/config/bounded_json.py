@@ -1,0 +1,57 @@
+"""Reads JSON that others sent or stored, within limits that bound all later work on it."""
+
+import json
+from typing import Any, cast
+
+BYTES_MAX = 1 << 20
+DEPTH_MAX = 30
+VALUES_MAX = 20_000
+TEXT_CHARS_MAX = 8192
+
+_TOO_DEEP = f"it is nested more than {DEPTH_MAX} levels deep"
+
+
+class TooLarge(ValueError):
+    """The JSON exceeds a limit, which the message names."""
+
+
+def parse_json(text: str | bytes) -> Any:
+    """The value that `text` stands for. Raises TooLarge, and ValueError for what is no JSON."""
+    if len(text) > BYTES_MAX:
+        raise TooLarge(f"it is longer than {BYTES_MAX >> 20} MB")
+    try:
+        value: Any = json.loads(text)
+    except RecursionError:
+        # Where that happens depends on Python's version.
+        raise TooLarge(_TOO_DEEP) from None
+    level: list[object] = [value]
+    values = 0
+    for _ in range(DEPTH_MAX + 1):
+        values += len(level)
+        if values > VALUES_MAX:
+            raise TooLarge(f"it has more than {VALUES_MAX} values")
+        level = [inner for one in level for inner in _inside(one)]
+    if level:
+        raise TooLarge(_TOO_DEEP)
+    return value
+
+
+def _inside(value: object) -> list[object]:
+    """The values in a list or an object. Raises TooLarge for a long text or key."""
+    match value:
+        case str():
+            _check_length(len(value))
+        case list():
+            return cast(list[object], value)
+        case dict():
+            found = cast(dict[str, object], value)
+            _check_length(max(map(len, found), default=0))
+            return list(found.values())
+        case _:
+            pass
+    return []
+
+
+def _check_length(chars: int) -> None:
+    if chars > TEXT_CHARS_MAX:
+        raise TooLarge(f"it has a text of more than {TEXT_CHARS_MAX} characters")
