@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from pgregent.adapters import names
 from pgregent.config.etcd import Etcd3
 from pgregent.config.schema import AgentConfig
 from pgregent.config.zookeeper import Zookeeper
@@ -10,15 +11,18 @@ from pgregent.core.errors import Refused
 from pgregent.ports.dcs import Dcs
 
 
-async def open_dcs(config: AgentConfig, client: str) -> Dcs:
-    """Open the DCS; `client` is a name that no other process uses.
+async def open_dcs(config: AgentConfig, client: str, *, hurry: bool = False) -> Dcs:
+    """Open the DCS; `client` is a name that no other process uses. With `hurry`, a slow name
+    service is not waited for: the lease of a running PostgreSQL could end meanwhile.
 
     ZooKeeper and etcd may be unreachable: calls then raise Unavailable until they answer. Raises
     Refused, and Unavailable for a locked file of `local`.
     """
     if config.zookeeper is not None:
+        await names.learn(() if hurry else (server.host for server in config.zookeeper.hosts))
         return await _open_zookeeper(config.zookeeper, client)
     if config.etcd3 is not None:
+        await names.learn(() if hurry else (member.host for member in config.etcd3.members))
         return await _open_etcd(config.etcd3, client)
     if config.local is None:
         raise Refused("the configuration names no DCS; expected `zookeeper`, `etcd3` or `local`")

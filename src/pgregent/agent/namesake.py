@@ -5,12 +5,13 @@ from typing import Any, cast
 
 import aiohttp
 
+from pgregent.adapters import http, names
 from pgregent.adapters.postgres.layout import plain_slot
 from pgregent.agent.connect import keys
 from pgregent.agent.patroni_word import Entries
 from pgregent.config.schema import AgentConfig
 from pgregent.core.adoption import PatronisWord, overtaken
-from pgregent.core.codec import Keys, decode
+from pgregent.core.codec import Keys, api_address, decode
 from pgregent.core.errors import Refused
 from pgregent.core.seen import is_anothers
 from pgregent.core.types import Durable, Record, Register
@@ -19,12 +20,19 @@ ANSWERS_WITHIN_S = 2.0
 
 
 async def refuse_namesake(
-    name: str, scope: str, place: Keys, entries: Entries, tls: ssl.SSLContext | None
+    name: str,
+    scope: str,
+    place: Keys,
+    entries: Entries,
+    tls: ssl.SSLContext | None,
+    *,
+    hurry: bool = False,
 ) -> None:
     """Raise Refused if an agent answers at the address in this member's key in the DCS.
 
     This agent does not listen yet, so another one answers there: somebody has copied a file or a
     host. If none answers, this is the same member again, or it replaces one whose host is dead.
+    With `hurry`, a slow name service is not waited for.
     """
     entry = entries.get(place.member(name))
     if entry is None:
@@ -33,6 +41,8 @@ async def refuse_namesake(
         url = decode(Record, entry.value, place.member(name)).api_url
     except Refused:
         return
+    if not hurry and (address := api_address(url)) is not None:
+        await names.learn([address[0]])
     if url and await _who_answers(url, tls) == (scope, name):
         raise Refused(
             f"there is already a node named {name!r} running, at {url}: give this one another "
@@ -42,11 +52,10 @@ async def refuse_namesake(
 
 async def _who_answers(url: str, tls: ssl.SSLContext | None) -> tuple[str, str] | None:
     """The scope and the name of the member whose agent answers at `url`; None if none does."""
-    limit = aiohttp.ClientTimeout(total=ANSWERS_WITHIN_S)
     try:
         async with (
-            aiohttp.ClientSession(timeout=limit) as session,
-            session.get(url, ssl=True if tls is None else tls, allow_redirects=False) as answer,
+            http.session(tls, ANSWERS_WITHIN_S) as session,
+            session.get(url, allow_redirects=False) as answer,
         ):
             told = cast(dict[str, Any], await answer.json())["patroni"]
             return str(told["scope"]), str(told["name"])

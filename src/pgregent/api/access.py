@@ -4,18 +4,16 @@ import asyncio
 import base64
 import hmac
 import ipaddress
-import socket
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from aiohttp import web
 
+from pgregent.adapters import names
 from pgregent.api import origin
 from pgregent.config.rest import BasicAuth, RestSecurity
 
 SAFE = frozenset({"GET", "HEAD", "OPTIONS"})
-RESOLVE_S = 1.0
-"""Seconds that the name service has to resolve a name in the allowlist."""
 _LOOPBACK = ("127.0.0.0/8", "::1")
 _REALM = {"WWW-Authenticate": 'Basic realm="Patroni"'}
 _STRANGER = (
@@ -97,17 +95,25 @@ async def _is_among(remote: str | None, hosts: Iterable[str]) -> bool:
     address = _address(remote)
     if address is None:
         return False
-    names: list[str] = []
+    named: set[str] = set()
     for host in hosts:
         try:
             network = ipaddress.ip_network(host, strict=False)
         except ValueError:
-            names.append(host)
+            named.add(host)
             continue
         if address.version == network.version and address in network:
             return True
-    found = await asyncio.gather(*(_resolved(name) for name in dict.fromkeys(names)))
-    return any(address == other for addresses in found for other in addresses)
+    # A name that is slow to resolve does not delay those who come from another one.
+    asked = [asyncio.create_task(_has_address(name, address)) for name in named]
+    try:
+        for answer in asyncio.as_completed(asked):
+            if await answer:
+                return True
+    finally:
+        for task in asked:
+            task.cancel()
+    return False
 
 
 def _address(text: str | None) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
@@ -119,14 +125,8 @@ def _address(text: str | None) -> ipaddress.IPv4Address | ipaddress.IPv6Address 
     return mapped or address
 
 
-async def _resolved(
-    name: str,
-) -> list[ipaddress.IPv4Address | ipaddress.IPv6Address]:
+async def _has_address(name: str, address: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
     try:
-        async with asyncio.timeout(RESOLVE_S):
-            loop = asyncio.get_running_loop()
-            found = await loop.getaddrinfo(name, None, type=socket.SOCK_STREAM)
-    except (OSError, TimeoutError, UnicodeError):
-        return []
-    addresses = (_address(str(entry[4][0])) for entry in found)
-    return [address for address in addresses if address is not None]
+        return address in map(_address, await names.addresses(name, strict=True))
+    except OSError:
+        return False

@@ -1,4 +1,7 @@
-"""Asks all agents at once how they are or what they did last, and takes at most a second."""
+"""Asks all agents at once how they are or what they did last.
+
+That takes at most a second, once the first look-up of their hosts' names has ended.
+"""
 
 import asyncio
 import json
@@ -6,6 +9,8 @@ import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, cast
+
+from pgregent.adapters import names
 
 TIMEOUT_S = 1.0
 EVENTS_PATH = "/pgregent/events"
@@ -71,6 +76,7 @@ async def _document(
     host: str, port: int, path: str, tls: ssl.SSLContext | None
 ) -> Mapping[str, Any]:
     """The JSON object that an agent answers; an empty one if there is no such answer."""
+    await names.learn([host])
     try:
         async with asyncio.timeout(TIMEOUT_S):
             code, body = await request(host, port, "GET", path, tls=tls)
@@ -119,7 +125,7 @@ async def request(
 
     `headers`: lines that end in CR LF. Raises OSError, ValueError, IncompleteReadError.
     """
-    reader, writer = await asyncio.open_connection(host, port, ssl=tls)
+    reader, writer = await names.open_connection(host, port, tls)
     try:
         head = f"{verb} {path} HTTP/1.0\r\nHost: {host}:{port}\r\n{headers}"
         writer.write(f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body)

@@ -9,6 +9,7 @@ from typing import Any, cast
 import aiohttp
 from yarl import URL
 
+from pgregent.adapters import http, names
 from pgregent.api.signed import HEADER, SWITCHOVER, sign
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Switchover
@@ -46,14 +47,11 @@ class Forward:
             raise Unavailable("peer", f"{url} answers {status}: {document}")
 
     async def _post(self, url: URL, body: bytes, headers: Mapping[str, str]) -> tuple[int, Any]:
-        limit = aiohttp.ClientTimeout(total=TIMEOUT_S)
-        tls = True if self.tls is None else self.tls
+        await names.learn([url.raw_host or ""])
         try:
             async with (
-                aiohttp.ClientSession(timeout=limit) as session,
-                session.post(
-                    url, data=body, headers=headers, ssl=tls, allow_redirects=False
-                ) as answer,
+                http.session(self.tls, TIMEOUT_S) as session,
+                session.post(url, data=body, headers=headers, allow_redirects=False) as answer,
             ):
                 return answer.status, await answer.json()
         except (aiohttp.ClientError, OSError, ValueError) as error:

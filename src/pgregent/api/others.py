@@ -7,6 +7,7 @@ from typing import cast
 import aiohttp
 from yarl import URL
 
+from pgregent.adapters import http
 from pgregent.api.node import Node, is_silent
 
 TIMEOUT_S = 1.0
@@ -23,19 +24,15 @@ async def ask_others(
     heard = [r for r in peers if r is not None and r.api_url and not is_silent(state, r)]
     if not heard:
         return {}
-    limit = aiohttp.ClientTimeout(total=TIMEOUT_S)
-    async with aiohttp.ClientSession(timeout=limit) as session:
-        answers = await asyncio.gather(*(_ask(session, r.api_url, path, tls) for r in heard))
+    async with http.session(tls, TIMEOUT_S) as session:
+        answers = await asyncio.gather(*(_ask(session, r.api_url, path) for r in heard))
     return {r.incarnation.name: answer for r, answer in zip(heard, answers, strict=True)}
 
 
-async def _ask(
-    session: aiohttp.ClientSession, api_url: str, path: str, tls: ssl.SSLContext | None
-) -> dict[str, object]:
-    context = True if tls is None else tls
+async def _ask(session: aiohttp.ClientSession, api_url: str, path: str) -> dict[str, object]:
     try:
         url = URL(api_url).with_path(path) if path else URL(api_url)
-        async with session.get(url, ssl=context, allow_redirects=False) as answer:
+        async with session.get(url, allow_redirects=False) as answer:
             found = cast(object, await answer.json())
     except (aiohttp.ClientError, OSError, ValueError):
         return {}

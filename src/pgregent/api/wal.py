@@ -9,6 +9,7 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
+from pgregent.adapters import http, names
 from pgregent.api.body import read_signed
 from pgregent.api.configuration import error
 from pgregent.api.signed import HEADER, WAL, is_signed, sign
@@ -65,15 +66,12 @@ class FetchWal:
         raise Unavailable("peer", f"no WAL from {url}: {reason}")
 
     async def _post(self, url: URL, body: bytes, signature: str) -> tuple[int, int, str, bytes]:
-        limit = aiohttp.ClientTimeout(total=TIMEOUT_S)
-        tls = True if self.tls is None else self.tls
+        await names.learn([url.raw_host or ""])
         headers = {HEADER: signature}
         try:
             async with (
-                aiohttp.ClientSession(timeout=limit) as session,
-                session.post(
-                    url, data=body, headers=headers, ssl=tls, allow_redirects=False
-                ) as answer,
+                http.session(self.tls, TIMEOUT_S) as session,
+                session.post(url, data=body, headers=headers, allow_redirects=False) as answer,
             ):
                 timeline = int(answer.headers.get(TIMELINE, "0"))
                 return answer.status, timeline, answer.headers.get(HEADER, ""), await answer.read()

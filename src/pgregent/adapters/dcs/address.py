@@ -18,3 +18,8 @@ def address(key: str, found: str, port: int, example: str) -> str:
     if not host or not parts or parts.path or parts.username or any(c in found for c in " ,?#"):
         raise Refused(f"{key}: found {found!r}, expected host:port, such as {example}:{port}")
     return f"[{host}]:{given}" if ":" in host else f"{host}:{given}"
+
+
+def host_of(server: str) -> str:
+    """Return the host in a result of `address`, or in a URL that was made of one."""
+    return urlsplit(server if "//" in server else f"//{server}").hostname or ""

@@ -14,7 +14,9 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import count
 
+from pgregent.adapters import names
 from pgregent.adapters.dcs import etcd_options
+from pgregent.adapters.dcs.address import host_of
 from pgregent.adapters.dcs.etcd_call import Call
 from pgregent.adapters.dcs.etcd_keys import EtcdKeys
 from pgregent.adapters.dcs.etcd_link import (
@@ -166,6 +168,7 @@ class EtcdDcs:
 
     async def _keep_connected(self) -> None:
         said: set[str] = set()
+        names.prefetch(map(host_of, self._urls))
         for attempt in count():
             link = self._link_to(self._urls[attempt % len(self._urls)])
             try:

@@ -15,6 +15,8 @@ from typing import Any, cast
 
 import aiohttp
 
+from pgregent.adapters import http, names
+from pgregent.adapters.dcs.address import host_of
 from pgregent.adapters.dcs.etcd_options import Login
 from pgregent.core.errors import Unavailable
 
@@ -71,9 +73,7 @@ class Link:
         self._authenticating = asyncio.Lock()
         self._closing: asyncio.Task[None] | None = None
         self._session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(
-                limit=0, keepalive_timeout=KEEPALIVE_S, ssl=True if tls is None else tls
-            ),
+            connector=http.connector(tls, keepalive_timeout=KEEPALIVE_S),
             cookie_jar=aiohttp.DummyCookieJar(),
         )
 
@@ -85,8 +85,13 @@ class Link:
     async def connect(self) -> None:
         """Authenticate, and see that the member is part of a majority.
 
-        Raises Unavailable, within CONNECT_TIMEOUT_S (2 s).
+        Raises Unavailable, within CONNECT_TIMEOUT_S (2 s) once the member's address is known.
         """
+        try:
+            # Other members may be reached meanwhile, and the look-up goes on.
+            await names.addresses(host_of(self.url), first_s=QUIET_S)
+        except OSError as error:
+            self.end(error.strerror or str(error))
         deadline = time.monotonic() + CONNECT_TIMEOUT_S
         try:
             if self._login is not None:
@@ -151,14 +156,24 @@ class Link:
 
     # --- one request ---------------------------------------------------------------------------
 
-    def _request(self, path: str, body: bytes, timeout: aiohttp.ClientTimeout) -> Any:
-        return self._session.post(
-            f"{self.url}/v3/{path}",
-            data=body,
-            headers={"Authorization": self._token} if self._token else {},
-            allow_redirects=False,
-            timeout=timeout,
-        )
+    @asynccontextmanager
+    async def _request(
+        self, path: str, body: bytes, timeout: aiohttp.ClientTimeout
+    ) -> AsyncGenerator[aiohttp.ClientResponse]:
+        try:
+            async with self._session.post(
+                f"{self.url}/v3/{path}",
+                data=body,
+                headers={"Authorization": self._token} if self._token else {},
+                allow_redirects=False,
+                timeout=timeout,
+            ) as response:
+                yield response
+        except asyncio.CancelledError:
+            # `end` closes the session under other requests, and aiohttp cancels what they wait for.
+            if (task := asyncio.current_task()) is None or task.cancelling():
+                raise
+            raise aiohttp.ClientConnectionError("the connection was closed") from None
 
     async def _post(self, path: str, message: Message, deadline: float) -> Message:
         if self.ended.is_set():

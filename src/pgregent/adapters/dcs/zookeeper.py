@@ -24,7 +24,9 @@ from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
     NoNodeError,
 )
 
+from pgregent.adapters import names
 from pgregent.adapters.dcs import zookeeper_options
+from pgregent.adapters.dcs.address import host_of
 from pgregent.adapters.dcs.zookeeper_call import (
     CALL_TIMEOUT_S,
     REFUSED,
@@ -183,6 +185,7 @@ class ZookeeperDcs:
 
     async def _keep_connected(self) -> None:
         said: set[str] = set()
+        names.prefetch(map(host_of, self._servers))
         for attempt in count():
             server = self._servers[attempt % len(self._servers)]
             link = self._link_to(server)

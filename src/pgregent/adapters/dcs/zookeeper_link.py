@@ -28,6 +28,7 @@ from kazoo.handlers.utils import (  # pyright: ignore[reportMissingTypeStubs]
 from kazoo.protocol.states import KazooState  # pyright: ignore[reportMissingTypeStubs]
 from kazoo.retry import KazooRetry  # pyright: ignore[reportMissingTypeStubs]
 
+from pgregent.adapters import names
 from pgregent.adapters.dcs.zookeeper_sasl import Login, NotAuthenticated, authenticate
 from pgregent.core.errors import Unavailable
 
@@ -79,9 +80,11 @@ class Link:
         )
 
     async def connect(self) -> None:
-        """Connect and log in. Raises Unavailable, within CONNECT_TIMEOUT_S (2 s)."""
+        """Connect and log in. Raises Unavailable, within CONNECT_TIMEOUT_S (2 s) once the server's
+        address is known."""
         self._client.add_listener(self._on_state)
         try:
+            await self._look_up()
             self._client.start_async()
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 await self._up_or_ended.wait()
@@ -94,7 +97,7 @@ class Link:
         except NotAuthenticated as error:
             self._cut(str(error))
         except (OSError, RuntimeError) as error:
-            # The process has no file descriptors or threads left.
+            # The name has no address, or the process no file descriptors or threads left.
             self.end(str(error))
         else:
             # Newer servers answer `exists` only to those who may read "/". Nothing else here needs
@@ -103,6 +106,15 @@ class Link:
                 self.end(type(answer).__name__)
         if self.ended.is_set():
             raise Unavailable("dcs", self.why)
+
+    async def _look_up(self) -> None:
+        """Give kazoo addresses: it would ask the name service for each connection, and wait."""
+        found: list[tuple[str, int]] = []
+        for host, port in self._client.hosts:
+            # Other servers may be reached meanwhile, and the look-up goes on.
+            found += [(one, port) for one in await names.addresses(host, first_s=QUIET_S)]
+            self._handler.hostname = host
+        self._client.hosts = found
 
     @property
     def why(self) -> str:
@@ -194,7 +206,7 @@ class _Why(logging.Handler):
 
     def emit(self, record: logging.LogRecord) -> None:
         text = record.getMessage()
-        if text.startswith(("Connection", "Cannot resolve", "AUTH_FAILED", "Unhandled")):
+        if text.startswith(("Connection", "AUTH_FAILED", "Unhandled")):
             self.text = text.removeprefix("Connection dropped: ")
 
 
@@ -206,6 +218,8 @@ class _Handler(SequentialThreadingHandler):
 
     def __init__(self, tls: ssl.SSLContext | None, ended: Callable[[], None]) -> None:
         super().__init__()
+        self.hostname = ""
+        """The name that the server's certificate has to have."""
         self._tls = tls
         self._ended = ended
         self._over = threading.Event()
@@ -243,16 +257,14 @@ class _Handler(SequentialThreadingHandler):
         sender.setblocking(False)
         return receiver, sender
 
-    def create_connection(
-        self, address: tuple[str, int], hostname: str | None = None, **_: object
-    ) -> socket.socket:
+    def create_connection(self, address: tuple[str, int], **_: object) -> socket.socket:
         if self._over.is_set():
             raise OSError("the connection is over")
         connection = socket.create_connection(address, QUIET_S)
         try:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if self._tls is not None:
-                connection = self._tls.wrap_socket(connection, server_hostname=hostname)
+                connection = self._tls.wrap_socket(connection, server_hostname=self.hostname)
         except BaseException:
             connection.close()
             raise

@@ -11,10 +11,11 @@ from collections import Counter
 from collections.abc import Coroutine
 from dataclasses import dataclass
 
+from pgregent.adapters import names
 from pgregent.adapters.entry.hold import Client, HeldInVain, Holder, read_packet
 from pgregent.adapters.entry.protocol import Kind, Packet
 from pgregent.adapters.entry.route_table import Port, RouteTable
-from pgregent.adapters.entry.sockets import listen, raise_descriptor_limit, tune
+from pgregent.adapters.entry.sockets import dial, listen, raise_descriptor_limit, tune
 from pgregent.adapters.entry.splice import Splice
 from pgregent.core.routes import Address, Routes
 
@@ -146,7 +147,7 @@ class Gate:
                 client.splice.abort()
         self._holder.routes_changed()
         primary = () if routes.primary is None else (routes.primary,)
-        self._holder.dialer.prefetch((*primary, *routes.standbys))
+        names.prefetch(host for host, _ in (*primary, *routes.standbys))
 
     def _spawn(self, work: Coroutine[None, None, None]) -> None:
         task = asyncio.get_running_loop().create_task(work)
@@ -252,7 +253,7 @@ class Gate:
     async def _cancel_at(self, server: Address, request: bytes) -> None:
         loop = asyncio.get_running_loop()
         with contextlib.suppress(OSError):
-            sock = await self._holder.dialer.connect(server)
+            sock = await dial(server, self._holder.connect_timeout)
             with contextlib.closing(sock):
                 async with asyncio.timeout(self._connect_timeout):
                     await loop.sock_sendall(sock, request)

@@ -7,7 +7,7 @@ import socket
 from pgregent.adapters.entry import protocol
 from pgregent.adapters.entry.protocol import Kind, Packet
 from pgregent.adapters.entry.route_table import Port, RouteTable
-from pgregent.adapters.entry.sockets import Dialer
+from pgregent.adapters.entry.sockets import dial
 from pgregent.adapters.entry.splice import Splice
 from pgregent.core.routes import Address
 
@@ -79,7 +79,7 @@ class Holder:
 
     def __init__(self, table: RouteTable, hold_timeout: float, connect_timeout: float) -> None:
         self.held: set[Client] = set()
-        self.dialer = Dialer(connect_timeout)
+        self.connect_timeout = connect_timeout
         self._table = table
         self._hold_timeout = hold_timeout
         self._connect_timeout = connect_timeout
@@ -185,7 +185,7 @@ class Holder:
         loop = asyncio.get_running_loop()
         try:
             if client.server is None:
-                client.server = await self.dialer.connect(target)
+                client.server = await dial(target, self.connect_timeout)
             await loop.sock_sendall(client.server, packet.data)
             answer = await loop.sock_recv(client.server, _REPLY_BYTES)
             if not answer and packet.kind is not Kind.OPAQUE:

@@ -5,15 +5,15 @@ import errno
 import resource
 import socket
 import sys
-from collections.abc import Iterable
+from contextlib import suppress
 
+from pgregent.adapters import names
 from pgregent.core.errors import Refused
 from pgregent.core.routes import Address
 
 _KEEPALIVE_IDLE_SECONDS = 10
 _KEEPALIVE_INTERVAL_SECONDS = 5
 _KEEPALIVE_COUNT = 3
-_LOOKUP_AGAIN_SECONDS = 1.0
 _BACKLOG = 1024
 _TCP_INFO_BYTES = 60
 
@@ -67,88 +67,27 @@ async def listen(address: Address) -> socket.socket:
     return listener
 
 
-class Dialer:
-    """Opens connections to servers. Names are looked up in the background, and the last answer is
-    used meanwhile, so that a slow DNS delays only the first connection."""
-
-    def __init__(self, connect_timeout: float) -> None:
-        self._connect_timeout = connect_timeout
-        self._known: dict[Address, list[tuple[int, Address]]] = {}
-        self._looked_up: dict[Address, float] = {}
-        self._lookups: dict[Address, asyncio.Task[None]] = {}
-
-    def prefetch(self, addresses: Iterable[Address]) -> None:
-        """Look up the names in `addresses` that are not known yet; forget names not in it."""
-        wanted = set(addresses)
-        self._known = {a: found for a, found in self._known.items() if a in wanted}
-        self._looked_up = {a: when for a, when in self._looked_up.items() if a in wanted}
-        for address in wanted - self._known.keys():
-            if _literal(address) is None:
-                self._lookup(address)
-
-    async def connect(self, address: Address) -> socket.socket:
-        """A connected, tuned, non-blocking socket. Raises OSError."""
-        failure = OSError(f"no address found for {address[0]}")
-        for family, sockaddr in await self._resolve(address):
-            try:
-                return await self._open(family, sockaddr)
-            except OSError as error:
-                failure = error
-        if _literal(address) is None:
-            self._lookup(address)
-        raise failure
-
-    async def _open(self, family: int, sockaddr: Address) -> socket.socket:
-        sock = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
-        try:
-            tune(sock)
-            async with asyncio.timeout(self._connect_timeout):
-                await asyncio.get_running_loop().sock_connect(sock, sockaddr)
-        except TimeoutError:
-            sock.close()
-            raise OSError(
-                errno.ETIMEDOUT, f"no connection within {self._connect_timeout:g} s"
-            ) from None
-        except BaseException:
-            sock.close()
-            raise
-        return sock
-
-    async def _resolve(self, address: Address) -> list[tuple[int, Address]]:
-        literal = _literal(address)
-        if literal is not None:
-            return [(literal, address)]
-        if address not in self._known:
-            await asyncio.shield(self._lookup(address))
-        return self._known.get(address, [])
-
-    def _lookup(self, address: Address) -> "asyncio.Future[None]":
-        loop = asyncio.get_running_loop()
-        task = self._lookups.get(address)
-        if task is None:
-            wait = self._looked_up.get(address, -_LOOKUP_AGAIN_SECONDS) + _LOOKUP_AGAIN_SECONDS
-            task = loop.create_task(self._look_up(address, max(0.0, wait - loop.time())))
-            self._lookups[address] = task
-        return task
-
-    async def _look_up(self, address: Address, wait_seconds: float) -> None:
-        loop = asyncio.get_running_loop()
-        try:
-            await asyncio.sleep(wait_seconds)
-            self._looked_up[address] = loop.time()
-            infos = await loop.getaddrinfo(*address, type=socket.SOCK_STREAM)
-            self._known[address] = [(i[0], (str(i[4][0]), address[1])) for i in infos]
-        except (OSError, UnicodeError):
-            pass  # an earlier answer stays; without one `connect` says that none was found
-        finally:
-            del self._lookups[address]
+async def dial(address: Address, timeout: float) -> socket.socket:
+    """A connected, tuned, non-blocking socket; each of the host's addresses gets `timeout` seconds.
+    Raises OSError."""
+    host, port = address
+    *others, last = await names.addresses(host)
+    for one in others:
+        with suppress(OSError):
+            return await _open((one, port), timeout)
+    return await _open((last, port), timeout)
 
 
-def _literal(address: Address) -> int | None:
-    for family in (socket.AF_INET, socket.AF_INET6):
-        try:
-            socket.inet_pton(family, address[0])
-        except OSError:
-            continue
-        return family
-    return None
+async def _open(address: Address, timeout: float) -> socket.socket:
+    sock = socket.socket(names.family(address[0]), socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+    try:
+        tune(sock)
+        async with asyncio.timeout(timeout):
+            await asyncio.get_running_loop().sock_connect(sock, address)
+    except TimeoutError:
+        sock.close()
+        raise OSError(errno.ETIMEDOUT, f"no connection within {timeout:g} s") from None
+    except BaseException:
+        sock.close()
+        raise
+    return sock

@@ -7,7 +7,6 @@ all, says nothing, and does not count as a peer.
 import asyncio
 import contextlib
 import random
-import socket
 import ssl
 import time
 from collections.abc import Generator, Mapping
@@ -15,10 +14,9 @@ from functools import partial
 
 import aiohttp
 from aiohttp import web
-from aiohttp.abc import ResolveResult
-from aiohttp.resolver import ThreadedResolver
 from yarl import URL
 
+from pgregent.adapters import http, names
 from pgregent.adapters.peers import auth
 from pgregent.adapters.peers.auth import Role
 from pgregent.adapters.peers.websocket import GOODBYE_S, MAX_FRAME_BYTES, Ended, Wire
@@ -34,7 +32,6 @@ CONNECT_S = 1.0
 HANDSHAKE_S = 2.0
 RETRY_S = (0.1, 0.2)
 STALLED_S = 10.0
-DNS_CACHE_S = 2
 UNSENT_POLL_S = 0.02
 # A subscriber sends nothing, so its kernel never learns that the agent's host lost power.
 PEER_SILENCE_S = 10.0
@@ -119,13 +116,7 @@ class PeerChannel:
 
     async def start(self) -> None:
         """See ports.peers.Peers."""
-        connector = aiohttp.TCPConnector(
-            resolver=_RememberingResolver(),
-            ttl_dns_cache=DNS_CACHE_S,
-            limit=0,
-            force_close=True,
-            ssl=True if self._tls is None else self._tls,
-        )
+        connector = http.connector(self._tls, force_close=True)
         trace = aiohttp.TraceConfig()
         trace.on_request_redirect.append(_refuse_redirect)
         self._session = aiohttp.ClientSession(
@@ -180,6 +171,7 @@ class PeerChannel:
 
     async def _dial(self, session: aiohttp.ClientSession, name: str, host: str, port: int) -> str:
         scheme = "http" if self._tls is None else "https"
+        await names.learn([host])
         try:
             async with asyncio.timeout(CONNECT_S):
                 ws = await session.ws_connect(
@@ -357,24 +349,6 @@ class PeerChannel:
             return self._why.get(name, f"{name} has not been reached yet")
         sentence = self._why.get(name) or f"{name} has not connected to {self._me} yet"
         return f"{sentence} ({self._last_refusal})" if self._last_refusal else sentence
-
-
-class _RememberingResolver(ThreadedResolver):
-    """Answers with the last known addresses when the name service fails."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self._known: dict[tuple[str, int], list[ResolveResult]] = {}
-
-    async def resolve(
-        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
-    ) -> list[ResolveResult]:
-        try:
-            self._known[host, port] = await super().resolve(host, port, family)
-        except OSError:
-            if (host, port) not in self._known:
-                raise
-        return self._known[host, port]
 
 
 async def _refuse_redirect(*_: object) -> None:

@@ -1,11 +1,14 @@
 """Asks a server for its first message to a client, which shows without a login that it is alive."""
 
 import asyncio
+from contextlib import suppress
 
+from pgregent.adapters import names
 from pgregent.adapters.postgres import sql
 from pgregent.ports.postgres import Answer
 
 PROBE_TIMEOUT = 0.2
+LOOK_UP_S = 3.0
 _PROTOCOL = 3 << 16
 _CANNOT_CONNECT_NOW = b"C57P03\0"
 """The SQLSTATE field of the error "cannot connect now", which is the same in every language."""
@@ -15,6 +18,10 @@ _REPLY_BYTES = 4096
 async def probe(server: sql.Server, superuser: sql.Credentials) -> Answer:
     """What the server answers within 200 ms. Every answer shows that it is alive, except the error
     that it is starting up, recovering or shutting down, which counts as a refusal."""
+    # An election may wait for the answer. Agents look up the members' names in advance.
+    if not server.host.startswith("/"):
+        with suppress(OSError):
+            await names.addresses(server.host, first_s=LOOK_UP_S)
     try:
         word = await first_word(server, superuser.user, timeout=PROBE_TIMEOUT)
     except TimeoutError:
@@ -38,7 +45,7 @@ async def first_word(server: sql.Server, user: str, *, timeout: float) -> bytes:
             path = f"{server.host}/.s.PGSQL.{server.port}"
             reader, writer = await asyncio.open_unix_connection(path)
         else:
-            reader, writer = await asyncio.open_connection(server.host, server.port)
+            reader, writer = await names.open_connection(server.host, server.port)
         try:
             writer.write(_startup(user))
             if not (word := await reader.read(_REPLY_BYTES)):

@@ -1,0 +1,49 @@
+"""HTTP clients that take hosts' addresses from `names`."""
+
+import socket
+import ssl
+from typing import Any
+
+import aiohttp
+from aiohttp.abc import AbstractResolver, ResolveResult
+
+from pgregent.adapters import names
+
+
+class _Resolver(AbstractResolver):
+    async def resolve(
+        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_UNSPEC
+    ) -> list[ResolveResult]:
+        return [
+            ResolveResult(
+                hostname=host,
+                host=address,
+                port=port,
+                family=names.family(address),
+                proto=socket.IPPROTO_TCP,
+                flags=socket.AI_NUMERICHOST | socket.AI_NUMERICSERV,
+            )
+            for address in await names.addresses(host)
+        ]
+
+    async def close(self) -> None:
+        pass
+
+
+def connector(tls: ssl.SSLContext | None, **options: Any) -> aiohttp.TCPConnector:
+    """A connector without a limit of connections; `options` are aiohttp's."""
+    # With its own cache aiohttp shares look-ups among requests, and when a session is closed, it
+    # raises CancelledError in those that wait.
+    return aiohttp.TCPConnector(
+        resolver=_Resolver(),
+        use_dns_cache=False,
+        limit=0,
+        ssl=True if tls is None else tls,
+        **options,
+    )
+
+
+def session(tls: ssl.SSLContext | None, timeout_s: float) -> aiohttp.ClientSession:
+    """A session in which each request has so many seconds."""
+    limit = aiohttp.ClientTimeout(total=timeout_s)
+    return aiohttp.ClientSession(connector=connector(tls), timeout=limit)

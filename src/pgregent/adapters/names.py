@@ -1,0 +1,165 @@
+"""Host names and their last known addresses, for all connections of a process.
+
+A look-up can take many seconds, and cannot be interrupted. So each runs in a thread of its own, one
+for a name at a time, and outlives the callers that gave up on it: the next one gets its result.
+"""
+
+import asyncio
+import ipaddress
+import socket
+import ssl
+import threading
+import time
+from collections.abc import Callable, Iterable
+from concurrent.futures import Future
+from contextlib import suppress
+from dataclasses import dataclass
+
+FIRST_S = 6.0
+"""Seconds to wait for the first look-up of a name. A dead name server costs five."""
+AGAIN_S = 0.05
+"""Seconds to wait for a later look-up, before the last known addresses are used."""
+FRESH_S = 1.0
+"""Seconds for which an answer is used without another look-up."""
+PREFETCHED_S = 10.0
+"""Seconds after which `prefetch` looks a known name up again."""
+_PREFETCH_EVERY_S = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class _Answer:
+    """How a look-up ended. After an `error`, `addresses` are those of an earlier one. `withdrawn`:
+    since then, the name service has said that there is no such name."""
+
+    at: float
+    addresses: tuple[str, ...]
+    error: OSError | None = None
+    withdrawn: bool = False
+
+
+class _Name:
+    """One host name. Its thread only replaces `answer`."""
+
+    def __init__(self, host: str) -> None:
+        self._host = host
+        self._running: Future[None] | None = None
+        self._began = 0.0
+        self.answer: _Answer | None = None
+
+    def look_up(self) -> Future[None]:
+        """The look-up that is under way, or a new one."""
+        if self._running is None or self._running.done():
+            done = Future[None]()
+            done.set_running_or_notify_cancel()  # No waiter can cancel it for the others.
+            # A daemon: the process must be able to end while the name service is silent.
+            thread = threading.Thread(target=self._ask, args=(done,), name="look-up", daemon=True)
+            try:
+                thread.start()
+            except RuntimeError:  # No threads are left: the last answer stays.
+                done.set_result(None)
+            self._running, self._began = done, time.monotonic()
+        return self._running
+
+    async def refresh(self, first_s: float) -> None:
+        """Look the name up unless the answer is fresh, and wait as long as that is worth."""
+        known = self.answer
+        if known is not None and known.error is None and time.monotonic() - known.at < FRESH_S:
+            return
+        done = self.look_up()
+        left = self._began + (first_s if known is None else AGAIN_S) - time.monotonic()
+        if left > 0:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(left):
+                    await asyncio.wrap_future(done)
+
+    def _ask(self, done: Future[None]) -> None:
+        before = self.answer or _Answer(0.0, ())
+        try:
+            found = socket.getaddrinfo(self._host, None, type=socket.SOCK_STREAM)
+            self.answer = _Answer(time.monotonic(), tuple({_text(f[4]): None for f in found}))
+        except (OSError, ValueError) as error:
+            why = error if isinstance(error, OSError) else OSError(f"not a host name: {error}")
+            withdrawn = before.withdrawn or why.errno in (socket.EAI_NONAME, socket.EAI_NODATA)
+            self.answer = _Answer(time.monotonic(), before.addresses, why, withdrawn)
+        finally:
+            done.set_result(None)
+
+
+_names: dict[str, _Name] = {}
+
+
+async def addresses(
+    host: str, *, first_s: float = FIRST_S, strict: bool = False
+) -> tuple[str, ...]:
+    """The addresses of a host, at least one: the last known ones while the name service is slow or
+    fails. With `strict`, not those of a name that it no longer has. Waits up to `first_s` seconds
+    for the first look-up of the name. Raises OSError."""
+    if _is_address(host):
+        return (host,)
+    name = _name(host)
+    await name.refresh(first_s)
+    answer = name.answer
+    if answer is not None and answer.addresses and not (strict and answer.withdrawn):
+        return answer.addresses
+    if answer is not None and answer.error is not None:
+        raise socket.gaierror(*answer.error.args)
+    raise socket.gaierror(socket.EAI_AGAIN, f"the name service has not answered for {host} yet")
+
+
+async def learn(hosts: Iterable[str]) -> None:
+    """Wait for the first look-up of these hosts, so that it does not use up a time limit."""
+    new = (_name(host) for host in hosts if not _is_address(host))
+    await asyncio.gather(*(name.refresh(FIRST_S) for name in new if name.answer is None))
+
+
+def prefetch(hosts: Iterable[str]) -> None:
+    """Begin to look up the hosts without a recent answer: they may be needed without delay."""
+    for name in (_name(host) for host in hosts if host and not _is_address(host)):
+        known = name.answer
+        if known is None or not known.addresses or time.monotonic() - known.at > PREFETCHED_S:
+            name.look_up()
+
+
+async def keep_known(hosts: Callable[[], Iterable[str]]) -> None:
+    """Prefetch these hosts, which may change, until cancelled."""
+    while True:
+        prefetch(hosts())
+        await asyncio.sleep(_PREFETCH_EVERY_S)
+
+
+async def open_connection(
+    host: str, port: int, tls: ssl.SSLContext | None = None
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Connect to the first of the host's addresses that accepts. Raises OSError, which is a
+    ConnectionError only if all of them refuse."""
+    errors: list[OSError] = []
+    name = None if tls is None else host
+    for address in await addresses(host):
+        try:
+            return await asyncio.open_connection(address, port, ssl=tls, server_hostname=name)
+        except OSError as error:
+            errors.append(error)
+    raise next((error for error in errors if not isinstance(error, ConnectionError)), errors[0])
+
+
+def family(address: str) -> socket.AddressFamily:
+    """The family of one of the results of `addresses`."""
+    return socket.AF_INET6 if ":" in address else socket.AF_INET
+
+
+def _name(host: str) -> _Name:
+    return _names.get(host) or _names.setdefault(host, _Name(host))
+
+
+def _is_address(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+def _text(found: tuple[object, ...]) -> str:
+    """The address in a result of getaddrinfo; a link-local one with its interface."""
+    scope = found[3] if len(found) > 3 else 0
+    return f"{found[0]}%{scope}" if scope else str(found[0])
