@@ -329,3 +329,35 @@ async def test_an_agent_without_tls_is_told_so(
         one.channel.set_peers({"n2": (LOOPBACK, at_two)})
         two.channel.set_peers({"n1": (LOOPBACK, at_one)})
         await until("n1 says why", lambda: "cannot connect" in one.channel.reasons().get("n2", ""))
+
+
+def renew(files: Sequence[Path], new: Sequence[Path]) -> None:
+    for file, source in zip(files, new, strict=True):
+        file.write_bytes(source.read_bytes())
+
+
+@pytest.mark.parametrize("section", ["restapi", "ctl"])
+async def test_renewed_files_count_for_the_next_connection(
+    tmp_path: Path, section: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    old, new = Authority(tmp_path, "old"), Authority(tmp_path, "new")
+    own, other = old.issue("own"), old.issue("other")
+    rest = security(old, own, verify_client="required")
+    files = {"certfile": str(other[0]), "keyfile": str(other[1])}
+    client = client_context(rest, Ctl.model_validate(files if section == "ctl" else {}))
+    assert client is not None
+    outdated = stranger(new)
+    outdated.load_cert_chain(*own)
+    async with port(rest) as at:
+        assert (await asked(at, client))[0] == 200
+        renewed = new.issue("renewed")
+        renew(own[:1], renewed[:1])
+        assert (await asked(at, client))[0] == 200, "a certificate whose key has not come yet"
+        assert "the earlier certificates stay in use: restapi.certfile" in caplog.text
+        renew((*own, *other, old.file), (*renewed, *renewed, new.file))
+        assert (await asked(at, client))[0] == 200
+        current = stranger(new)
+        current.load_cert_chain(*renewed)
+        assert (await asked(at, current))[0] == 200
+        with pytest.raises(aiohttp.ClientError):
+            await asked(at, outdated)

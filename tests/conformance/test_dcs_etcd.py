@@ -838,6 +838,20 @@ async def test_tls_with_an_authority_of_ones_own(secure: EtcdOptions, tmp_path: 
 
 
 @pytest.mark.needs("openssl")
+async def test_renewed_files_need_no_new_client(secure: EtcdOptions, tmp_path: Path) -> None:
+    authority = tmp_path / "renewed.pem"
+    authority.write_bytes((tmp_path / "nameless.pem").read_bytes())
+    dcs = await EtcdDcs.open(replace(secure, cacert=authority), "node1")
+    try:
+        with pytest.raises(Unavailable):
+            await dcs.read(PREFIX)
+        authority.write_bytes((tmp_path / "ca.pem").read_bytes())
+        await once_available(lambda: dcs.read(PREFIX))
+    finally:
+        await dcs.close()
+
+
+@pytest.mark.needs("openssl")
 async def test_tls_checks_authority_name_and_certificate(secure: EtcdOptions) -> None:
     named = replace(secure, hosts=(secure.hosts[0].replace("127.0.0.1", "localhost"),))
     for options, words in (

@@ -592,9 +592,16 @@ def secure(tmp_path: Path) -> Iterator[tuple[ZookeeperServer, ZookeeperOptions]]
 
 
 @pytest.mark.needs("openssl")
-async def test_tls(secure: tuple[ZookeeperServer, ZookeeperOptions]) -> None:
+async def test_tls(secure: tuple[ZookeeperServer, ZookeeperOptions], tmp_path: Path) -> None:
+    """The client begins with a wrong authority, whose file is then renewed."""
     server, options = secure
-    dcs = await ZookeeperDcs.open(replace(options, set_acls={"CN=agent": ("ALL",)}), "node1")
+    authority = tmp_path / "renewed.pem"
+    authority.write_bytes((tmp_path / "agent.pem").read_bytes())
+    options = replace(options, cacert=authority, set_acls={"CN=agent": ("ALL",)})
+    dcs = await ZookeeperDcs.open(options, "node1")
+    with pytest.raises(Unavailable):
+        await dcs.read(PREFIX)
+    authority.write_bytes((tmp_path / "ca.pem").read_bytes())
     await once_available(lambda: dcs.read(PREFIX))
     await must(dcs, KEY, 0, bytes(200_000))
     changes = dcs.watch(PREFIX)

@@ -1,13 +1,12 @@
 """Gives a configuration that was read again to the parts of the running agent."""
 
-import ssl
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
+from pgregent.adapters.renewing import RenewingContext
 from pgregent.agent.log import configure_log
 from pgregent.api.access import Access
 from pgregent.api.node import Node
-from pgregent.api.tls import load_certificate
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import AgentConfig, RestApi
 from pgregent.config.section import waits_for_restart
@@ -19,7 +18,7 @@ _REST = [name for name, info in RestApi.model_fields.items() if not waits_for_re
 opened with."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Taking:
     """The parts of the agent that a reload changes. The core uses new settings from its next event
     on."""
@@ -28,15 +27,20 @@ class Taking:
     node: Node
     access: Access
     settings: Callable[[AgentConfig, Dcs], Settings]
-    server_tls: ssl.SSLContext | None
-    client_tls: ssl.SSLContext | None
+    server_tls: RenewingContext | None
+    client_tls: RenewingContext | None
     renew_key: Callable[[AgentConfig], None]
+    _taken: AgentConfig | None = None
 
     def take(self, config: AgentConfig, dynamic: Dcs) -> None:
         """Use these configurations from now on. Raises Refused, and keeps the old ones, for a
         certificate or log that cannot be used."""
-        self._load_certificates(config)
+        if config is not self._taken:
+            # Only a reload of the file: a bad certificate must not hold up a pause of the cluster.
+            for tls in filter(None, (self.server_tls, self.client_tls)):
+                tls.renew()
         configure_log(config.log)
+        self._taken = config
         old = self.state.settings
         self.state.settings = replace(
             self.settings(config, dynamic),
@@ -54,14 +58,6 @@ class Taking:
         self.node.drill = config.pgregent.drill
         changed = {key: getattr(config.restapi, key) for key in _REST}
         self.access.rest = self.access.rest.model_copy(update=changed)
-
-    def _load_certificates(self, config: AgentConfig) -> None:
-        """Load the certificates even if their paths are the same: the files may be new."""
-        rest = self.access.rest
-        if self.server_tls is not None:
-            load_certificate(self.server_tls, rest, "restapi")
-        if self.client_tls is not None and config.ctl.certfile is None:
-            load_certificate(self.client_tls, rest, "restapi")
 
     def pending(self, found: Mapping[str, tuple[str, str]]) -> None:
         """Note which parameters wait for a restart of PostgreSQL."""

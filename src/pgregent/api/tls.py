@@ -1,17 +1,24 @@
 """TLS on the agent's port, and towards the other agents' ports."""
 
 import ssl
+from functools import partial
 from pathlib import Path
 
+from pgregent.adapters.renewing import RenewingContext, system_authorities
 from pgregent.config.rest import Ctl, RestSecurity
 from pgregent.core.errors import Refused
 
 
-def server_context(restapi: RestSecurity) -> ssl.SSLContext | None:
+def server_context(restapi: RestSecurity) -> RenewingContext | None:
     """The TLS context of the agent's port; None without restapi.certfile. Raises Refused."""
     if restapi.certfile is None:
         return None
-    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    files = (restapi.certfile, restapi.keyfile, restapi.cafile)
+    return RenewingContext(partial(_server_context, restapi), files)
+
+
+def _server_context(restapi: RestSecurity) -> ssl.SSLContext:
+    context = _default_context(ssl.Purpose.CLIENT_AUTH)
     if restapi.verify_client != "none":
         # With TLS 1.2, `optional` refuses certificates of unknown authorities in the handshake.
         required = restapi.verify_client == "required"
@@ -26,18 +33,24 @@ def server_context(restapi: RestSecurity) -> ssl.SSLContext | None:
                 f"restapi.ciphers: found {restapi.ciphers!r}, expected a list of ciphers as "
                 "`openssl ciphers LIST` takes it"
             ) from None
-    load_certificate(context, restapi, "restapi")
+    _load_certificate(context, restapi, "restapi")
     return context
 
 
-def client_context(restapi: RestSecurity, ctl: Ctl) -> ssl.SSLContext | None:
+def client_context(restapi: RestSecurity, ctl: Ctl) -> RenewingContext | None:
     """The TLS context for other agents' ports; None without restapi.certfile. Raises Refused.
 
     An agent that asks for a client certificate gets this member's.
     """
     if restapi.certfile is None:
         return None
-    context = ssl.create_default_context(ssl.Purpose.SERVER_AUTH)
+    own = restapi if ctl.certfile is None else ctl
+    files = (own.certfile, own.keyfile, ctl.cacert or restapi.cafile, system_authorities())
+    return RenewingContext(partial(_client_context, restapi, ctl), files)
+
+
+def _client_context(restapi: RestSecurity, ctl: Ctl) -> ssl.SSLContext:
+    context = _default_context(ssl.Purpose.SERVER_AUTH)
     if ctl.insecure:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
@@ -46,15 +59,22 @@ def client_context(restapi: RestSecurity, ctl: Ctl) -> ssl.SSLContext | None:
     elif restapi.cafile is not None:
         _load_authorities(context, restapi.cafile, "restapi.cafile")
     if ctl.certfile is not None:
-        load_certificate(context, ctl, "ctl")
+        _load_certificate(context, ctl, "ctl")
     else:
-        load_certificate(context, restapi, "restapi")
+        _load_certificate(context, restapi, "restapi")
     return context
 
 
-def load_certificate(context: ssl.SSLContext, own: RestSecurity | Ctl, section: str) -> None:
-    """Load the section's certificate and key for new connections. Raises Refused; then those that
-    were loaded before stay in use."""
+def _default_context(purpose: ssl.Purpose) -> ssl.SSLContext:
+    context = ssl.create_default_context(purpose)
+    # Set since Python 3.13, it refuses an authority without keyUsage, as `openssl req -x509` makes
+    # them. Members have to accept the same certificates, whichever Python runs them.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
+
+
+def _load_certificate(context: ssl.SSLContext, own: RestSecurity | Ctl, section: str) -> None:
+    """Load the section's certificate and key. Raises Refused."""
     assert own.certfile is not None
     password = own.keyfile_password.get_secret_value() if own.keyfile_password is not None else ""
     try:

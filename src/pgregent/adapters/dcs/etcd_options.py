@@ -2,10 +2,12 @@
 
 import ssl
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from pgregent.adapters.dcs.address import address
 from pgregent.adapters.dcs.tls import client_context
+from pgregent.adapters.renewing import RenewingContext, system_authorities
 from pgregent.core.errors import Refused
 
 PORT = 2379
@@ -57,7 +59,10 @@ def login(options: EtcdOptions) -> Login | None:
 
 
 def tls(options: EtcdOptions) -> ssl.SSLContext | None:
-    """Return the TLS settings, None for plain http; reads files. Raises Refused."""
+    """Return the TLS settings, None for plain http; they follow the files. Raises Refused."""
     if options.protocol != "https":
         return None
-    return client_context("etcd3", options.cacert, options.cert, options.key)
+    make = partial(client_context, "etcd3", options.cacert, options.cert, options.key)
+    return RenewingContext(
+        make, (options.cacert or system_authorities(), options.cert, options.key)
+    )

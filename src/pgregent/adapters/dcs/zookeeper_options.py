@@ -4,6 +4,7 @@ import importlib.util
 import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +12,7 @@ from kazoo.security import ACL, Id, Permissions  # pyright: ignore[reportMissing
 
 from pgregent.adapters.dcs.address import address
 from pgregent.adapters.dcs.zookeeper_sasl import Login
+from pgregent.adapters.renewing import RenewingContext, system_authorities
 from pgregent.core.errors import Refused
 
 PORT = 2181
@@ -99,9 +101,14 @@ def login(options: ZookeeperOptions) -> Login | None:
 
 
 def tls(options: ZookeeperOptions) -> ssl.SSLContext | None:
-    """Return the TLS settings, None without TLS; reads files. Raises Refused."""
+    """Return the TLS settings, None without TLS; they follow the files. Raises Refused."""
     if not options.use_ssl:
         return None
+    files = (options.cacert or system_authorities(), options.cert, options.key)
+    return RenewingContext(partial(_context, options), files)
+
+
+def _context(options: ZookeeperOptions) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if not options.verify:
         context.check_hostname = False

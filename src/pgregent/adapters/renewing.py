@@ -1,0 +1,78 @@
+"""A TLS context that follows its files: renewed certificates count for the next connection."""
+
+import logging
+import math
+import os
+import ssl
+import time
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import Any, Self
+
+from pgregent.core.errors import Refused
+
+log = logging.getLogger("pgregent")
+
+RETRY_S = 60.0
+"""Seconds after which files that could not be used are tried again, even if they are the same."""
+
+_Stamp = tuple[int, int, int, int] | None
+
+
+class RenewingContext(ssl.SSLContext):
+    """Has each connection made by a context from `make`, a new one once one of `files` has changed.
+
+    `make` reads the files, and raises Refused. OpenSSL cannot take an authority out of a context,
+    nor undo a certificate whose key does not fit. This object's own settings have no effect.
+    """
+
+    def __new__(cls, make: Callable[[], ssl.SSLContext], files: Iterable[Path | None]) -> Self:
+        return super().__new__(cls, ssl.PROTOCOL_TLS_CLIENT)
+
+    def __init__(self, make: Callable[[], ssl.SSLContext], files: Iterable[Path | None]) -> None:
+        """Raises Refused."""
+        self._make = make
+        self._files = [file for file in files if file is not None]
+        self._tried = self._stamps()
+        self._current = make()
+        self._retry_at = math.inf
+
+    def renew(self) -> None:
+        """Read the files now. Raises Refused; then what was read before stays in use."""
+        self._tried = self._stamps()
+        self._retry_at = time.monotonic() + RETRY_S
+        self._current = self._make()
+        self._retry_at = math.inf
+
+    def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
+        """What event loops call for a new connection."""
+        return self._newest().wrap_bio(*arguments, **options)
+
+    def wrap_socket(self, *arguments: Any, **options: Any) -> ssl.SSLSocket:
+        """What blocking clients call for a new connection."""
+        return self._newest().wrap_socket(*arguments, **options)
+
+    def _newest(self) -> ssl.SSLContext:
+        if self._stamps() != self._tried or time.monotonic() > self._retry_at:
+            try:
+                self.renew()
+            except Refused as refused:
+                log.warning("the earlier certificates stay in use: %s", refused)
+        return self._current
+
+    def _stamps(self) -> list[_Stamp]:
+        return [_stamp(file) for file in self._files]
+
+
+def system_authorities() -> Path | None:
+    """The file of the authorities that this system trusts."""
+    found = ssl.get_default_verify_paths().cafile
+    return Path(found) if found else None
+
+
+def _stamp(file: Path) -> _Stamp:
+    try:
+        found = os.stat(file)
+    except OSError:
+        return None
+    return found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
