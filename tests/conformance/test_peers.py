@@ -826,3 +826,36 @@ def test_an_earlier_key_is_accepted_for_a_day(monkeypatch: pytest.MonkeyPatch) -
     assert keys.accepted() == (OTHER_KEY, KEY)
     monkeypatch.setattr("pgregent.ports.keyring.time.monotonic", lambda: at + 86500)
     assert keys.accepted() == (OTHER_KEY,)
+
+
+async def test_a_peer_that_hangs_up_before_the_answer(caplog: pytest.LogCaptureFixture) -> None:
+    """As one does that has waited in vain for a frozen agent."""
+    ended: asyncio.Queue[None] = asyncio.Queue()
+
+    @web.middleware
+    async def late(request: web.Request, handler) -> web.StreamResponse:
+        await until(lambda: request.transport is None, "the peer hangs up")
+        try:
+            return await handler(request)
+        finally:
+            ended.put_nowait(None)
+
+    accepting = PeerChannel("n2", KEY, lambda _: None)
+    app = web.Application(middlewares=[late])
+    app.add_routes(accepting.routes())
+    runner = web.AppRunner(app, access_log=None)
+    await runner.setup()
+    await web.TCPSite(runner, "127.0.0.1", 0).start()
+    await accepting.start()
+    try:
+        with socket.create_connection(runner.addresses[0]) as peer:
+            peer.sendall(
+                f"GET {PATH} HTTP/1.1\r\nHost: n2\r\nUpgrade: websocket\r\nConnection: upgrade\r\n"
+                f"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {'A' * 22}==\r\n\r\n".encode()
+            )
+        async with asyncio.timeout(DEADLINE_S):
+            await ended.get()
+    finally:
+        await accepting.close()
+        await runner.cleanup()
+    assert not [record for record in caplog.records if record.exc_info]

@@ -186,9 +186,11 @@ class PeerChannel:
             return f"no answer within {CONNECT_S:g} s"
         except (aiohttp.ClientError, OSError, ValueError) as error:
             return f"cannot connect ({error})"
-        if (connection := ws.get_extra_info("socket")) is None:
-            return "it closed the connection at once"
-        wire = Wire(ws, connection)
+        try:
+            wire = Wire(ws, ws.get_extra_info("socket"))
+        except OSError as error:
+            await ws.close()
+            return f"cannot connect ({error})"
         reason = f"{self._me} closed the connection"
         try:
             reason = await self._serve(await self._introduce(name, wire))
@@ -222,10 +224,14 @@ class PeerChannel:
             compress=False,
             max_msg_size=MAX_FRAME_BYTES + 1,
         )
-        await ws.prepare(request)
-        if (transport := request.transport) is None:
-            return ws
-        wire = Wire(ws, transport.get_extra_info("socket"))
+        try:
+            await ws.prepare(request)
+            transport = request.transport
+            if transport is None:
+                raise ConnectionResetError
+            wire = Wire(ws, transport.get_extra_info("socket"))
+        except OSError:
+            return web.Response(status=400)  # The peer has hung up, and will not read this.
         reason = f"{self._me} closed the connection"
         try:
             with self._stranger(transport):

@@ -33,7 +33,9 @@ class Wire:
     """Sends and receives binary frames, and says why the connection ended."""
 
     def __init__(self, ws: WebSocket, connection: Any) -> None:
-        """Take over `ws`, whose transport's "socket" is `connection` and is open now."""
+        """Take over `ws`, whose transport's "socket" is `connection`. Raises OSError."""
+        if connection is None or connection.fileno() < 0:
+            raise ConnectionResetError("it closed the connection at once")
         self._ws = ws
         # A copy of our own: uvloop's socket objects outlive their file descriptor.
         self._socket = socket.socket(fileno=os.dup(connection.fileno()))
