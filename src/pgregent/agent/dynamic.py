@@ -72,7 +72,7 @@ class DynamicConfig:
         if not version:
             raise Unavailable("dcs", f"{self._key} is not there yet")
         if not isinstance(before, dict):
-            raise Unavailable("dcs", f"{self._key} is no JSON object, or too large: use PUT")
+            raise Unavailable("dcs", f"{self._key} is no JSON object: replace it with PUT")
         return cast(dict[str, Any], before), version
 
     async def _read(self) -> tuple[object, int]:
