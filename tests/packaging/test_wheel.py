@@ -1,14 +1,23 @@
-"""The wheel holds all of the package, and runs where nothing but its dependencies is installed."""
+"""The wheel holds all of the package, and runs where nothing but its dependencies is installed:
+from their lower bounds to their newest versions on the newest Python."""
 
 import os
 import shutil
 import subprocess
 import sys
+import tomllib
 import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from packaging.requirements import Requirement
+from packaging.specifiers import SpecifierSet
+
+from tests.cluster.cluster import Cluster
+from tests.cluster.faults import kill_postgres
+from tests.cluster.trial import Trials
+from tests.places import make_directory
 
 pytestmark = pytest.mark.slow
 
@@ -109,3 +118,64 @@ def test_the_guard_runs_as_a_script(venv: Path) -> None:
     done = run(venv / "bin" / "python", "-I", "-S", script)
     assert done.returncode == 2
     assert "guard: found no arguments" in done.stderr
+
+
+@pytest.fixture
+def place() -> Iterator[Path]:
+    """For an environment, whose PostgreSQL the servers' user has to reach."""
+    folder = make_directory("pgregent-test-")
+    yield folder / "environment"
+    shutil.rmtree(folder)
+
+
+def lower_bounds() -> list[str]:
+    """Each dependency of users, in the oldest version that pyproject.toml allows."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    extras = project["optional-dependencies"]
+    found: list[str] = []
+    for text in (*project["dependencies"], *extras["embedded"], *extras["zookeeper"]):
+        wanted = Requirement(text)
+        [bound] = (part.version for part in wanted.specifier if part.operator == ">=")
+        if wanted.marker is None or wanted.marker.evaluate():
+            wanted.specifier, wanted.marker = SpecifierSet(f"=={bound}"), None
+            found.append(str(wanted))
+    return found
+
+
+def fails_over(environment: Path, wheel: Path, *versions: str) -> None:
+    """Install as `make up` does, and kill the primary of a cluster."""
+    python, command = environment / "bin" / "python", environment / "bin" / "pgregent"
+    pip = (python, "-m", "pip", "install", "--quiet", "--no-compile")
+    succeed(*pip, f"{wheel}[embedded,zookeeper]", *versions, timeout=_INSTALL_S)
+    assert succeed(python, "-I", "-c", _IMPORT_ALL, timeout=_BUILD_S).startswith(str(environment))
+    [bin_dir] = {p.resolve() for p in environment.glob("lib/*/site-packages/*/pginstall18/bin")}
+    with Cluster(bin_dir, nodes=2, command=(str(command),)) as cluster:
+        with Trials(cluster).trial() as trial:
+            trial.wait_writes(kill_postgres(cluster, trial.primary))
+            assert cluster.wait_healthy() != trial.primary
+        assert trial.primary in succeed(command, "list", "-d", cluster.dir)
+        assert cluster.stop() == 0
+        for log in filter(Path.is_file, cluster.logs()):
+            text = log.read_text(errors="replace")
+            assert "Traceback" not in text, text
+
+
+def test_a_failover_with_the_lower_bounds(wheel: Path, place: Path) -> None:
+    succeed(sys.executable, "-m", "venv", place, timeout=_BUILD_S)
+    fails_over(place, wheel, *lower_bounds())
+
+
+@pytest.mark.needs("micromamba")
+def test_a_failover_on_the_newest_python(wheel: Path, place: Path) -> None:
+    """conda-forge builds for an old C library, so its Python also lacks some functions of `os`."""
+    create = ("micromamba", "create", "--quiet", "--yes", "--prefix", place)
+    succeed(
+        *create,
+        "--override-channels",
+        "--channel",
+        "conda-forge",
+        "python",
+        "pip",
+        timeout=_INSTALL_S,
+    )
+    fails_over(place, wheel)

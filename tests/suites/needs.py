@@ -23,7 +23,8 @@ BASIC_PROGRAMS = frozenset(
 @dataclass(frozen=True, slots=True)
 class Need:
     files: Mapping[str, str] = field(default_factory=dict[str, str])
-    """Programs by name, and other files by absolute path, each with its Debian package."""
+    """Programs by name, and other files by absolute path, each with its Debian package; "" if
+    Debian has none: then `problem` has to tell that it is missing."""
     root: bool = False
     problem: Callable[[], str] = str
     """Returns what else is wrong, or ""."""
@@ -36,6 +37,12 @@ def _engine_problem() -> str:
     return f"no container engine runs: {asked.stderr.strip()}" if asked.returncode else ""
 
 
+def _micromamba_problem() -> str:
+    if shutil.which("micromamba"):
+        return ""
+    return "not installed, and Debian 12 has no package: put the program micromamba on PATH"
+
+
 NEEDS: Mapping[str, Need] = {
     "chromium": Need({"chromium": "chromium"}),
     "containers": Need(
@@ -45,6 +52,7 @@ NEEDS: Mapping[str, Need] = {
     "etcd": Need({"etcd": "etcd-server"}),
     "git": Need({"git": "git"}, problem=releases.history_problem),
     "haproxy": Need({"haproxy": "haproxy"}),
+    "micromamba": Need({"micromamba": ""}, problem=_micromamba_problem),
     "namespaces": Need(
         {
             "fsfreeze": "util-linux",
@@ -87,7 +95,8 @@ def missing_packages(names: Iterable[str]) -> list[str]:
             package
             for name in names
             for file, package in NEEDS[name].files.items()
-            if not (Path(file).exists() if file.startswith("/") else shutil.which(file, path=path))
+            if package
+            and not (Path(file).exists() if file.startswith("/") else shutil.which(file, path=path))
         }
     )
 

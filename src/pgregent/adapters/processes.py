@@ -1,6 +1,32 @@
-"""The processes of this machine, as /proc shows them."""
+"""The processes of this machine, as /proc shows them, and descriptors that stand for one."""
 
+import ctypes
+import os
 from pathlib import Path
+
+# Linux's numbers of these system calls. A Python that was built for an old C library, as
+# conda-forge's is, has neither os.pidfd_open nor signal.pidfd_send_signal.
+_PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def pidfd_open(pid: int) -> int:
+    """A descriptor for this process, never for a later one with its pid. It is readable once the
+    process has ended, and is not inherited. Raises OSError."""
+    return _system_call(_PIDFD_OPEN, pid, 0)
+
+
+def pidfd_send_signal(pidfd: int, number: int) -> None:
+    """Send a signal to the process of a descriptor. Raises OSError."""
+    _system_call(_PIDFD_SEND_SIGNAL, pidfd, number, 0, 0)
+
+
+def _system_call(*arguments: int) -> int:
+    result: int = _libc.syscall(*map(ctypes.c_long, arguments))
+    if result < 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))
+    return result
 
 
 def is_alive(pid: int) -> bool:

@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from pgregent.adapters.processes import pidfd_open, pidfd_send_signal
 from pgregent.config.lockfile import Lock, hand_on, lock_holder, take_free_lock
 from pgregent.up.event_log import Emit, own_event
 
@@ -74,7 +75,7 @@ class Supervised:
         """Send a signal to this process, never to a later one with the same pid."""
         if self._pidfd >= 0:
             with suppress(ProcessLookupError):
-                signal.pidfd_send_signal(self._pidfd, number)
+                pidfd_send_signal(self._pidfd, number)
 
     def stop(self, number: signal.Signals) -> None:
         """Ask the process to end, and do not start it again."""
@@ -95,7 +96,7 @@ class Supervised:
             hand_on(lock, child.pid)
         finally:
             lock.release()
-        self.pid, self._pidfd = child.pid, os.pidfd_open(child.pid)
+        self.pid, self._pidfd = child.pid, pidfd_open(child.pid)
         self.emit(self._event("started", f"running as process {child.pid}"))
         return child
 
@@ -104,7 +105,7 @@ class Supervised:
         holder = lock_holder(self.spec.lock)
         if holder is None:
             raise ProcessLookupError(f"whoever held {self.spec.lock} is ending")
-        self._pidfd = os.pidfd_open(holder)
+        self._pidfd = pidfd_open(holder)
         if lock_holder(self.spec.lock) != holder:
             os.close(self._pidfd)
             self._pidfd = -1
