@@ -220,6 +220,7 @@ MANY = {f"unknown_key_{i}": 1 for i in range(15_000)}
     + [
         pytest.param({"a": [0] * 20_000}, "more than 20000 values", id="values"),
         pytest.param({"a": "x" * 8193}, "more than 8192 characters", id="text"),
+        pytest.param({"a": 10**100}, "more than 100 digits", id="number"),
         pytest.param({"x" * 8193: 1}, "more than 8192 characters", id="key"),
     ],
 )

@@ -111,3 +111,9 @@ def test_primary_stop_timeout_bounds_a_clean_stop(dynamic: str, expected: tuple[
     assert config is not None, found
     dcs = config.bootstrap.dcs
     assert (config.stop_timeout(dcs), dcs.primary_stop_timeout) == expected
+
+
+def test_what_stands_in_a_text_counts_for_no_limit() -> None:
+    parameters = {f"a.b{n}": '[{,"\\' * 200 for n in range(200)}
+    loaded = parse_dynamic(json.dumps({"postgresql": {"parameters": parameters}}), WHERE)
+    assert loaded.dcs.postgresql.parameters == parameters

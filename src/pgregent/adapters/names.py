@@ -10,7 +10,7 @@ import socket
 import ssl
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass
@@ -159,7 +159,7 @@ def _is_address(host: str) -> bool:
     return True
 
 
-def _text(found: tuple[object, ...]) -> str:
+def _text(found: Sequence[object]) -> str:
     """The address in a result of getaddrinfo; a link-local one with its interface."""
-    scope = found[3] if len(found) > 3 else 0
-    return f"{found[0]}%{scope}" if scope else str(found[0])
+    address, scope = found[0], found[3:]
+    return f"{address}%{scope[0]}" if any(scope) else str(address)

@@ -1,14 +1,19 @@
 """Reads JSON that others sent or stored, within limits that bound all later work on it."""
 
 import json
+import re
 from typing import Any, cast
 
 BYTES_MAX = 1 << 20
 DEPTH_MAX = 30
 VALUES_MAX = 20_000
 TEXT_CHARS_MAX = 8192
+DIGITS_MAX = 100
 
 _TOO_DEEP = f"it is nested more than {DEPTH_MAX} levels deep"
+_TOO_MANY = f"it has more than {VALUES_MAX} values"
+_LONG_NUMBER = re.compile(rf"(?<![0-9])[0-9]{{{DIGITS_MAX + 1}}}")
+_TEXT = re.compile(r'"(?:[^"\\]++|\\.)*+"?', re.DOTALL)
 
 
 class TooLarge(ValueError):
@@ -19,6 +24,15 @@ def parse_json(text: str | bytes) -> Any:
     """The value that `text` stands for. Raises TooLarge, and ValueError for what is no JSON."""
     if len(text) > BYTES_MAX:
         raise TooLarge(f"it is longer than {BYTES_MAX >> 20} MB")
+    if isinstance(text, bytes):
+        text = text.decode(json.detect_encoding(text), "surrogatepass")
+    # No other thread runs while json.loads does, and it is slow for very many values. So they are
+    # estimated first, from below. Each has at most two texts, its key included.
+    bare, texts = _TEXT.subn("", text, count=2 * VALUES_MAX + 1)
+    if max(texts / 2, bare.count(","), bare.count("[") + bare.count("{")) > VALUES_MAX:
+        raise TooLarge(_TOO_MANY)
+    if _LONG_NUMBER.search(bare):
+        raise TooLarge(f"it has a number of more than {DIGITS_MAX} digits")
     try:
         value: Any = json.loads(text)
     except RecursionError:
@@ -29,7 +43,7 @@ def parse_json(text: str | bytes) -> Any:
     for _ in range(DEPTH_MAX + 1):
         values += len(level)
         if values > VALUES_MAX:
-            raise TooLarge(f"it has more than {VALUES_MAX} values")
+            raise TooLarge(_TOO_MANY)
         level = [inner for one in level for inner in _inside(one)]
     if level:
         raise TooLarge(_TOO_DEEP)

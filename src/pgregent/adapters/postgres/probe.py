@@ -45,7 +45,7 @@ async def first_word(server: sql.Server, user: str, *, timeout: float) -> bytes:
             path = f"{server.host}/.s.PGSQL.{server.port}"
             reader, writer = await asyncio.open_unix_connection(path)
         else:
-            reader, writer = await names.open_connection(server.host, server.port)
+            reader, writer = await names.open_connection(server.host, int(server.port))
         try:
             writer.write(_startup(user))
             if not (word := await reader.read(_REPLY_BYTES)):
