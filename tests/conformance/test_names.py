@@ -116,12 +116,14 @@ async def connect(kind: str, host: str, to: Listener) -> None:
             await fetch_statuses({"b": (host, to.port)})
         case "probe":
             await probe(sql.Server(host, to.port), USER)
+        case "sql":
+            await sql.connect(sql.Server(host, to.port), USER, timeout=2.0)
         case _:
             (await dial((host, to.port), BOUND_S)).close()
 
 
 @pytest.mark.parametrize(
-    "kind", ["etcd", "zookeeper", "channel", "forward", "wal", "commands", "probe", "gate"]
+    "kind", ["etcd", "zookeeper", "channel", "forward", "wal", "commands", "probe", "sql", "gate"]
 )
 async def test_a_known_host_is_reached_while_look_ups_hang(
     dns: NameService, listener: Listener, kind: str

@@ -16,6 +16,7 @@ from pathlib import Path
 import uvloop
 from aiohttp import web
 
+from pgregent.adapters import names
 from pgregent.adapters.peers.auth import derive_key
 from pgregent.adapters.peers.channel import PATH as CHANNEL
 from pgregent.adapters.peers.channel import PeerChannel
@@ -174,12 +175,12 @@ async def _run(
 ) -> int:
     store = Store(state_dir)
     durable = store.load(config.name)
-    dcs = await open_dcs(config, config.name)
+    dcs = await open_dcs(config, config.name, hurry=guard_runs(state_dir))
     try:
         in_hand = guard_runs(state_dir)
         entries = await refuse_beside_patroni(dcs, keys(config), config.name, in_hand=in_hand)
         tls = client_context(config.restapi, config.ctl)
-        await refuse_namesake(config.name, config.scope, keys(config), entries, tls)
+        await refuse_namesake(config.name, config.scope, keys(config), entries, tls, hurry=in_hand)
         shown = _register(entries, keys(config), durable)
         known = shown or durable.register
         told = word(entries, f"{config.namespace}/{config.scope}", leader_counts=False)
@@ -398,6 +399,7 @@ async def _serve(
             failover.watch(),
             failover.run(),
             site.run(),
+            names.keep_known(access.members),
         )
     ]
     if keeper is not None:

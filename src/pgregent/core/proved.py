@@ -5,7 +5,7 @@ restored from a snapshot, or its disk lost what it had synced; and the member ma
 commits that it lacks. So the member gets a new identity, as after a rewind: it can stream on, but
 no election relies on its log for earlier commits.
 
-The evidence is the complete records that standbys have flushed: their primary had flushed them, too.
+The evidence is the complete records that standbys have flushed, after their primary had done so.
 A position within a record proves nothing, since recovery leaves that record out.
 """
 

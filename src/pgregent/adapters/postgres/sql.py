@@ -20,6 +20,7 @@ import psycopg
 from psycopg import errors, sql
 from psycopg.rows import DictRow, dict_row
 
+from pgregent.adapters import names
 from pgregent.adapters.postgres.wal import parse_lsn, segment_name
 from pgregent.core.errors import Bug, Refused, Unavailable
 
@@ -257,6 +258,7 @@ async def _log_in(
 ) -> Connection:
     """Log in to the first of the databases that lets the role in, with whichever of its passwords
     the server accepts."""
+    parameters = {**parameters, **await _addresses(parameters)}
     passwords = dict.fromkeys((credentials.password, credentials.earlier or credentials.password))
     refusals: list[psycopg.OperationalError] = []
     for database, password in product(databases, passwords):
@@ -275,6 +277,18 @@ async def _log_in(
             await _without_transaction_timeout(conn)
             return conn
     raise refusals[0]
+
+
+async def _addresses(parameters: Mapping[str, Any]) -> dict[str, str]:
+    """The parameters that spare psycopg a look-up of the host. Raises OperationalError."""
+    host = str(parameters["host"])
+    if not host or host.startswith(("/", "@")) or "," in host or "hostaddr" in parameters:
+        return {}
+    try:
+        found = await names.addresses(host)
+    except OSError as error:
+        raise psycopg.OperationalError(f"failed to resolve host {host!r}: {error}") from None
+    return {"host": ",".join([host] * len(found)), "hostaddr": ",".join(found)}
 
 
 async def _without_transaction_timeout(conn: Connection) -> None:
