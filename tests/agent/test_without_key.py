@@ -20,3 +20,15 @@ def test_signatures_prove_nothing_while_the_public_key_is_accepted() -> None:
     for config in (without, with_password):
         key.renew(wiring._key(config))
         assert access.unproven() == SIGNED | {PATH}
+
+
+def test_a_key_of_its_own_takes_the_place_of_the_password() -> None:
+    without = MINIMAL.replace(", password: s3cret-two", "")
+    found = [check_config(text, {"PGREGENT_KEY": "own"})[0] for text in (MINIMAL, without)]
+    assert [config and config.secret for config in found] == ["own", "own"]
+
+
+def test_a_wrong_key_is_not_shown() -> None:
+    config, [mistake] = check_config(MINIMAL + 'pgregent: {key: "s3cret\\0"}\n')
+    assert (config, mistake.key) == (None, "pgregent.key")
+    assert "s3cret" not in mistake.text

@@ -434,9 +434,7 @@ def _report_end(task: asyncio.Task[None]) -> None:
 
 
 def _key(config: AgentConfig) -> bytes:
-    """The cluster's key, which is derived from the replication password in this configuration."""
-    password = config.postgresql.authentication.replication.secret
-    return derive_key(password, config.scope)
+    return derive_key(config.secret, config.scope)
 
 
 def _access(config: AgentConfig, agent: Agent, key: Keyring, hosts: list[str]) -> Access:
@@ -458,7 +456,7 @@ def _key_of_file(again: Callable[[], Loaded]) -> bytes | None:
     except Refused:
         return None  # The next reload reports what is wrong with the file.
     # A request that has passed Access must not make this agent accept a key that everybody knows.
-    return _key(config) if config.postgresql.authentication.replication.secret else None
+    return _key(config) if config.secret else None
 
 
 def _register(entries: Entries, keys: Keys, durable: Durable) -> Register | None:

@@ -17,8 +17,8 @@ SAFE = frozenset({"GET", "HEAD", "OPTIONS"})
 _LOOPBACK = ("127.0.0.0/8", "::1")
 _REALM = {"WWW-Authenticate": 'Basic realm="Patroni"'}
 _STRANGER = (
-    "Access is denied: without a replication password, only the members' own hosts and those in "
-    "restapi.allowlist may give orders to an agent"
+    "Access is denied: without pgregent.key or a replication password, only the members' own "
+    "hosts and those in restapi.allowlist may give orders to an agent"
 )
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network

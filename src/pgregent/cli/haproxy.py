@@ -123,7 +123,7 @@ def watch_command(files: tuple[str, ...], socket: str) -> None:
     from pgregent.cli.haproxy_watch import run_watch
 
     configs = _load(files)
-    secret = configs[0].postgresql.authentication.replication.secret
+    secret = configs[0].secret
     tls = client_context(configs[0].restapi, configs[0].ctl)
     raise SystemExit(run_watch(_nodes(configs), secret, configs[0].scope, socket, tls))
 
@@ -164,11 +164,11 @@ def _load(files: tuple[str, ...]) -> list[AgentConfig]:
                 f"{first.restapi.certfile or 'none'} in {files[0]}: expected TLS on the ports of "
                 "all agents, or of none"
             )
-        ours, theirs = (c.postgresql.authentication.replication for c in (first, config))
-        if ours.password != theirs.password:
+        if config.secret != first.secret:
+            has_key = any(one.pgregent.key is not None for one in (first, config))
+            key = "pgregent.key" if has_key else "postgresql.authentication.replication.password"
             raise Refused(
-                f"{file}: postgresql.authentication.replication.password: differs from that in "
-                f"{files[0]}, expected the same for all members"
+                f"{file}: {key}: differs from that in {files[0]}, expected the same for all members"
             )
     refuse_shared_addresses(dict(zip(files, configs, strict=True)))
     return configs

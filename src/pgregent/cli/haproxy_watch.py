@@ -29,8 +29,8 @@ def run_watch(
     runtime: str,
     tls: ssl.SSLContext | None = None,
 ) -> int:
-    """Run until SIGTERM or SIGINT; returns the exit code. `secret` is the replication role's
-    password, `runtime` the path or host:port of HAProxy's runtime API, `tls` the context for agents
+    """Run until SIGTERM or SIGINT; returns the exit code. `secret` is that of the cluster's
+    key, `runtime` the path or host:port of HAProxy's runtime API, `tls` the context for agents
     whose ports use TLS."""
     logging.basicConfig(
         level=logging.INFO,

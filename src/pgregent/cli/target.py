@@ -66,7 +66,7 @@ class Target:
     """The directory or file that names the cluster."""
     agents: Agents
     secret: Callable[[], str]
-    """Reads the replication role's password, which the cluster's key is made of."""
+    """Reads what the cluster's key is derived from."""
     directory: "ClusterDir | None" = None
     tls: "ssl.SSLContext | None" = None
     """The context for connections to the agents; None if they do not use TLS."""
@@ -102,7 +102,7 @@ def find_target(directory: str | None, config_file: str | None) -> Target:
         cluster.scope,
         cluster.path,
         cluster.agents,
-        cluster.replication_password,
+        cluster.cluster_secret,
         directory=cluster,
     )
 
@@ -121,8 +121,7 @@ def _of_file(path: Path) -> Target:
     tls = client_context(config.restapi, config.ctl)
     # An unreachable or emptied DCS names no members: the agents that answer know the others.
     agents = {**asyncio.run(_told_by(agents, tls)), **agents}
-    password = config.postgresql.authentication.replication.secret
-    return Target(config.scope, path, agents, lambda: password, tls=tls)
+    return Target(config.scope, path, agents, lambda: config.secret, tls=tls)
 
 
 async def _in_dcs(config: "AgentConfig") -> Agents:

@@ -87,7 +87,7 @@ def shown(loc: Keys, value: object) -> str:
             return "a mapping"
         case list() | tuple():
             return "a list"
-        case _ if any(_SECRET.search(str(part)) for part in loc):
+        case _ if loc[:2] == ("pgregent", "key") or any(_SECRET.search(str(part)) for part in loc):
             return "a value that is not shown"
         case str():
             short = value if len(value) <= _SHOWN_MAX else value[:_SHOWN_MAX] + "…"

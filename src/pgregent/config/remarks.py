@@ -95,10 +95,10 @@ def _drill(document: Document, config: AgentConfig) -> Iterator[Finding]:
 
 
 def _without_key(document: Document, config: AgentConfig) -> Iterator[Finding]:
-    if config.postgresql.authentication.replication.password is None:
+    if not config.secret:
         text = (
             "no password, so the agents have no key: they trust everybody on the members' hosts "
-            "and in restapi.allowlist; give all members a password, even if pg_hba asks for none"
+            "and in restapi.allowlist; give all members the same pgregent.key"
         )
         yield document.finding(("postgresql", "authentication", "replication"), text)
 

@@ -418,6 +418,11 @@ class Pgregent(Section):
         description="whether `pgregent drill` may kill and freeze this member: only `true` on a "
         "staging cluster",
     )
+    key: Annotated[Secret | None, RELOADED] = Field(
+        default=None,
+        description="the secret with which agents, commands and HAProxy's watch sign their "
+        "messages, the same on all members; without it the replication password",
+    )
     peers: Mapping[Name, Address] = Field(
         default={},
         description="the other members' agents, name to address; members also find each other "
@@ -468,13 +473,20 @@ class AgentConfig(Section):
     def _has_a_key_if_protected(self) -> Self:
         rest = self.restapi
         protected = rest.authentication is not None or rest.verify_client == "optional"
-        if protected and self.postgresql.authentication.replication.password is None:
+        if protected and not self.secret:
             raise mistake(
                 ("postgresql", "authentication", "replication", "password"),
-                "a password: the agents derive the cluster's key from it, and without a key "
-                "anybody on their hosts would get past the checks of `restapi`",
+                "a password, or pgregent.key: the agents derive the cluster's key from it, and "
+                "without a key anybody on their hosts would get past the checks of `restapi`",
             )
         return self
+
+    @property
+    def secret(self) -> str:
+        """What the cluster's key is derived from; empty if the key is no secret."""
+        if self.pgregent.key is not None:
+            return self.pgregent.key.get_secret_value()
+        return self.postgresql.authentication.replication.secret
 
     @property
     def uses_initdb_hba(self) -> bool:

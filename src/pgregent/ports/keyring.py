@@ -1,7 +1,7 @@
 """The keys with which members sign and that they accept, while the key is being changed.
 
-The key is derived from the replication password, and a new password reaches one member after the
-other.
+The key is derived from pgregent.key or the replication password, and a new one reaches one member
+after the other.
 """
 
 import asyncio

@@ -126,15 +126,14 @@ class ClusterDir:
         except OSError as error:
             raise Refused(f"cannot read the password in {path}: {error.strerror}") from None
 
-    def replication_password(self) -> str:
-        """The replication role's password, from which the cluster's key is derived. It is read from
-        the first readable agent.yml, since it may have been changed there after `up` made it."""
+    def cluster_secret(self) -> str:
+        """What the cluster's key is derived from. It is read from the first readable agent.yml,
+        since it may have been changed there after `up` made it."""
         from pgregent.config.load import load
 
         for node in self.nodes:
             with contextlib.suppress(Refused):
-                roles = load(self.agent_file(node.name), os.environ).config.postgresql
-                return roles.authentication.replication.secret
+                return load(self.agent_file(node.name), os.environ).config.secret
         return self.secret("replication")
 
     def dsn(self, read_only: bool = False, show_password: bool = False) -> str:

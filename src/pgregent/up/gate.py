@@ -20,7 +20,7 @@ async def _run(cluster: ClusterDir) -> int:
     feed = RouteFeed(gate.set_routes)
 
     def key() -> bytes:
-        return derive_key(cluster.replication_password(), cluster.scope)
+        return derive_key(cluster.cluster_secret(), cluster.scope)
 
     channel = PeerChannel("gate", Keyring(key(), key), feed.on_peer, subscriber=True)
     channel.set_peers({n.name: (HOST, n.rest_port) for n in cluster.nodes})
