@@ -8,6 +8,9 @@ from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
+from kazoo.client import KazooClient
+from kazoo.security import make_acl
+
 from tests.conformance.zookeeper_servers import JAR, JARS, JAVA_OPTIONS, MAIN
 
 _ZOOKEEPER_PORT, _ETCD_PORT = 2181, 2379
@@ -46,6 +49,31 @@ def _zookeeper_leads(address: str) -> bool:
             answer += chunk
         return b"\nMode: leader" in answer or b"\nMode: standalone" in answer
     return False
+
+
+def _zookeeper_refuses(address: str, base: str, refuses: bool) -> None:
+    client = KazooClient(f"{address}:{_ZOOKEEPER_PORT}")
+    client.start(timeout=10)
+    try:
+        acl = make_acl("world", "anyone", read=True, admin=True, all=not refuses)
+        members = [f"{base}/members/{name}" for name in client.get_children(f"{base}/members")]
+        for path in (f"{base}/register", f"{base}/members", *members):
+            client.set_acls(path, [acl])
+    finally:
+        client.stop()
+        client.close()
+
+
+def _etcd_refuses(address: str, base: str, refuses: bool) -> None:
+    connection = HTTPConnection(address, _ETCD_PORT, timeout=10)
+    try:
+        action = "ACTIVATE" if refuses else "DEACTIVATE"
+        body = json.dumps({"action": action, "alarm": "NOSPACE", "memberID": "1"})
+        connection.request("POST", "/v3/maintenance/alarm", body)
+        answer = connection.getresponse()
+        assert answer.status == 200, answer.read()
+    finally:
+        connection.close()
 
 
 def _etcd(folder: Path, number: int, addresses: Sequence[str]) -> list[str]:
@@ -89,9 +117,13 @@ class Dcs:
     needs in the folder, which does not exist yet."""
     leads: Callable[[str], bool]
     """Whether the server at an address leads, alone or others; it has 0.5 s to say so."""
+    refuses: Callable[[str, str, bool], None]
+    """Through the server at an address, have writes below a path refused, or taken again."""
 
 
 DCS = {
-    "zookeeper": Dcs("zookeeper", _ZOOKEEPER_PORT, _zookeeper, _zookeeper_leads),
-    "etcd": Dcs("etcd3", _ETCD_PORT, _etcd, _etcd_leads),
+    "zookeeper": Dcs(
+        "zookeeper", _ZOOKEEPER_PORT, _zookeeper, _zookeeper_leads, _zookeeper_refuses
+    ),
+    "etcd": Dcs("etcd3", _ETCD_PORT, _etcd, _etcd_leads, _etcd_refuses),
 }

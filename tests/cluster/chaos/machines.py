@@ -4,9 +4,13 @@ import subprocess
 from abc import abstractmethod
 from typing import ClassVar
 
+import psycopg
+
 from pgregent.adapters.faults import frozen, kill_at_once
+from tests.cluster.chaos.dcs import DCS
 from tests.cluster.chaos.hooked_agent import POINTS
 from tests.cluster.chaos.nemesis import AGENT_START_S, DCS_START_S, Nemesis, are_gone, is_stopped
+from tests.cluster.chaos.settings import SCOPE
 from tests.cluster.command import COMMAND, clean_environment
 from tests.cluster.processes import alive, wait_for
 
@@ -92,6 +96,44 @@ class DcsLeaderFrozen(_Dcs):
         pids = self.cluster.net.processes(self.leader())
         self.undo.enter_context(frozen(pids))
         wait_for(f"{self.told}: stopped", lambda: all(map(is_stopped, pids)), timeout=5)
+
+
+class DcsRefusesWrites(_Dcs):
+    """etcd is full, or ZooKeeper's keys are read-only. The agents have to say so."""
+
+    name = "dcs-refuses-writes"
+    alone = True
+
+    def strike(self) -> None:
+        refuses = DCS[self.cluster.settings.dcs].refuses
+        where = self.cluster.net.hosts[self.leader()].address, f"/service/{SCOPE}/pgregent"
+        self.undo.callback(refuses, *where, False)
+        refuses(*where, True)
+        wait_for("`why` says so", lambda: "no writes" in self.cluster.cli("why").out, timeout=30)
+
+
+class AlterSystem(Nemesis):
+    """Somebody switches durability off. The agent has to undo that."""
+
+    name = "alter-system"
+    alone = True
+
+    def strike(self) -> None:
+        victim = self.victim()
+        self.told = f"{self.name} on {victim}"
+        with psycopg.connect(self.cluster.direct(victim), autocommit=True) as conn:
+            for name in ("synchronous_commit", "fsync"):
+                conn.execute(f"ALTER SYSTEM SET {name} = off".encode())
+            conn.execute("SELECT pg_reload_conf()")
+
+            def is_undone() -> bool:
+                query = (
+                    "SELECT current_setting('synchronous_commit'), current_setting('fsync'),"
+                    " pg_read_file('postgresql.auto.conf') ~ 'fsync'"
+                )
+                return conn.execute(query).fetchone() == ("on", "on", False)
+
+            wait_for("ALTER SYSTEM is undone", is_undone, timeout=10)
 
 
 class AgentKilledAt(Nemesis):
@@ -191,6 +233,8 @@ MACHINES: list[type[Nemesis]] = [
     ClockJump,
     DcsLeaderKilled,
     DcsLeaderFrozen,
+    DcsRefusesWrites,
+    AlterSystem,
     AgentKilledAt,
     Switchover,
     Restart,

@@ -26,6 +26,8 @@ class Nemesis(ABC):
     allowance_s: ClassVar[float] = 0.0
     """How much later than 2 s after healing writes may be acknowledged again, and for what: what
     was killed has to start, and a server that starts recovers."""
+    alone: ClassVar[bool] = False
+    """Whether it needs a cluster without another fault."""
 
     def __init__(self, cluster: ChaosCluster, rng: random.Random, primary: str) -> None:
         self.cluster = cluster

@@ -64,9 +64,9 @@ class Run:
 
     def _next(self) -> list[type[Nemesis]]:
         kinds = [next(self._deck)]
-        if self._rng.random() < self.pairs and len(self.only) != 1:
+        if self._rng.random() < self.pairs and len(self.only) != 1 and not kinds[0].alone:
             other = next(self._deck)
-            kinds += [other] if other is not kinds[0] else []
+            kinds += [] if other is kinds[0] or other.alone else [other]
         # A disk that is frozen cannot be filled.
         return sorted(kinds, key=lambda kind: kind is DiskFrozen)
 
