@@ -1064,7 +1064,7 @@ state.read_at = state.now
         new='return True, ""',
         why="A standby with a full disk is appointed, and cannot start to vote again.",
         caught_by=HEALTH + "test_a_standby_with_a_full_disk_is_not_appointed",
-        says="a standby serves",
+        says="n2 was appointed",
     ),
     Mutant(
         name="only replayed WAL counts against a snapshot",

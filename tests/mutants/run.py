@@ -6,6 +6,7 @@ a copy without a mistake. Exit code 1: a mutant survived, or a catcher is of no 
 """
 
 import argparse
+import compileall
 import json
 import os
 import shutil
@@ -14,9 +15,11 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterable
+from collections.abc import Generator, Iterable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from tests.mutants.catalogue import MUTANTS, Catcher, Mutant, Schedules
@@ -54,16 +57,30 @@ def plant(mutant: Mutant, source: Path) -> None:
             "expected once: bring the catalogue up to date"
         )
     path.write_text(text.replace(mutant.old, mutant.new))
+    for compiled in (path.parent / "__pycache__").glob(f"{path.stem}.*"):
+        compiled.unlink()
 
 
-def judge(catcher: Catcher, mutant: Mutant | None = None) -> Outcome:
-    """Run a catcher on a copy with this mistake, or without any."""
+def _copy(source: Path, to: Path, *left_out: str) -> None:
+    for part in ("src", "tests"):
+        shutil.copytree(source / part, to / part, ignore=shutil.ignore_patterns(*left_out))
+    shutil.copy(source / "pyproject.toml", to)
+
+
+@contextmanager
+def _compiled() -> Generator[Path]:
+    """A copy of the checkout with its bytecode: compiling takes longer than most catchers."""
+    with tempfile.TemporaryDirectory(prefix="pgregent-mutants-") as folder:
+        _copy(ROOT, Path(folder), "__pycache__")
+        compileall.compile_dir(folder, quiet=1)
+        yield Path(folder)
+
+
+def judge(catcher: Catcher, mutant: Mutant | None = None, source: Path = ROOT) -> Outcome:
+    """Run a catcher on a copy of `source` with this mistake, or without any."""
     with tempfile.TemporaryDirectory(prefix="pgregent-mutant-") as folder:
         copy = Path(folder)
-        for part in ("src", "tests"):
-            skip = shutil.ignore_patterns("__pycache__")
-            shutil.copytree(ROOT / part, copy / part, ignore=skip)
-        shutil.copy(ROOT / "pyproject.toml", copy)
+        _copy(source, copy)
         if mutant is not None:
             plant(mutant, copy / "src" / "pgregent")
         return _run(copy, catcher)
@@ -121,15 +138,11 @@ def survived(mutant: Mutant, outcome: Outcome) -> str:
     return ""
 
 
-def _attempt(mutant: Mutant) -> Outcome:
-    return judge(mutant.caught_by, mutant)
-
-
-def _baseline(catchers: Iterable[Catcher], pool: ThreadPoolExecutor) -> int:
+def _baseline(catchers: Iterable[Catcher], pool: ThreadPoolExecutor, source: Path) -> int:
     """How many catchers object to the source as it is."""
     bad = 0
     each = list(dict.fromkeys(catchers))
-    for catcher, outcome in zip(each, pool.map(judge, each), strict=True):
+    for catcher, outcome in zip(each, pool.map(partial(judge, source=source), each), strict=True):
         if not outcome.passed:
             bad += 1
             said = [*outcome.errors, *outcome.said][0][:SHOWN]
@@ -142,16 +155,23 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.mutants.run", description=__doc__)
     parser.add_argument("--only", action="append", metavar="NAME", help="part of a mutant's name")
     parser.add_argument("--jobs", type=int, default=1, help="copies at work at once (default 1)")
+    parser.add_argument(
+        "--tests-passed", action="store_true", help="the tests have just run without a mutant"
+    )
     options = parser.parse_args()
     chosen = [m for m in MUTANTS if any(o in m.name for o in options.only or [""])]
     if not chosen:
         parser.error(f"no mutant has a name with {options.only}")
     # Told to end, it still ends what it started and removes its copies.
     signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
-    with ThreadPoolExecutor(options.jobs) as pool:
-        bad = _baseline((m.caught_by for m in chosen), pool)
+    with _compiled() as source, ThreadPoolExecutor(options.jobs) as pool:
+        # Schedules are no test of their own, so nothing else has played them.
+        catchers = (m.caught_by for m in chosen)
+        unproven = (c for c in catchers if not options.tests_passed or isinstance(c, Schedules))
+        bad = _baseline(unproven, pool, source)
+        outcomes = pool.map(lambda mutant: judge(mutant.caught_by, mutant, source), chosen)
         width = max(len(m.name) for m in chosen)
-        for mutant, outcome in zip(chosen, pool.map(_attempt, chosen), strict=True):
+        for mutant, outcome in zip(chosen, outcomes, strict=True):
             why = survived(mutant, outcome)
             bad += bool(why)
             what = f"SURVIVED ({why})" if why else f"caught by {mutant.caught_by}"

@@ -11,7 +11,7 @@ from tests.sim.pool import cores, play_on_all_cores
 from tests.sim.tally import Tally
 
 SECONDS = float(os.environ.get("SIM_SECONDS", "150"))
-LAST = int(os.environ.get("SIM_LAST", "2500"))
+LAST = int(os.environ.get("SIM_LAST", "2000"))
 
 
 @pytest.mark.slow

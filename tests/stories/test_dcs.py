@@ -357,7 +357,7 @@ def test_dcs_answers_late() -> None:
 def test_a_register_is_never_written_again_under_an_earlier_number() -> None:
     """The first write, whose answer is lost, is undone; then the wall clock is set back."""
     register = Register(9, 0, 1, N1, (Rule(N1, 0, ()),), False, "1", (Term(1, N1, 0, 0),))
-    state = State.of_new_life(Settings("n1"), Durable(N1, register, promoted=1), 100.0, 1e9)
+    state = State.of_new_life(Settings("n1"), Durable(N1, register, promoted=1), 50.0, 1e9)
     numbers: list[int] = []
     for now, epoch in ((101.0, 1e9), (102.0, 1e9 - 1000.0)):
         effects = step(state, RegisterRead(None, now), now, epoch)
