@@ -1,0 +1,65 @@
+"""What a cluster of three writes to etcd, beside Patroni: idle, and with a commit each second.
+
+python -m bench.dcs_writes --seconds 60
+"""
+
+import argparse
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+from bench.race.packages import Packages
+from bench.race.patroni import OnEtcd, PatroniByDefault
+from bench.race.pgregent import Pgregent
+from bench.tables import markdown, say
+
+SETTLES_S = 60.0
+"""PostgreSQL logs a last record up to 15 s after a commit, and both write positions later."""
+QUOTA = 2 << 30
+
+
+def _history(cluster: OnEtcd) -> tuple[int, int]:
+    """Return etcd's revision, and the bytes of its database that are in use."""
+    status = cluster.etcd.ask("maintenance/status", {})
+    return int(status["header"]["revision"]), int(status["dbSizeInUse"])
+
+
+def _measure(clusters: list[OnEtcd], seconds: int, *, busy: bool) -> list[list[str]]:
+    primaries = [cluster.wait_whole() for cluster in clusters]
+    before = [_history(cluster) for cluster in clusters]
+    end = time.monotonic() + seconds
+    while time.monotonic() < end:
+        for cluster, primary in zip(clusters, primaries, strict=True):
+            if busy:
+                cluster.ask(primary, "SELECT pg_logical_emit_message(true, 'bench', '')")
+        time.sleep(1.0)
+    rows: list[list[str]] = []
+    for cluster, old in zip(clusters, before, strict=True):
+        writes, size = ((a - b) * 60 / seconds for a, b in zip(_history(cluster), old, strict=True))
+        days = f"{QUOTA / size / 1440:,.0f}" if size > 0 else "never"
+        state = "busy" if busy else "idle"
+        rows.append([f"{cluster.title}, {state}", f"{writes:.0f}", f"{max(0, size):,.0f}", days])
+    return rows
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="python -m bench.dcs_writes", description=__doc__)
+    parser.add_argument("--seconds", type=int, default=60, help="of each measurement")
+    parser.add_argument("--synchronous", action="store_true")
+    options = parser.parse_args()
+    installed = Packages(Path("/"))
+    with ExitStack() as stack:
+        kinds = (Pgregent, PatroniByDefault)
+        clusters = [stack.enter_context(kind(installed, options.synchronous)) for kind in kinds]
+        for cluster in clusters:
+            cluster.wait_whole()
+        say(f"both run; measuring for {SETTLES_S + 2 * options.seconds:.0f} s")
+        time.sleep(SETTLES_S)
+        rows = [
+            row for busy in (False, True) for row in _measure(clusters, options.seconds, busy=busy)
+        ]
+    print(markdown(["cluster", "writes/min", "bytes/min", "days to fill 2 GB"], rows))
+
+
+if __name__ == "__main__":
+    main()
