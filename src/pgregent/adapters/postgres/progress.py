@@ -55,10 +55,10 @@ class Progress:
 
 def _work_of(pid: int) -> tuple[str, ...]:
     """Counters that grow while a process reads, writes, or is woken within a long sync. They stand
-    still while it sleeps, is stopped, or waits for a disk that hangs."""
+    still while it sleeps, polls, is stopped, or waits for a disk that hangs."""
     status = Path(f"/proc/{pid}/status").read_text(errors="replace").splitlines()
-    at_work = any(line.startswith(("State:\tD", "State:\tR")) for line in status)
-    found = [line for line in status if at_work and "ctxt_switches" in line]
+    at_disk = any(line.startswith("State:\tD") for line in status)
+    found = [line for line in status if at_disk and "ctxt_switches" in line]
     # In a container, root may not see this of other users' processes.
     with contextlib.suppress(PermissionError):
         found += Path(f"/proc/{pid}/io").read_text().splitlines()[:2]
