@@ -120,6 +120,15 @@ def test_the_last_fatal_is_found_in_every_format(line: str) -> None:
     assert Said(f"FATAL:  earlier\n{line}\n{later}").last_fatal == "invalid page"
 
 
+def test_a_failed_recovery_is_recognised_in_csvlog() -> None:
+    """Each of its lines names the kind of process."""
+    start = "2026-01-01 00:00:00 UTC,,,7,,1.7,1,,2026-01-01,,0,"
+    panic = f'{start}PANIC,XX000,"invalid page",,,"startup"\n'
+    ended = f'{start}LOG,00000,"startup process (PID 8) was terminated",,,"postmaster"\n'
+    assert start_fault.blames_the_data(Said(panic + ended))
+    assert not start_fault.blames_the_data(Said(panic))
+
+
 async def test_a_busy_agent_forgets_a_server_that_ended_at_once(members: Members) -> None:
     """A busy agent reads the guard's reply together with the news that the server has ended."""
     server = await members.add("n1")

@@ -23,7 +23,7 @@ from pgregent.core.errors import Refused, Unavailable
 _ITS_OWN = re.compile(r"PG_VERSION|postgresql\.auto\.conf|base|global|pg_[a-z_]+")
 """The names in the data directory that PostgreSQL reads whatever its settings are."""
 _SOCKET_LOCK = re.compile(r"/[^\s\"«»“”]*\.s\.PGSQL\.\d+\.lock")
-_CHILD_ENDED = re.compile(r"^(?!.*(?:HINT|postmaster)).*\(PID:? ?\d+\)", re.MULTILINE)
+_CHILD_ENDED = re.compile(r"^(?!.*(?:HINT|postmaster \(PID)).*\(PID:? ?\d+\)", re.MULTILINE)
 """How the postmaster names a child that failed, in nearly all translations."""
 _NOT_THE_DATA = re.compile(
     r'"/|pg_tblspc|required WAL directory|parameter|locale|librar|could not restore file'
