@@ -127,7 +127,7 @@ def _stalled(state: State, member: Incarnation) -> bool:
 def _reports_fault(state: State, member: Incarnation) -> bool:
     """Whether the member's server has a fault, and this one has none."""
     record = state.peer(member.name).record
-    return record is not None and record.stalled and not is_stalled(state)
+    return record is not None and bool(record.stalled) and not is_stalled(state)
 
 
 def streaming_members(state: State) -> frozenset[Incarnation]:

@@ -42,14 +42,16 @@ def is_eligible(state: State) -> bool:
     return not (state.settings.nofailover or state.postgres.replay_paused or why_unfit(state))
 
 
-def standby_can_do_better(state: State, register: Register) -> bool:
-    """Whether the standbys without a fault could elect one of them."""
+def standby_can_do_better(state: State, register: Register, fault: Fault) -> bool:
+    """Whether the standbys without a fault could elect one of them. One of an earlier release does
+    not tell of its disk, which may be the same."""
     well = [
         record
         for name, peer in state.peers.items()
         if (record := state.heard_lately(name)) is not None
         and record.state is PgState.STANDBY
         and not record.leaving
+        and not (fault.of_disk and record.stalled is None)
         and state.now - peer.stalled_at >= WELL_FOR
     ]
     voters = frozenset(record.incarnation for record in well)

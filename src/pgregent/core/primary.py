@@ -96,7 +96,7 @@ def _gives_up(state: State, register: Register) -> bool:
     fault = lasting_fault(state)
     if fault is None or state.settings.paused:
         return False
-    if standby_can_do_better(state, register):
+    if standby_can_do_better(state, register, fault):
         state.down, state.why = True, fault.text
         return True
     return state.dcs_ok and restart_if_sessions_fail(state)

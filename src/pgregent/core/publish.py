@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from pgregent.core.agent_restart import awaited_term
-from pgregent.core.effects import Publish, PutMember
+from pgregent.core.effects import Publish, PutMember, Start
 from pgregent.core.health import is_eligible, is_stalled
 from pgregent.core.lease import grant_for, has_authority
 from pgregent.core.problems import problems
@@ -106,7 +106,7 @@ def record_of(state: State) -> Record:
         problems=problems(state),
         stalled=is_stalled(state),
         flushed_lsn=postgres.flushed_lsn,
-        restarts=state.restarting is Restarting.STARTING and state.is_primary and state.dcs_ok,
+        restarts=_starts_after_planned_stop(state),
     )
 
 
@@ -122,6 +122,12 @@ def _told(state: State) -> dict[str, Position]:
     rules = state.register.rules if state.register is not None else ()
     ids = {rule.writer.id for rule in rules if rule.asynchronous}
     return {i: p for i, p in state.told.items() if i in ids}
+
+
+def _starts_after_planned_stop(state: State) -> bool:
+    """A start that has not begun waits for the DCS: nobody should wait for that."""
+    begins = state.dcs_ok or isinstance(state.pg, Start)
+    return state.restarting is Restarting.STARTING and state.is_primary and begins
 
 
 def _restarts_in(state: State) -> int:
@@ -207,7 +213,7 @@ def _has_hardly_moved(stored: Record, record: Record) -> bool:
 
     def positions(one: Record) -> dict[str, Position]:
         own = {"": one.position or Position(0, 0), "replayed": Position(0, one.replay_lsn)}
-        return {**own, **one.proved, **{f"told {name}": at for name, at in one.told.items()}}
+        return {**own, **one.proved, **{f"told:{name}": at for name, at in one.told.items()}}
 
     old, new = positions(stored), positions(record)
     return old.keys() == new.keys() and all(

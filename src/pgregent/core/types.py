@@ -423,8 +423,8 @@ class Record:
     logical_slots: tuple[str, ...] | None = None
     """See Postgres; None: its agent is of a release that does not say."""
     problems: tuple[Problem, ...] = ()
-    stalled: bool = False
-    """Whether its server has a Fault, however short."""
+    stalled: bool | None = None
+    """Whether its server has a Fault, however short; None: its release does not say."""
     flushed_lsn: int = 0
     """See Postgres."""
     restarts: bool = False
