@@ -1,7 +1,6 @@
 """Asks a server for its first message to a client, which shows without a login that it is alive."""
 
 import asyncio
-from contextlib import suppress
 
 from pgregent.adapters import names
 from pgregent.adapters.postgres import sql
@@ -20,8 +19,11 @@ async def probe(server: sql.Server, superuser: sql.Credentials) -> Answer:
     that it is starting up, recovering or shutting down, which counts as a refusal."""
     # An election may wait for the answer. Agents look up the members' names in advance.
     if not server.host.startswith("/"):
-        with suppress(OSError):
-            await names.addresses(server.host, first_s=LOOK_UP_S)
+        try:
+            # The last address of a name that is gone may be another host's by now.
+            await names.addresses(server.host, first_s=LOOK_UP_S, strict=True)
+        except OSError:
+            return Answer.SILENT
     try:
         word = await first_word(server, superuser.user, timeout=PROBE_TIMEOUT)
     except TimeoutError:
