@@ -8,7 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import access_files, render, sql, tools, trial
+from pgregent.adapters.postgres import (
+    access_files,
+    beside,
+    copies,
+    log_files,
+    render,
+    replica_command,
+    sql,
+    tools,
+    trial,
+)
 from pgregent.adapters.postgres.check import check_files
 from pgregent.adapters.postgres.layout import DEFAULT_HBA, ServerConfig
 from pgregent.adapters.postgres.server import LocalServer
@@ -259,3 +269,52 @@ def test_no_leader_has_a_remark() -> None:
     methods = "  create_replica_methods: [mine]\n  mine: {command: a, no_leader: true}\n"
     found, remarks = check_config(MINIMAL + methods)
     assert found is not None and [one.key for one in remarks] == ["postgresql.mine.no_leader"]
+
+
+def test_the_operators_file_is_kept_each_time_the_configuration_gets_lines(
+    config: ServerConfig,
+) -> None:
+    managed = replace(config, pg_hba=(ADDED,), pg_ident=("staff a b",))
+    (config.data_dir / render.IDENT_CONF).write_text("mine c d\n")
+    for content in (MINE, MINE, "local all all peer\n"):
+        hba_of(config).write_text(content)
+        access_files.write_hba(config, open_to_clients=False)
+        for _ in range(2):
+            access_files.write_hba(managed, open_to_clients=True)
+            access_files.write_ident(managed)
+    assert {path.name: path.read_bytes() for path in config.data_dir.glob("*.base.*")} == {
+        "pg_hba.base.conf": MINE.encode(),
+        "pg_hba.base.2.conf": b"local all all peer\n",
+        "pg_ident.base.conf": b"mine c d\n",
+    }
+
+
+def test_only_the_first_clone_adds_the_bootstrap_lines_in_config_dir(
+    config: ServerConfig, tmp_path: Path
+) -> None:
+    config = replace(config, config_dir=tmp_path, bootstrap_hba=(ADDED,))
+    (config.data_dir / "PG_VERSION").unlink()
+    for expected in (f"{MINE}\n{ADDED}\n", MINE):
+        hba_of(config).write_text(MINE)
+        beside.make_fresh_dir(config)
+        (beside.fresh_dir(config) / "PG_VERSION").touch()
+        copies.swap(config)
+        assert hba_of(config).read_bytes() == expected.encode()
+
+
+def test_the_collector_of_the_base_file_needs_its_directory_too(config: ServerConfig) -> None:
+    base = "logging_collector = on # for pgBadger\nlog_directory = '/no/such/o''dir'\n"
+    (config.data_dir / render.BASE_CONF).write_text(base)
+    assert "/no/such/o'dir" in log_files.unusable(config)
+    assert not log_files.unusable(replace(config, parameters={"log_directory": "log"}))
+
+
+@pytest.mark.parametrize("first", ['mkdir "$PGDATA"', 'cd "$PGDATA"'])
+async def test_a_command_may_create_its_directory_or_expect_it(
+    config: ServerConfig, first: str
+) -> None:
+    beside.make_fresh_dir(config)
+    fresh = beside.fresh_dir(config)
+    method = ReplicaMethod("mine", ("sh", "-c", f'{first} && touch "$PGDATA/PG_VERSION"'))
+    await replica_command.run(config, method, fresh, {}, last_words="last")
+    assert os.listdir(fresh) == ["PG_VERSION"]

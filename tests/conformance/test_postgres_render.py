@@ -103,20 +103,13 @@ def test_keep_base_renames_once(tmp_path: Path) -> None:
     assert (tmp_path / "postgresql.base.conf").read_text() == "original"
 
 
-def test_files_of_others_in_a_configuration_directory_are_kept(tmp_path: Path) -> None:
+def test_a_new_configuration_directory_gets_the_base_file(tmp_path: Path) -> None:
     data, conf = tmp_path / "data", tmp_path / "conf"
     data.mkdir()
     conf.mkdir()
     (data / render.BASE_CONF).write_text("work_mem = 7MB\n")
-    (conf / render.HBA_CONF).write_text("local all all peer\n")
-    (conf / render.IDENT_CONF).write_text(f"{render.HEADER}")
-    for _ in range(2):
-        render.keep_base(conf, data)
-        render.keep_access_files(conf, (render.HBA_CONF, render.IDENT_CONF))
-        (conf / render.HBA_CONF).write_text(f"{render.HEADER}ours\n")
+    render.keep_base(conf, data)
     assert (conf / render.BASE_CONF).read_text() == "work_mem = 7MB\n"
-    assert (conf / "pg_hba.base.conf").read_text() == "local all all peer\n"
-    assert not (conf / "pg_ident.base.conf").exists()
 
 
 def test_standby_signal_also_removes_recovery_signal(tmp_path: Path) -> None:

@@ -6,6 +6,7 @@ rename closes or opens the file, whoever finds it closed can open it (the next a
 rewound member), and edits behind the block survive.
 """
 
+import itertools
 import logging
 import os
 import re
@@ -35,12 +36,32 @@ def write_hba(config: ServerConfig, *, open_to_clients: bool) -> None:
     if config.pg_hba:
         block = "" if open_to_clients else _block(config, config.pg_hba, "")
         text = render.lines_conf(config.pg_hba).replace(HEADER, HEADER + block, 1)
+        _keep_operators(config, file)
         _write(config, file, text, durably=False)
         return
     try:
         _write_operators(config, file, open_to_clients)
     except OSError as error:
         raise render.refusal(error, f"cannot read or write {file}") from error
+
+
+def _keep_operators(config: ServerConfig, file: Path) -> None:
+    """Copy a file that no agent wrote to *.base.conf, or *.base.2.conf and so on, if it has any
+    records. Raises Refused."""
+    try:
+        if not file.exists() or render.is_agents(file):
+            return
+        text = _opened(config, _read(file))
+        if not any(line.partition("#")[0].strip() for line in text.splitlines()):
+            return
+        suffixes = (f".base.{n}.conf" if n > 1 else ".base.conf" for n in itertools.count(1))
+        kept = next(
+            p for p in map(file.with_suffix, suffixes) if not p.exists() or _read(p) == text
+        )
+    except OSError as error:
+        raise render.refusal(error, f"cannot read {error.filename}") from error
+    _write(config, kept, text)
+    log.warning("%s gets the configuration's lines; its content is kept in %s", file, kept.name)
 
 
 def _write_operators(config: ServerConfig, file: Path, open_to_clients: bool) -> None:
@@ -106,6 +127,7 @@ def write_ident(config: ServerConfig) -> None:
     """Write the configuration's lines into pg_ident.conf, if there are any. Raises Refused."""
     file = config.conf_dir / IDENT_CONF
     if config.pg_ident:
+        _keep_operators(config, file)
         _write(config, file, render.lines_conf(config.pg_ident))
         return
     try:
@@ -120,11 +142,12 @@ def write_ident(config: ServerConfig) -> None:
 
 def begin(config: ServerConfig, fresh: Path) -> None:
     """Write the first pg_hba.conf of a new cluster, whose data directory is still at `fresh`. As in
-    Patroni, the file of a backup or in config_dir stays, and gets the lines of bootstrap.pg_hba.
-    Raises Refused."""
-    if config.pg_hba:
-        return
+    Patroni, the file of a backup stays, and gets the lines of bootstrap.pg_hba. Raises Refused."""
     own = fresh / HBA_CONF
+    if config.pg_hba:
+        if config.restoration is None:
+            _write(config, own, render.lines_conf(config.pg_hba), fresh)
+        return
     try:
         if config.restoration is None or not own.exists():
             _write(config, own, _text(config.first_hba), fresh)
@@ -134,7 +157,17 @@ def begin(config: ServerConfig, fresh: Path) -> None:
             kept = own.rename(own.with_suffix(".base.conf"))
             log.warning("the backup's %s keeps the agent out: renamed to %s", HBA_CONF, kept.name)
             _write(config, own, _text(config.first_hba), fresh)
-        if config.config_dir is not None and (file := config.config_dir / HBA_CONF).exists():
+    except OSError as error:
+        raise render.refusal(error, f"cannot read or write {error.filename}") from error
+
+
+def join(config: ServerConfig) -> None:
+    """Add the lines of bootstrap.pg_hba to the file in config_dir of a member that gets its first
+    data directory. Raises Refused."""
+    if config.pg_hba or config.config_dir is None:
+        return
+    try:
+        if (file := config.config_dir / HBA_CONF).exists():
             _append(config, file)
     except OSError as error:
         raise render.refusal(error, f"cannot read or write {error.filename}") from error

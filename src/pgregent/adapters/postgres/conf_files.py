@@ -66,9 +66,6 @@ def prepare_start(
     if not config.conf_dir.exists():
         _make_config_dir(config)
     render.keep_base(config.conf_dir, data, owner)
-    if config.config_dir is not None:
-        given = {render.HBA_CONF: config.pg_hba, render.IDENT_CONF: config.pg_ident}
-        render.keep_access_files(config.config_dir, [name for name in given if given[name]])
     strip_auto_conf(config)
     control = wal.controldata(config.bin_dir, data) if standby else None
     raised = write_static(config, control)

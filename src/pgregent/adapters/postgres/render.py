@@ -76,6 +76,7 @@ OWNED_PARAMETERS = (
 
 _PARAMETER = re.compile(r"[A-Za-z_][A-Za-z0-9_$]*(\.[A-Za-z_][A-Za-z0-9_$]*)?")
 _SETTING = re.compile(r"\s*([A-Za-z_][\w$.]*)\s*(?:=\s*|\s)(.*)")
+_VALUE = re.compile(r"'((?:[^']|'')*)'|([^\s#]+)")
 _INCLUDE = re.compile(
     r"(\s*include(?:_if_exists|_dir)?(?:\s*=\s*|\s+))('(?:[^']|'')*'|[^\s'#]+)", re.IGNORECASE
 )
@@ -414,25 +415,9 @@ def keep_base(conf_dir: Path, data_dir: Path, owner: Owner | None = None) -> Non
         none = b"# There was no postgresql.conf when pgregent took over.\n"
         write_file(base, before.read_bytes() if before.exists() else none, owner)
         return
-    _set_aside(original, base)
-
-
-def keep_access_files(conf_dir: Path, names: Iterable[str]) -> None:
-    """Rename the files `names` (pg_hba.conf, pg_ident.conf), once, unless pgregent wrote them.
-    Raises Refused."""
-    for name in names:
-        original = conf_dir / name
-        base = original.with_suffix(".base.conf")
-        if not original.exists() or base.exists():
-            continue
-        if not original.read_bytes().startswith(HEADER.encode()):
-            _set_aside(original, base)
-
-
-def _set_aside(original: Path, base: Path) -> None:
     try:
         original.rename(base)
-        fsync_dir(base.parent)
+        fsync_dir(conf_dir)
     except OSError as error:
         raise refusal(error, f"cannot rename {original} to {base.name}") from error
 
@@ -454,6 +439,13 @@ def in_auto_conf(
     """The `owned` parameters that ALTER SYSTEM has set: (name, raw value) of each. Raises Refused
     when postgresql.auto.conf cannot be read."""
     return tuple(found for _, found in _auto_conf(data_dir) if found and found[0] in owned)
+
+
+def values_in(text: str) -> dict[str, str]:
+    """What the text of a configuration file sets, without the files that it includes."""
+    found = (_SETTING.fullmatch(line) for line in text.splitlines())
+    values = ((f[1].lower(), _VALUE.match(f[2])) for f in found if f)
+    return {name: (v[2] or v[1]).replace("''", "'") for name, v in values if v}
 
 
 def _auto_conf(data_dir: Path) -> list[tuple[str, tuple[str, str] | None]]:

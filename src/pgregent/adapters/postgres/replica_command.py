@@ -5,8 +5,10 @@ The command gets what Patroni gives it, but the directory is a new one beside th
 which may be in use. Where the command names the member's own, it gets the new one instead.
 """
 
+import os
 import re
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 
 from pgregent.adapters.postgres import render, restored, tools
@@ -56,15 +58,26 @@ async def run(
     words = [own.sub(lambda _: str(fresh), word) for word in method.command]
     if method.told:
         words += [f"--{name}={value}" for name, value in told.items()]
-    if not _is_prepared(config.data_dir) and may_write(fresh.parent, config.owner):
-        fresh.rmdir()  # As in Patroni, the command creates the directory.
-    await tools.run_command(
+    command = partial(
+        tools.run_command,
         words,
         {**(environ or {}), **tools.places(fresh)},
         config.owner,
         last_words=config.state_dir / last_words,
         timeout=PATIENCE_S,
     )
+    if not _is_prepared(config.data_dir) and may_write(fresh.parent, config.owner):
+        fresh.rmdir()  # As in Patroni, the command creates the directory.
+    try:
+        await command()
+    except tools.CommandFailed:
+        if fresh.exists():
+            raise
+        # It may be written for a release that always created the directory.
+        fresh.mkdir(mode=0o700)
+        if config.owner is not None:
+            os.chown(fresh, config.owner.uid, config.owner.gid, follow_symlinks=False)
+        await command()
     if not (fresh / "PG_VERSION").exists():
         raise Refused(
             f"the command has ended with code 0, but restored no data directory into {fresh}, "

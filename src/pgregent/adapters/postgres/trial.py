@@ -36,8 +36,8 @@ _DIRECTORIES = (
     "pg_xact",
 )
 _ITS_OWN = re.compile(
-    r"PG_VERSION|(postmaster|postgresql|pgregent)\..*|pg_(hba|ident)\.(\w+\.)?conf|.*\.signal"
-    r"|\.s\.PGSQL\..*|backup_label.*|backup_manifest|tablespace_map.*|current_logfiles|log"
+    r"PG_VERSION|(postmaster|postgresql|pgregent)\..*|pg_(hba|ident)\.((base|copy)\.)?conf"
+    r"|.*\.signal|\.s\.PGSQL\..*|backup_label.*|backup_manifest|tablespace_map.*|current_logfiles|log"
 )
 """The files that are not linked from the member's directory, because the trial needs its own."""
 _OPTIONS = (
