@@ -52,7 +52,9 @@ def main() -> None:
         kinds = (Pgregent, PatroniByDefault)
         clusters = [stack.enter_context(kind(installed, options.synchronous)) for kind in kinds]
         for cluster in clusters:
-            cluster.wait_whole()
+            # For minutes, autovacuum writes WAL for a new cluster's catalogs.
+            for statement in ("ALTER SYSTEM SET autovacuum = off", "SELECT pg_reload_conf()"):
+                cluster.ask(cluster.wait_whole(), statement)
         say(f"both run; measuring for {SETTLES_S + 2 * options.seconds:.0f} s")
         time.sleep(SETTLES_S)
         rows = [
