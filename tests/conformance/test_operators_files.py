@@ -265,12 +265,6 @@ def test_config_dir_may_be_data_dir() -> None:
     assert found is not None and found.postgresql.config_dir is None
 
 
-def test_no_leader_has_a_remark() -> None:
-    methods = "  create_replica_methods: [mine]\n  mine: {command: a, no_leader: true}\n"
-    found, remarks = check_config(MINIMAL + methods)
-    assert found is not None and [one.key for one in remarks] == ["postgresql.mine.no_leader"]
-
-
 def test_the_operators_file_is_kept_each_time_the_configuration_gets_lines(
     config: ServerConfig,
 ) -> None:

@@ -5,8 +5,11 @@ import os
 from pathlib import Path
 from typing import LiteralString
 
+import pytest
+
 from pgregent.adapters.postgres import render, sql, tools
 from pgregent.adapters.postgres.server import LocalServer
+from pgregent.core.errors import Refused
 from pgregent.core.types import Position
 from tests.conformance import pg
 from tests.conformance.test_settings import (
@@ -212,3 +215,25 @@ async def test_commands_of_ones_own_make_a_replica(members: Members) -> None:
     await members.start_standby(n2, n1)
     (aside,) = n2.config.data_dir.parent.glob("data.aside-*")
     assert (aside / "mine").exists(), "the old data directory is kept"
+
+
+async def test_without_a_primary_a_backup_that_cannot_serve_is_refused(members: Members) -> None:
+    n1, backup = await add(members, "n1", "false"), members.root / "backup"
+    await members.start_primary(n1)
+    system_id = (await n1.observe()).system_id
+    passfile = members.root / "pgpass"
+    entry = render.PassEntry("*", "*", pg.SUPERUSER, pg.PASSWORD)
+    render.write_file(passfile, render.pass_file([entry]), members.owner)
+    source = render.Upstream("127.0.0.1", n1.config.port, pg.SUPERUSER, passfile, "backup")
+    none = ("--wal-method=none",)
+    await tools.basebackup(members.bin_dir, backup, source, options=none, owner=members.owner)
+    copy = {"command": f"sh -c 'cp -aT {backup} $PGDATA'", "no_params": True, "no_leader": True}
+    n2 = await add(members, "n2", "false", create_replica_methods=["copy"], copy=copy)
+    for cluster, newest, why in (
+        ("7", 1, "another cluster's"),
+        (system_id, 0, "is of timeline 1"),
+        (system_id, 1, "restore_command does not get"),
+    ):
+        with pytest.raises(Refused, match=why):
+            await n2.restore_backup(cluster, newest)
+        assert not (n2.config.data_dir / "PG_VERSION").exists()

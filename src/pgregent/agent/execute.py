@@ -162,6 +162,8 @@ class Executor:
                 return Created(await server.initdb())
             case Rewind(source, _, lost_from):
                 await server.rewind(self._upstream(source), lost_from)
+            case Clone(term=term, backup_of=system_id) if system_id:
+                await server.restore_backup(system_id, term)
             case Clone(source, basebackup=basebackup):
                 await server.clone(self._upstream(source), self._original(effect), basebackup)
         return None

@@ -153,6 +153,7 @@ def settings_of(config: AgentConfig, dynamic: Dcs) -> Settings:
         noloadbalance=config.tags.noloadbalance,
         relay=config.tags.replicatefrom or "",
         clone_source=config.tags.clonefrom,
+        restores_alone=any(method.no_leader for method in config.replica_methods(dynamic)),
         nostream=config.tags.nostream,
         follows=dynamic.standby_cluster.counts,
         follows_host=bool(dynamic.standby_cluster.host),

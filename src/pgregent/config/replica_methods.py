@@ -36,9 +36,6 @@ def gather(document: Document) -> None:
 def _take_section(document: Document, name: object) -> object:
     if not isinstance(name, str) or name == _BASEBACKUP:
         return None
-    for keys in ((*_OWN, name, "no_leader"), (*_SHARED, name, "no_leader")):
-        if document.at(keys):
-            document.remark(keys, f"{NO_EFFECT}: a member is cloned only while there is a primary")
     shared = document.take((*_SHARED, name))
     return document.take((*_OWN, name)) or shared
 
@@ -71,7 +68,7 @@ def _method(name: object, section: object) -> ReplicaMethod:
         words = command_words(command, options, left_out=_TOLD if told else _NOT_TOLD)
     except ValueError as error:
         raise ValueError(f"{expected} ({error})") from None
-    return ReplicaMethod(name, words, told)
+    return ReplicaMethod(name, words, told, bool(options.get("no_leader")))
 
 
 def command_words(

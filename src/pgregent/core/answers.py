@@ -124,9 +124,9 @@ def _conclude(
         case Rewind(term=term):
             state.durable = replace(state.durable, stage=Stage.REWOUND, rewound=term)
             state.needs_rewind = state.start_failures = 0
-        case Clone():
+        case Clone(backup_of=backup_of):
             state.durable = replace(state.durable, stage=Stage.NONE, promoted=0)
-            state.needs_rewind, state.clone_unproven, state.copied = 0, True, None
+            state.needs_rewind, state.clone_unproven, state.copied = 0, not backup_of, None
             state.copies_primary = False
         case Checkpoint():
             state.checkpointed = True

@@ -171,6 +171,8 @@ class Clone:
     of: Incarnation | None = field(default=None, compare=False)
     basebackup: bool = False
     """See Copy."""
+    backup_of: str = ""
+    """A system identifier: `source` is away, so restore a backup of that cluster instead."""
 
 
 @dataclass(frozen=True, slots=True)

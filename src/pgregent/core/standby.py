@@ -113,6 +113,8 @@ def run_standby(state: State, register: Register) -> None:
             do(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
         case PgState.STOPPED:
             _start(state, register)
+        case PgState.ABSENT if _restores_backup(state, register):
+            pass
         case PgState.ABSENT:
             _make_anew(state, register, Rejoin.CLONE, "it has no data")
         case PgState.STARTING if register.follows or state.durable.stage is not Stage.REWOUND:
@@ -434,6 +436,23 @@ def _new_data_needed(state: State, register: Register) -> tuple[Rejoin, str] | N
     if fails and not state.clone_unproven:
         return Rejoin.CLONE, "its data directory does not start"
     return None
+
+
+def _restores_backup(state: State, register: Register) -> bool:
+    """Restore a backup if the primary has been away for a while; returns whether that has begun.
+    With a primary, a backup is also compared with its history, and gets all WAL."""
+    if not state.settings.restores_alone or register.follows or not register.system_id:
+        return False
+    waited = state.now - max(state.started_at, state.register_seen_at)
+    away = state.heard_lately(register.primary.name) is None and not state.register_lost
+    if not away or waited < state.settings.startup_grace or not can_be_spared(state, register):
+        return False
+    effect = Clone(register.primary, register.term, backup_of=register.system_id)
+    if state.leaving is Leaving.NO and do(state, effect):
+        state.durable, state.clone_failure = remake(state.durable, Stage.CLONE), ""
+        state.why = "it has no data, and there is no primary: restoring a backup"
+        state.announce("rejoin", state.why, how=Rejoin.CLONE.value)
+    return state.pg == effect
 
 
 def _make_anew(state: State, register: Register, how: Rejoin, because: str) -> None:

@@ -460,6 +460,8 @@ class Settings:
     """The standby from which this one streams while that is possible; empty: the primary."""
     clone_source: bool = False
     """Whether others copy this member's data directory in place of the primary's."""
+    restores_alone: bool = False
+    """Whether it has a command that restores a backup while there is no primary."""
     nostream: bool = False
     """Whether this standby gets its WAL from the archive alone."""
     follows: bool = False

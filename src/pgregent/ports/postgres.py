@@ -63,6 +63,8 @@ class ReplicaMethod:
     command: tuple[str, ...] = ()
     told: bool = True
     """Whether the command also gets Patroni's parameters, such as `--scope` and `--datadir`."""
+    no_leader: bool = False
+    """Whether the command may also run while there is no primary."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,6 +210,11 @@ class PostgresServer(Protocol):
         """Set the data directory aside and put a complete copy in its place. The server has to be
         stopped. Without a complete copy that can follow `source`, this makes one first, as `copy`
         does, or waits for the one that is being made."""
+        ...
+
+    async def restore_backup(self, system_id: str, newest: int) -> None:
+        """Fill the empty data directory by a method that needs no primary. The backup has to be of
+        the cluster `system_id`, and of no later timeline than `newest`."""
         ...
 
     def followed(self) -> Upstream:

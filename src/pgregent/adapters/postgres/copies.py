@@ -42,7 +42,7 @@ class Files(Protocol):
     async def __call__(self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T: ...
 
 
-def _check_replaceable(config: ServerConfig) -> None:
+def check_replaceable(config: ServerConfig) -> None:
     if found := volumes.irreplaceable(config.data_dir):
         raise Refused(found)
 
@@ -50,7 +50,7 @@ def _check_replaceable(config: ServerConfig) -> None:
 async def initdb(config: ServerConfig, files: Files) -> tuple[str, Path | None]:
     """Create the data directory of a new cluster, by initdb or from a backup; returns its system
     identifier, and where the old one is now."""
-    _check_replaceable(config)
+    check_replaceable(config)
     await files(make_fresh_dir, config)
     if config.restoration is not None:
         await from_backup.fill(config, config.restoration)
@@ -117,7 +117,7 @@ async def copy(
 ) -> sql.Connection | None:
     """Make a copy beside this member's data directory, whose server may run; see
     `beside.ensure`."""
-    _check_replaceable(config)
+    check_replaceable(config)
     return await beside.ensure(config, source, of)
 
 

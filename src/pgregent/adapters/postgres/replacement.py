@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
 
-from pgregent.adapters.postgres import beside, copies, sql
+from pgregent.adapters.postgres import beside, copies, sql, without_primary
 from pgregent.adapters.postgres.copies import Files
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.ports.postgres import Original, Upstream
@@ -59,6 +59,14 @@ class Replacement:
             await stop_others()
             await self._copy(config, source, of)
             await stop_others()
+            aside = await self._files(copies.swap, config)
+        self._replaced(config, aside)
+
+    async def restore_backup(self, config: ServerConfig, system_id: str, newest: int) -> None:
+        """Give a member without data a backup of its cluster; see `without_primary`."""
+        async with self._one:
+            copies.check_replaceable(config)
+            await without_primary.restore(config, system_id, newest)
             aside = await self._files(copies.swap, config)
         self._replaced(config, aside)
 

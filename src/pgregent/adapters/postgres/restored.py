@@ -106,9 +106,9 @@ async def download(
     return True
 
 
-def _first_segment(config: ServerConfig, data_dir: Path, primary: Primary) -> int:
-    """The segment in which the backup was begun. Raises Refused if the backup is not of the
-    primary's past."""
+def beginning(config: ServerConfig, data_dir: Path, system_id: int) -> tuple[int, int]:
+    """The LSN and timeline at which the backup was begun. Raises Refused if it is another
+    cluster's."""
     try:
         begun = _BEGUN.search((data_dir / "backup_label").read_text())
     except OSError as error:
@@ -116,17 +116,23 @@ def _first_segment(config: ServerConfig, data_dir: Path, primary: Primary) -> in
     if begun is None:
         raise Refused(f"{data_dir}/backup_label does not say where the backup was begun")
     found = wal.controldata(config.bin_dir, data_dir).system_identifier
-    if found != primary.system_id:
+    if found != system_id:
         raise Refused(
-            f"the backup has system identifier {found}, expected {primary.system_id}: it is "
+            f"the backup has system identifier {found}, expected {system_id}: it is "
             "another cluster's"
         )
-    start, timeline = wal.parse_lsn(begun[1]), int(begun[2], 16)
+    return wal.parse_lsn(begun[1]), int(begun[2], 16)
+
+
+def _first_segment(config: ServerConfig, data_dir: Path, primary: Primary) -> int:
+    """The segment in which the backup was begun. Raises Refused if the backup is not of the
+    primary's past."""
+    start, timeline = beginning(config, data_dir, primary.system_id)
     fork = wal.fork_point(primary.history, timeline)
     if timeline != primary.timeline and (fork is None or start > fork):
         raise Refused(
-            f"the backup was begun at {begun[1]} on timeline {timeline}, which {primary.name} does "
-            "not descend from: take a new backup"
+            f"the backup was begun at {wal.format_lsn(start)} on timeline {timeline}, which "
+            f"{primary.name} does not descend from: take a new backup"
         )
     keep_history(config, data_dir, primary)
     return start // primary.segment_size

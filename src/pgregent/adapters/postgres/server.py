@@ -847,5 +847,9 @@ class LocalServer:
 
         await self._replacement.clone(self._copying(basebackup), source, of, stop_others)
 
+    async def restore_backup(self, system_id: str, newest: int) -> None:
+        """See the port."""
+        await self._replacement.restore_backup(self.config, system_id, newest)
+
     def _copying(self, basebackup: bool) -> ServerConfig:
         return replace(self.config, replica_methods=()) if basebackup else self.config

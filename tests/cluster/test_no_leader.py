@@ -1,0 +1,43 @@
+"""A replica method with `no_leader` restores a backup while there is no primary."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.plain import own
+from tests.cluster.site import Site
+from tests.cluster.test_standby_cluster import _back_up  # pyright: ignore[reportPrivateUsage]
+
+
+@pytest.mark.slow
+def test_a_new_member_opens_from_the_archive_and_follows_the_returning_primary(
+    bin_dir: Path,
+) -> None:
+    with Site(bin_dir, ("a1", "a2")) as site:
+        archive, backup = site.base / "archive", site.base / "backup"
+        for folder in (archive, backup):
+            folder.mkdir(mode=0o700)
+            own(folder)
+        push = f"cp %p {archive}/%f.new && mv {archive}/%f.new {archive}/%f"
+        site.postgresql = {
+            "parameters": {"archive_mode": "on", "archive_command": push},
+            "recovery_conf": {"restore_command": f"cp {archive}/%f %p"},
+            "create_replica_methods": ["restored"],
+            "restored": {
+                "command": f"cp -aT {backup} {site.base}/a2/data",
+                "no_params": True,
+                "no_leader": True,
+            },
+        }
+        site.start("a1").wait_for("/primary")
+        _back_up(bin_dir, site, backup)
+        site.sql("a1", "CREATE TABLE rows AS SELECT 1 AS i")
+        ((last,),) = site.sql("a1", "SELECT pg_walfile_name(pg_switch_wal())")
+        site.wait_sql("a1", "SELECT last_archived_wal FROM pg_stat_archiver", [(last,)])
+        site.stop("a1")
+
+        site.start("a2").wait_sql("a2", "SELECT i FROM rows", [(1,)])
+        assert site.passes("/primary") == []
+        site.start("a1").wait_for("/primary", "a1")
+        site.sql("a1", "INSERT INTO rows VALUES (2)")
+        site.wait_sql("a2", "SELECT i FROM rows ORDER BY i", [(1,), (2,)])
