@@ -54,7 +54,7 @@ def test_a_failover_has_all_parts_and_a_switchover_no_election(told: Told) -> No
     old = story["n2"].agent
     assert old is not None
     old.post(Switchover(2, "n3"))
-    story.primary_is("n3", within=5.0)
+    story.primary_is("n3", within=7.0)  # Its checkpoint takes up to 5 s.
     switchover, parts = told[-1]
     assert tuple(parts) == ("appointed", "promoted", "committed", "opened")
     assert sum(parts.values()) == round(switchover.outage * 1000)
