@@ -294,6 +294,8 @@ def test_only_the_first_clone_adds_the_bootstrap_lines_in_config_dir(
         (beside.fresh_dir(config) / "PG_VERSION").touch()
         copies.swap(config)
         assert hba_of(config).read_bytes() == expected.encode()
+        render.keep_base(tmp_path, config.data_dir)
+        (config.data_dir / "PG_VERSION").unlink()
 
 
 def test_the_collector_of_the_base_file_needs_its_directory_too(config: ServerConfig) -> None:

@@ -443,13 +443,15 @@ def _restores_backup(state: State, register: Register) -> bool:
     With a primary, a backup is also compared with its history, and gets all WAL."""
     if not state.settings.restores_alone or register.follows or not register.system_id:
         return False
-    waited = state.now - max(state.started_at, state.register_seen_at)
-    away = state.heard_lately(register.primary.name) is None and not state.register_lost
+    name = register.primary.name
+    waited = state.now - max(state.started_at, state.register_seen_at, state.peer(name).heard_at)
+    away = state.told_lately(name) is None and not state.register_lost
     if not away or waited < state.settings.startup_grace or not can_be_spared(state, register):
         return False
     effect = Clone(register.primary, register.term, backup_of=register.system_id)
     if state.leaving is Leaving.NO and do(state, effect):
-        state.durable, state.clone_failure = remake(state.durable, Stage.CLONE), ""
+        # The stage stays: if this fails, the operator may put a data directory there by hand.
+        state.durable, state.clone_failure = remake(state.durable, state.durable.stage), ""
         state.why = "it has no data, and there is no primary: restoring a backup"
         state.announce("rejoin", state.why, how=Rejoin.CLONE.value)
     return state.pg == effect

@@ -162,12 +162,13 @@ def begin(config: ServerConfig, fresh: Path) -> None:
 
 
 def join(config: ServerConfig) -> None:
-    """Add the lines of bootstrap.pg_hba to the file in config_dir of a member that gets its first
-    data directory. Raises Refused."""
+    """Add the lines of bootstrap.pg_hba to the file in config_dir of a member whose server has
+    never started. Raises Refused."""
     if config.pg_hba or config.config_dir is None:
         return
     try:
-        if (file := config.config_dir / HBA_CONF).exists():
+        has_run = (config.config_dir / render.BASE_CONF).exists()
+        if not has_run and (file := config.config_dir / HBA_CONF).exists():
             _append(config, file)
     except OSError as error:
         raise render.refusal(error, f"cannot read or write {error.filename}") from error

@@ -142,8 +142,7 @@ def swap(config: ServerConfig) -> Path | None:
         data.rename(aside)
     elif data.exists():
         data.rmdir()
-    if aside is None:
-        access_files.join(config)
+    access_files.join(config)
     fresh_dir(config).rename(data)
     render.fsync_dir(data.parent)
     beside.forget(config)

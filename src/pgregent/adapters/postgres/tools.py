@@ -257,6 +257,22 @@ async def finish_recovery(
         raise Refused(f"recovery of {data_dir} in single-user mode failed: {ended.last_words}")
 
 
+async def has_backup_end(
+    bin_dir: Path, data_dir: Path, timeline: int, start: int, owner: Owner | None
+) -> bool:
+    """Whether the WAL in `data_dir` is whole from `start`, where a backup of a primary was begun,
+    to that backup's end. Raises Refused, Unavailable("postgres")."""
+    record, found = re.compile(r"desc: BACKUP_END (\w+/\w+)"), set[int]()
+
+    def hear(line: str) -> None:
+        found.update(map(parse_lsn, record.findall(line)))
+
+    options = ("--rmgr=XLOG", f"--timeline={timeline}", f"--start={format_lsn(start)}")
+    argv = [str(bin_dir / "pg_waldump"), f"--path={data_dir.absolute() / 'pg_wal'}", *options]
+    await _run(argv, owner=owner, timeout=LONGEST_S, on_line=hear)
+    return start in found
+
+
 async def last_record(
     bin_dir: Path, folder: Path, start: int, last: int, size: int, *, timeout: float = LONGEST_S
 ) -> int:

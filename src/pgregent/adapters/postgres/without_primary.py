@@ -4,8 +4,9 @@ import asyncio
 import contextlib
 import itertools
 from dataclasses import replace
+from pathlib import Path
 
-from pgregent.adapters.postgres import beside, restored, wal
+from pgregent.adapters.postgres import beside, restored, tools, wal
 from pgregent.adapters.postgres.layout import ServerConfig
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import Upstream
@@ -35,5 +36,19 @@ async def restore(config: ServerConfig, system_id: str, newest: int) -> None:
             for name in map(lineage.file_of, itertools.count(start // size)):
                 path = await restored.fetch(config, fresh, name)
                 await asyncio.to_thread(restored.place, config, path, name, lineage)
-    if (first := lineage.file_of(start // size)) not in wal.segment_names(fresh):
-        raise Refused(f"the backup needs {first}, which recovery_conf.restore_command does not get")
+    if not await _reaches_consistency(config, fresh, lineage, start):
+        raise Refused("the backup lacks WAL, which recovery_conf.restore_command does not get")
+
+
+async def _reaches_consistency(
+    config: ServerConfig, fresh: Path, lineage: restored.Lineage, start: int
+) -> bool:
+    """Whether the backup has all WAL that its server needs to open."""
+    # Only a standby's backup has its end in the control file.
+    end = (await asyncio.to_thread(wal.controldata, config.bin_dir, fresh)).min_recovery_end_lsn
+    if not end:
+        return await tools.has_backup_end(
+            config.bin_dir, fresh, lineage.timeline, start, config.owner
+        )
+    numbers = range(start // lineage.segment_size, (end - 1) // lineage.segment_size + 1)
+    return set(map(lineage.file_of, numbers)) <= set(wal.segment_names(fresh))
