@@ -149,6 +149,18 @@ async def test_custom_conf_takes_the_place_of_the_original(members: Members) -> 
         assert (found["temp_buffers"], found["maintenance_work_mem"]) == ("8MB", "70MB")
 
 
+async def test_a_start_takes_an_edit_of_custom_conf_unless_it_is_wrong(members: Members) -> None:
+    custom = members.root / "own.conf"
+    custom.write_text("work_mem = 5MB\n")
+    server = await members.add("n1", postgresql={"custom_conf": str(custom), "parameters": {}})
+    await members.start_primary(server)
+    for text in ("work_mem = 7MB\n", "work_mem = 8 MB\n"):
+        custom.write_text(text)
+        await server.stop(immediate=False)
+        await server.start("", "", None, False, members.deadline)
+        assert await shown(server, "SHOW work_mem") == [("7MB",)]
+
+
 async def test_a_changed_custom_conf_is_taken_once_the_parser_has_seen_it(members: Members) -> None:
     custom = members.root / "custom.conf"
     custom.write_text("work_mem = 7MB\n")

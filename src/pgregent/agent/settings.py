@@ -70,6 +70,7 @@ def server_of(
         bootstrap_hba=config.bootstrap.pg_hba,
         config_dir=postgresql.config_dir,
         custom_conf=custom,
+        custom_conf_path=config.postgresql.custom_conf,
         # Without its slot, a standby that connects again counts twice until its old walsender ends.
         use_slots=dynamic.postgresql.use_slots or dynamic.synchronous_node_count > 1,
         physical_slots=physical_slots(dynamic.slots),

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import logging
 import os
 import re
 import tempfile
@@ -12,6 +13,8 @@ from pathlib import Path
 from pgregent.adapters.postgres import hba, installation, render, trial, wal
 from pgregent.adapters.postgres.layout import CLUSTER_PARAMETERS, ServerConfig
 from pgregent.core.errors import Refused
+
+log = logging.getLogger("pgregent")
 
 CHECK_S = 5.0
 _UNKNOWN = re.compile('unrecognized configuration parameter "([^"]+)"')
@@ -112,6 +115,20 @@ async def check_configuration(config: ServerConfig, before: ServerConfig | None 
     if before is None or config.pg_hba != before.pg_hba:
         check_members_login(config)
     await check_start(config)
+
+
+async def current_custom_conf(config: ServerConfig) -> bytes | None:
+    """What custom_conf says now; its earlier content if the present one is refused."""
+    if config.custom_conf_path is None:
+        return config.custom_conf
+    try:
+        content = await asyncio.to_thread(render.custom_conf, config.custom_conf_path)
+        if content != config.custom_conf:
+            await check_configuration(replace(config, custom_conf=content), config)
+    except Refused as refused:
+        log.error("%s; starting with its earlier content", refused)
+        return config.custom_conf
+    return content
 
 
 async def complaints(config: ServerConfig, *, on_its_host: bool) -> list[str]:

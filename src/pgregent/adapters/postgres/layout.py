@@ -116,6 +116,8 @@ class ServerConfig:
     config_dir: Path | None = None
     custom_conf: bytes | None = None
     """The content of a file that takes the place of postgresql.base.conf."""
+    custom_conf_path: Path | None = None
+    """Where that file is."""
     initdb: tuple[str, ...] = ()
     restoration: Restoration | None = None
     """What creates a new cluster from a backup; None: initdb creates an empty one."""
@@ -171,6 +173,7 @@ class ServerConfig:
             pg_hba=new.pg_hba,
             pg_ident=new.pg_ident,
             custom_conf=new.custom_conf,
+            custom_conf_path=new.custom_conf_path,
             use_slots=new.use_slots,
             physical_slots=new.physical_slots,
             decoding_slots=new.decoding_slots,

@@ -34,6 +34,7 @@ from pgregent.adapters.postgres import (
     wal_tail,
 )
 from pgregent.adapters.postgres.archiving import Archiving
+from pgregent.adapters.postgres.check import current_custom_conf
 from pgregent.adapters.postgres.environment import inherited
 from pgregent.adapters.postgres.guard_client import (
     DeadlinePassed,
@@ -331,7 +332,10 @@ class LocalServer:
             )
         if not standby:
             await self._watchdog.require(guard, self.config.watchdog)
-        self._take_started(replace(self.config, config_dir=self._config_dir, still_at=None))
+        custom = await current_custom_conf(self.config)
+        self._take_started(
+            replace(self.config, config_dir=self._config_dir, still_at=None, custom_conf=custom)
+        )
         config = self.config
         self._open_to_clients, self._role = standby, (label, names, upstream)
         self._standbys = standbys
