@@ -196,6 +196,7 @@ def test_a_copy_that_fails_ends_it(monkeypatch: pytest.MonkeyPatch) -> None:
     story.expect("n2 reinitialize", "n2 failed", "n2 refused")
     agent = story["n2"].agent
     assert agent is not None and restart_refusal(agent.state) == ""
+    assert "no space left" in agent.state.clone_failure, "`pgregent reinit` shows it"
     story.well()
     assert story["n2"].store.incarnation == before
 

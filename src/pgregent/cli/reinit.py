@@ -61,7 +61,8 @@ def _reinitialize(
     def is_over(status: Mapping[str, Any]) -> bool:
         if incarnation(status) == old:
             if not status["reinitializing"]:
-                raise Unavailable(f"member {name}", f"it was not rebuilt: {own_why(status)}")
+                why = status.get("clone_failure") or own_why(status)
+                raise Unavailable(f"member {name}", f"it was not rebuilt: {why}")
             return not wait
         if failure := status.get("clone_failure"):
             raise Unavailable(f"member {name}", f"it was not rebuilt: {failure}")

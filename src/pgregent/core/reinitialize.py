@@ -49,7 +49,7 @@ def begin_reinitialize(state: State, from_leader: bool) -> None:
     # A restart may still be waiting to start the data directory that is replaced now.
     end_restart(state, "its data is being replaced")
     state.reinitializing, state.reinitialize_since = True, state.now
-    state.from_leader = from_leader
+    state.from_leader, state.clone_failure = from_leader, ""
     state.announce("reinitialize", "the operator asks for a new copy of the primary")
 
 
