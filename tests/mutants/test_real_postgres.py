@@ -151,3 +151,26 @@ async def test_a_delay_from_alter_system_does_not_hold_up_a_promotion(trio: Trio
     await n1.barrier(any_of("n2"))
     await n2.seal(1, NOBODY)
     assert (await n2.promote(2, NOBODY)).timeline == 2
+
+
+async def test_a_promotion_without_progress_is_given_up(
+    trio: Trio, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pgregent.adapters.postgres.server.PROMOTE_TIMEOUT", 1.0)
+    _, n2 = await pair(trio)
+    await n2.seal(1, NOBODY)
+    query = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"
+    ((startup,),) = await ask(trio, "n2", query)
+    assert isinstance(startup, int)
+    promote = sql.promote
+
+    async def frozen(conn: sql.Connection, *, timeout: float) -> object:
+        os.kill(startup, signal.SIGSTOP)
+        return await promote(conn, timeout=timeout)
+
+    monkeypatch.setattr(sql, "promote", frozen)
+    try:
+        with pytest.raises(Unavailable, match="has not completed"):
+            await n2.promote(2, NOBODY)
+    finally:
+        os.kill(startup, signal.SIGCONT)

@@ -58,3 +58,10 @@ def test_a_failover_has_all_parts_and_a_switchover_no_election(told: Told) -> No
     switchover, parts = told[-1]
     assert tuple(parts) == ("appointed", "promoted", "committed", "opened")
     assert sum(parts.values()) == round(switchover.outage * 1000)
+
+
+def test_downtime_does_not_count_while_a_primary_serves_without_its_agent(told: Told) -> None:
+    story = Story()
+    story["n1"].kill_agent()
+    story.until("another serves", lambda: story.serves("n2") or story.serves("n3"), 15.0)
+    assert 0 < told[-1][0].outage < 2.0, story.transcript()

@@ -106,6 +106,7 @@ def record_of(state: State) -> Record:
         problems=problems(state),
         stalled=is_stalled(state),
         flushed_lsn=postgres.flushed_lsn,
+        promotion_steps=postgres.promotion_steps,
         restarts=_starts_after_planned_stop(state),
     )
 

@@ -216,7 +216,9 @@ def peer_heard(state: State, record: Record) -> None:
     if peer.record is not None and peer.record.incarnation != record.incarnation:
         peer.granted_at, peer.granted_term = float("-inf"), 0
         peer.awaited_at = float("-inf")
-    if peer.record is not None and record.replay_lsn > peer.record.replay_lsn:
+    if (last := peer.record) is not None and (
+        record.replay_lsn > last.replay_lsn or record.promotion_steps > last.promotion_steps
+    ):
         peer.not_primary_since = state.now
     peer.keep(record, state.now)
     peer.heard_at, peer.closed = state.now, False
@@ -253,6 +255,16 @@ def peer_evidence(state: State, event: PeerClosed | Probed) -> None:
             peer.probing = False
             if answered:
                 peer.probed_ok_at = asked_at
+                _note_serving_without_agent(state, peer, asked_at)
             elif refused or not (_wal_comes(state) or awaited_term(state)):
                 # Mere slowness is no evidence against a server that WAL still comes from.
                 peer.probed_bad_at = asked_at
+
+
+def _note_serving_without_agent(state: State, peer: Peer, at: float) -> None:
+    """A primary whose agent is gone takes writes until its guard ends it: that is no downtime."""
+    register, record = state.register, peer.record
+    if register is None or record is None or register.electing:
+        return
+    if peer.closed and record.serving and record.incarnation == register.primary:
+        state.served_at = max(state.served_at, at)

@@ -327,6 +327,8 @@ class Postgres:
     fault: Fault | None = None
     flushed_lsn: int = 0
     """On a standby, the end of a complete record that it has flushed and not replayed; else 0."""
+    promotion_steps: int = 0
+    """Grows while a slow promotion reads or writes."""
     left_at: int = 0
     """In a standby cluster, the LSN from which on this standby's log is not the other cluster's; 0
     if all of it is, as far as is known; -1 if the other cluster lacks the WAL that comes next."""
@@ -426,6 +428,8 @@ class Record:
     stalled: bool | None = None
     """Whether its server has a Fault, however short; None: its release does not say."""
     flushed_lsn: int = 0
+    """See Postgres."""
+    promotion_steps: int = 0
     """See Postgres."""
     restarts: bool = False
     """Whether this primary is starting its server after a planned stop."""

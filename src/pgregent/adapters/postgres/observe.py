@@ -301,6 +301,12 @@ class Observer:
         if self._seen is not None:
             self._seen = replace(self._seen, replay_lsn=status.replay_lsn)
 
+    def promotion_goes_on(self) -> None:
+        """Note that the end of recovery goes on, which the other members have to see, too."""
+        self._replayed_at = self._answered_at = now()
+        if self._seen is not None:
+            self._seen = replace(self._seen, promotion_steps=self._seen.promotion_steps + 1)
+
     async def _ask(self) -> Postgres | None:
         asked_at = now()
         try:

@@ -1,11 +1,11 @@
-"""Tells whether a server's start, checkpoint or shutdown goes on. On a large database each can take
-an hour, so the agent's time limits count from the last progress."""
+"""Tells whether a server's start, promotion, checkpoint or shutdown goes on. On a large database
+each can take long, so the agent's time limits count from the last progress."""
 
 import asyncio
 import contextlib
 import re
 import time
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TypeVar
 
@@ -25,8 +25,10 @@ class Progress:
     """Watches the processes of one postmaster. `of_start`: recovery that waits for WAL keeps
     reading its last segment, which is no progress."""
 
-    def __init__(self, postmaster: int | None, *, of_start: bool = False) -> None:
-        self._postmaster, self._of_start = postmaster, of_start
+    def __init__(
+        self, postmaster: int | None, *, of_start: bool = False, titles: re.Pattern[bytes] = _WRITES
+    ) -> None:
+        self._postmaster, self._of_start, self._titles = postmaster, of_start, titles
         self._mark: object = None
         self._looked_at = self._moved_at = time.monotonic()
 
@@ -48,7 +50,7 @@ class Progress:
                 if startup is not None and startup[1]:
                     # Only the segment's number: recovery tries each timeline's name in turn.
                     marks.append(startup[1][8:] if len(startup[1]) == _SEGMENT_NAME else None)
-                elif _WRITES.match(title):
+                elif self._titles.match(title):
                     marks.append(_work_of(pid))
         return marks
 
@@ -65,13 +67,22 @@ def _work_of(pid: int) -> tuple[str, ...]:
     return tuple(found)
 
 
-async def while_it_goes_on(work: Awaitable[T], postmaster: int | None, patience: float) -> T:
-    """The result of `work`. Raises TimeoutError after `patience` seconds without progress."""
-    task, progress = asyncio.ensure_future(work), Progress(postmaster)
+async def while_it_goes_on(
+    work: Awaitable[T],
+    postmaster: int | None,
+    patience: float,
+    on_recovery: Callable[[], None] | None = None,
+) -> T:
+    """The result of `work`. Raises TimeoutError after `patience` seconds without progress. With
+    `on_recovery`, only the startup process counts, and that is called when it has progressed."""
+    task = asyncio.ensure_future(work)
+    progress = Progress(postmaster, titles=_WRITES if on_recovery is None else _STARTUP)
     try:
         while not (await asyncio.wait({task}, timeout=min(LOOK_EVERY, patience)))[0]:
-            if await progress.idle_for() >= patience:
+            if (idle := await progress.idle_for()) >= patience:
                 raise TimeoutError
+            if on_recovery is not None and idle < LOOK_EVERY / 2:
+                on_recovery()
         return task.result()
     finally:
         task.cancel()

@@ -65,6 +65,7 @@ from pgregent.ports.postgres import FOLLOWED, Answer, OnExit, Original, Upstream
 CHECKPOINT_PATIENCE = 300.0
 """Seconds without progress after which the agent stops waiting for a checkpoint."""
 PROMOTE_TIMEOUT = 15.0
+"""Seconds without progress after which the agent stops waiting for a promotion."""
 REPLAY_PATIENCE = 15.0
 """Seconds without progress after which replay, which a promotion waits for, counts as stuck."""
 SEAL_TIMEOUT = 10.0
@@ -676,11 +677,7 @@ class LocalServer:
             await self._finish_replay(conn)
             if has_consumers:
                 await logical_slots.drop_copies_beyond_wal(conn, config)
-            match await sql.promote(conn, timeout=PROMOTE_TIMEOUT):
-                case sql.Promoted(timeline):
-                    pass
-                case sql.PromotionPending():
-                    raise Unavailable("postgres", "promotion has not completed")
+            timeline = await self._end_recovery(conn)
             fork = await self._files(wal.correct_fork, config.data_dir, timeline, config.owner)
         self._observer.sent = 0
         await self.slots.logical.finish_promotion(config)
@@ -689,6 +686,17 @@ class LocalServer:
         # Every standby is open to clients, also one that an earlier agent started.
         self._open_to_clients = True
         return Promoted(timeline, fork.timeline, fork.switch_lsn)
+
+    async def _end_recovery(self, conn: sql.Connection) -> int:
+        """Promote; returns the new timeline. With many files on a slow disk this takes long."""
+        work, observer = sql.promote(conn, timeout=NO_LIMIT), self._observer
+        with contextlib.suppress(TimeoutError):
+            done = await while_it_goes_on(
+                work, observer.postmaster, PROMOTE_TIMEOUT, observer.promotion_goes_on
+            )
+            if isinstance(done, sql.Promoted):
+                return done.timeline
+        raise Unavailable("postgres", "promotion has not completed")
 
     async def _finish_replay(self, conn: sql.Connection) -> None:
         """Wait until all received WAL is replayed, and end the sessions that hold replay back. A
