@@ -202,6 +202,14 @@ def _told(
 
 
 def _observed(state: State, postgres: Postgres, effects_done: int) -> None:
+    if isinstance(state.pg, Promote) and effects_done == state.effects_done:
+        # Only its progress, which the others wait for. The rest comes with the effect's answer.
+        replayed = postgres.replay_lsn if postgres.state is PgState.STANDBY else 0
+        state.postgres = replace(
+            state.postgres,
+            replay_lsn=max(replayed, state.postgres.replay_lsn),
+            promotion_steps=postgres.promotion_steps,
+        )
     if effects_done != state.effects_done or isinstance(
         state.pg, Start | Stop | Initdb | Rewind | Clone | Promote | Seal | CatchUp | CompleteLog
     ):
