@@ -209,15 +209,15 @@ def test_a_whole_configuration_without_a_file(file: Path) -> None:
         load(None, {})
 
 
-def test_settings_are_forgotten_and_nothing_else() -> None:
+def test_secrets_are_forgotten_and_nothing_else() -> None:
     kept = {
-        "PATRONI_FOR_SCRIPTS": "a",
+        "PATRONI_NAME": "n1",
+        "PATRONI_SUPERUSER_USERNAME": "a",
         "PATRONI_SUPERUSER_PASSWORD_FILE": "/x",
         "PGPASSWORD": "of somebody else",
     }
     secrets = {
         "PATRONI_CONFIGURATION": "a",
-        "PATRONI_NAME": "n1",
         "PATRONI_REPLICATION_PASSWORD": "a",
         "PATRONI_SUPERUSER_PASSWORD": "",
         "PATRONI_ZOOKEEPER_AUTH_DATA": "a",

@@ -38,6 +38,7 @@ SCRIPT = """#!/bin/sh
 case $1 in callback) name=$2-$3;; *) name=$1;; esac
 for word; do case $word in --datadir=*) to=${{word#*=}};; --connstring=*) from=${{word#*=}};; esac
 done
+[ $1 = bootstrap.method ] && [ -e {calls}/$name ] && exit 1 # Only its first try counts.
 [ -e "$to" ] && found=exists || found=absent
 {{ pwd; echo $found; printf '%s\\t' "$@"; echo; env; }} > {calls}/.$$
 mv {calls}/.$$ {calls}/$name

@@ -12,7 +12,7 @@ import signal
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from pgregent.adapters.postgres.environment import of_scripts
+from pgregent.adapters.postgres.environment import of_callbacks
 from pgregent.config.callbacks import Callbacks as Section
 from pgregent.core.publish import serving
 from pgregent.core.state import Restarting, State
@@ -144,7 +144,7 @@ class _Turn:
                 process = await asyncio.create_subprocess_exec(
                     *argv,
                     stdin=asyncio.subprocess.DEVNULL,
-                    env=of_scripts(None),
+                    env=of_callbacks(),
                     start_new_session=True,
                 )
             except OSError as error:

@@ -105,14 +105,17 @@ def whole_text(environ: Mapping[str, str]) -> tuple[str, str]:
 
 
 def forget_secrets(environ: MutableMapping[str, str]) -> tuple[str, ...]:
-    """Remove the variables that hold settings, any of which may contain a secret, so that children
-    do not inherit them. As in Patroni, other variables with the prefix stay.
+    """Remove the variables that hold secrets, so that children do not inherit them.
 
     Returns their names. /proc still shows the values that this process was started with, to its
     user and to root; a …_FILE variable keeps the secret out of /proc, too.
     """
     settings = _settings()
-    secret = [name for name in environ if name in settings or name in _WHOLE_NAMES]
+    secret = [
+        name
+        for name in environ
+        if (name in settings and settings[name].is_secret) or name in _WHOLE_NAMES
+    ]
     for name in secret:
         del environ[name]
     return tuple(sorted(secret))

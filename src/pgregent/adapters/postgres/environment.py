@@ -10,8 +10,7 @@ from pgregent.adapters.postgres.render import Owner
 
 _OWN_PREFIXES = ("PGREGENT_", "PATRONI_")
 _NOT_FOR_SCRIPTS = re.compile(r"PGREGENT_.*|PATRONI_.*_PASSWORD(_FILE)?")
-"""The agent has removed its settings when it started. Scripts get what else begins with PATRONI_,
-as in Patroni."""
+"""The agent has removed its other secrets when it started."""
 _OF_SYSTEMD = frozenset({"NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"})
 """With these, PostgreSQL would tell systemd that the agent's service is ready, or stops."""
 
@@ -27,13 +26,18 @@ def inherited(owner: Owner | None) -> dict[str, str]:
     return kept
 
 
+def of_callbacks() -> dict[str, str]:
+    """The agent's environment, by which a callback may run `pgregent` itself."""
+    return {name: value for name, value in os.environ.items() if name not in _OF_SYSTEMD}
+
+
 def of_scripts(owner: Owner | None) -> dict[str, str]:
     """The agent's environment without its own variables, for a script that runs as `owner`. Backup
     tools are often configured by variables."""
     kept = {
         name: value
-        for name, value in os.environ.items()
-        if not _NOT_FOR_SCRIPTS.fullmatch(name) and name not in _OF_SYSTEMD
+        for name, value in of_callbacks().items()
+        if not _NOT_FOR_SCRIPTS.fullmatch(name)
     }
     return {**of_user(owner), **kept} if owner is None else {**kept, **of_user(owner)}
 
