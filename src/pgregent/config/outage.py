@@ -7,6 +7,7 @@ from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import Pgregent
 from pgregent.core.asynchronous import DRIFT, GUARD_TIME
 from pgregent.core.election import STUCK_LIMIT
+from pgregent.core.health import FAULT_LIMIT
 from pgregent.core.primary import SUCCESSION_WAIT, UNANSWERED_LIMIT
 
 PROBE_S = 0.2
@@ -78,6 +79,7 @@ def outages(own: Pgregent, dcs: Dcs) -> tuple[Outage, ...]:
             f"{UNANSWERED_LIMIT:g} s, then its agent stops it + takeover",
             UNANSWERED_LIMIT + TAKEOVER_S,
         ),
+        _cannot_commit(own),
         Outage(
             "the primary killed, and no standby may take over",
             f"{SUCCESSION_WAIT:g} s + its own recovery; a start that takes longer than "
@@ -103,9 +105,20 @@ def _asynchronous(own: Pgregent) -> tuple[Outage, ...]:
             f"suspect_after {own.suspect_after:g} s + lease {own.lease:g} s + takeover",
             own.suspect_after + own.lease * DRIFT + GUARD_TIME + TAKEOVER_S,
         ),
+        _cannot_commit(own, asynchronous=True),
         Outage("a standby lost", "no commit waits for it", 0),
         Outage("planned switchover", "takeover, after a checkpoint and a clean stop", TAKEOVER_S),
         Outage("the DCS lost", "writes go on while all standbys answer", 0),
+    )
+
+
+def _cannot_commit(own: Pgregent, *, asynchronous: bool = False) -> Outage:
+    limit = FAULT_LIMIT * max(1.0, own.suspect_after)
+    lease = f" + lease {own.lease:g} s" if asynchronous else ""
+    return Outage(
+        "the disk of the primary hangs",
+        f"{FAULT_LIMIT:g} × max(suspect_after, 1 s){lease} + takeover",
+        limit + (own.lease * DRIFT + GUARD_TIME if asynchronous else 0) + TAKEOVER_S,
     )
 
 
