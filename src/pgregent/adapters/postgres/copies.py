@@ -137,12 +137,12 @@ def swap(config: ServerConfig) -> Path | None:
     data = volumes.home(config)
     aside: Path | None = None
     own_files.save(config)
+    access_files.join(config)
     if data.exists() and any(data.iterdir()):
         aside = _next_aside(data)
         data.rename(aside)
     elif data.exists():
         data.rmdir()
-    access_files.join(config)
     fresh_dir(config).rename(data)
     render.fsync_dir(data.parent)
     beside.forget(config)
