@@ -1,6 +1,6 @@
 """What a cluster of three writes to etcd, beside Patroni: idle, and with a commit each second.
 
-python -m bench.dcs_writes --seconds 60
+python -m bench.dcs_writes --seconds 180
 """
 
 import argparse
@@ -44,7 +44,7 @@ def _measure(clusters: list[OnEtcd], seconds: int, *, busy: bool) -> list[list[s
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m bench.dcs_writes", description=__doc__)
-    parser.add_argument("--seconds", type=int, default=60, help="of each measurement")
+    parser.add_argument("--seconds", type=int, default=180, help="of each measurement")
     parser.add_argument("--synchronous", action="store_true")
     options = parser.parse_args()
     installed = Packages(Path("/"))
