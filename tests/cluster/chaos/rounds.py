@@ -22,6 +22,9 @@ from tests.cluster.writers import CREATE, TABLE, Writers
 
 HEALED_WITHIN_S = 5.0
 """Seconds from healing to the first acknowledgement. A busy machine needs some of them itself."""
+_CLIENTS_S = 3.0
+"""Seconds that a workload's clients get once writes have resumed: they reconnect all at once, and
+may deadlock each other for `deadlock_timeout`."""
 REDUNDANT_WITHIN_S = 60.0
 _GIVE_UP_S = 60.0
 _PACE = Pace(rate=40.0, connect_timeout=1.5, query_timeout=1.0)
@@ -130,9 +133,10 @@ class Player:
         allowed += 0.0 if self.cluster.settings.synchronous else _LEASE_S
         await self._written(writers, healed, 1, _GIVE_UP_S)
         found.resumed_s = time.monotonic() - healed
-        while time.monotonic() < healed + allowed and clients.progress(healed, allowed):
+        within = max(allowed, found.resumed_s + _CLIENTS_S)
+        while time.monotonic() < healed + within and clients.progress(healed, within):
             await self._pass(0.05)
-        found.violations += clients.progress(healed, allowed)
+        found.violations += clients.progress(healed, within)
         if found.resumed_s > allowed:
             found.violations.append(
                 f"writes were acknowledged again {found.resumed_s:.1f} s after healing, "
