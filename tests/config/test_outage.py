@@ -20,7 +20,7 @@ def test_silence_costs_suspect_after_and_a_kill_does_not() -> None:
     assert changed == {
         "the node of the primary frozen or cut off (silence)": (1.5, 4.5),
         "PostgreSQL of the primary hangs, its agent does not": (3.5, 12.5),
-        "the disk of the primary hangs": (4.5, 16.5),
+        "the disk of the primary hangs": (5.5, 17.5),
         "the only standby frozen or cut off": (1.5, 4.5),
     }
 

@@ -12,6 +12,8 @@ from pgregent.core.primary import SUCCESSION_WAIT, UNANSWERED_LIMIT
 
 PROBE_S = 0.2
 """The time to try a new connection to a server that closed its connections."""
+DISK_PROBE_S = 1.0
+"""The time until the agent next writes to the disk, which shows that it hangs."""
 TAKEOVER_S = 0.5
 """Typical, not a limit: see TAKEOVER."""
 RULE_CHANGE_S = 0.5
@@ -113,11 +115,11 @@ def _asynchronous(own: Pgregent) -> tuple[Outage, ...]:
 
 
 def _cannot_commit(own: Pgregent, *, asynchronous: bool = False) -> Outage:
-    limit = FAULT_LIMIT * max(1.0, own.suspect_after)
+    limit = DISK_PROBE_S + FAULT_LIMIT * max(1.0, own.suspect_after)
     lease = f" + lease {own.lease:g} s" if asynchronous else ""
     return Outage(
         "the disk of the primary hangs",
-        f"{FAULT_LIMIT:g} × max(suspect_after, 1 s){lease} + takeover",
+        f"probe {DISK_PROBE_S:g} s + {FAULT_LIMIT:g} × max(suspect_after, 1 s){lease} + takeover",
         limit + (own.lease * DRIFT + GUARD_TIME if asynchronous else 0) + TAKEOVER_S,
     )
 
