@@ -94,7 +94,7 @@ async def addresses(
     """The addresses of a host, at least one: the last known ones while the name service is slow or
     fails. With `strict`, not those of a name that it no longer has. Waits up to `first_s` seconds
     for the first look-up of the name. Raises OSError."""
-    if _is_address(host):
+    if is_address(host):
         return (host,)
     name = _name(host)
     await name.refresh(first_s)
@@ -108,13 +108,13 @@ async def addresses(
 
 async def learn(hosts: Iterable[str]) -> None:
     """Wait for the first look-up of these hosts, so that it does not use up a time limit."""
-    new = (_name(host) for host in hosts if not _is_address(host))
+    new = (_name(host) for host in hosts if not is_address(host))
     await asyncio.gather(*(name.refresh(FIRST_S) for name in new if name.answer is None))
 
 
 def prefetch(hosts: Iterable[str]) -> None:
     """Begin to look up the hosts without a recent answer: they may be needed without delay."""
-    for name in (_name(host) for host in hosts if host and not _is_address(host)):
+    for name in (_name(host) for host in hosts if host and not is_address(host)):
         known = name.answer
         if known is None or not known.addresses or time.monotonic() - known.at > PREFETCHED_S:
             name.look_up()
@@ -151,7 +151,8 @@ def _name(host: str) -> _Name:
     return _names.get(host) or _names.setdefault(host, _Name(host))
 
 
-def _is_address(host: str) -> bool:
+def is_address(host: str) -> bool:
+    """Whether the text is an IP address, not a host name."""
     try:
         ipaddress.ip_address(host)
     except ValueError:

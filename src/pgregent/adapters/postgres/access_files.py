@@ -14,6 +14,7 @@ import stat
 from collections.abc import Sequence
 from pathlib import Path
 
+from pgregent.adapters.names import is_address
 from pgregent.adapters.postgres import hba, render
 from pgregent.adapters.postgres.layout import DEFAULT_HBA, ServerConfig
 from pgregent.adapters.postgres.render import HBA_CONF, HEADER, IDENT_CONF
@@ -176,7 +177,7 @@ def join(config: ServerConfig) -> None:
 
 def _lets_agent_in(config: ServerConfig, text: str) -> bool:
     host = "127.0.0.1" if config.tcp_host == "localhost" else config.tcp_host
-    address = "" if config.use_unix_socket else host if hba.is_address(host) else None
+    address = "" if config.use_unix_socket else host if is_address(host) else None
     superuser = config.superuser
     login = hba.Login(superuser.user, "postgres", address, superuser.proves_itself)
     return hba.may_log_in(text.splitlines(), login)

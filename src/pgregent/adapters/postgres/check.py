@@ -10,6 +10,7 @@ from collections.abc import Collection, Generator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from pgregent.adapters.names import is_address
 from pgregent.adapters.postgres import hba, installation, render, trial, wal
 from pgregent.adapters.postgres.layout import CLUSTER_PARAMETERS, ServerConfig
 from pgregent.core.errors import Refused
@@ -244,7 +245,7 @@ def check_own_login(config: ServerConfig) -> None:
         return
     host = config.tcp_host
     addresses = ("127.0.0.1", "::1") if host == "localhost" else (host,)
-    if not hba.is_address(addresses[0]):
+    if not is_address(addresses[0]):
         return  # A host name's address may change, so it proves nothing.
     known = known or "sslcert" in config.superuser.options
     if not any(hba.may_log_in(lines, hba.Login(user, "postgres", a, known)) for a in addresses):

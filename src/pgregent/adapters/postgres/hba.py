@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
 
+from pgregent.adapters.names import is_address
+
 KNOWS_PATTERNS = 16
 """The first major version that knows regular expressions as names, and included files."""
 FILES_DEPTH = 10
@@ -184,15 +186,6 @@ def _maybe(possible: bool) -> Match:
 def _only_server_knows(token: Token) -> bool:
     """Whether the token is a group, a file of names or a pattern."""
     return bool(token.begins("+") or token.begins("@")) or token.text.startswith("/")
-
-
-def is_address(text: str) -> bool:
-    """Whether the text is an IP address, not a host name."""
-    try:
-        ipaddress.ip_address(text)
-    except ValueError:
-        return False
-    return True
 
 
 def _match_address(token: Token, after: str, address: str | None) -> Match:
