@@ -70,7 +70,9 @@ class Site:
         """Start Patroni with these members' files."""
         for name in names:
             command = [*as_servers_user(), sys.executable, "-m", "patroni"]
-            self._launch(name, "patroni.log", command, {})
+            # By default all Patronis of a user write ~/pgpass, and overwrite each other's entry.
+            passfile = {"PATRONI_POSTGRESQL_PGPASS": str(self.base / name / "pgpass")}
+            self._launch(name, "patroni.log", command, passfile)
 
     def _launch(
         self, name: str, log_name: str, command: Sequence[str], variables: Mapping[str, str]
