@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from pgregent.agent.store import Store
+from pgregent.agent.state_file import Store
 from pgregent.core.codec import decode, encode
-from pgregent.core.durability import appended, dropped
 from pgregent.core.errors import Refused
 from pgregent.core.events import PeerHeard, RegisterRead
 from pgregent.core.state import State
 from pgregent.core.step import step
+from pgregent.core.synchronous_standbys import appended, dropped
 from pgregent.core.types import (
     Durable,
     Incarnation,

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.dcs.local import LocalDcs
-from pgregent.agent.dynamic import COPY, DynamicConfig, merged
+from pgregent.agent.dynamic_config import COPY, DynamicConfig, merged
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.load import parse_dynamic
 from pgregent.core.errors import Refused, Unavailable

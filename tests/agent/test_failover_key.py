@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 
-from pgregent.agent.failover_key import NOTHING, FailoverKey
-from pgregent.agent.patroni_request import requested
-from pgregent.api import patroni
+from pgregent.agent.patroni_keys.failover_key import NOTHING, FailoverKey
+from pgregent.agent.patroni_keys.failover_request import requested
+from pgregent.api import patroni_documents
 from pgregent.api.node import Node
 from pgregent.api.schedule import STALE_S, ScheduledSwitchover
 from pgregent.core.effects import Announce
@@ -42,7 +42,7 @@ class Member:
 
     def shown(self) -> Any:
         """What GET /cluster says of it."""
-        return patroni.cluster(self.node, {}).get("scheduled_switchover")
+        return patroni_documents.cluster(self.node, {}).get("scheduled_switchover")
 
 
 @dataclass

@@ -13,7 +13,7 @@ from typing import Any, cast
 
 import pytest
 
-from pgregent.agent.store import Store
+from pgregent.agent.state_file import Store
 from pgregent.config.dynamic import document
 from pgregent.config.load import parse_dynamic, parse_stored
 from pgregent.core.codec import decode, encode, plain

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.agent.log import FILE, configure_log
-from pgregent.config.log import Log
+from pgregent.config.sections.log import Log
 from pgregent.core.errors import Refused
 
 log = logging.getLogger("pgregent")

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pgregent.agent.loop import Agent
-from pgregent.agent.store import Store
+from pgregent.agent.state_file import Store
 from pgregent.core.codec import Keys, decode, encode
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import RestartAgent

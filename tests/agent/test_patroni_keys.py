@@ -14,9 +14,8 @@ import pytest
 
 from pgregent import __version__
 from pgregent.adapters.dcs.local import LocalDcs
-from pgregent.agent import patroni_documents as documents
-from pgregent.agent import patroni_keys
-from pgregent.agent.patroni_keys import PatroniKeeper, patroni_keeper, refuse_beside_patroni
+from pgregent.agent.patroni_keys import documents, writer
+from pgregent.agent.patroni_keys.writer import PatroniKeeper, patroni_keeper, refuse_beside_patroni
 from pgregent.api.schedule import ScheduledRestart
 from pgregent.core.codec import Keys, encode
 from pgregent.core.errors import Refused
@@ -213,7 +212,7 @@ async def test_leader_goes_as_soon_as_it_does_not_serve(world: World) -> None:
         state.holding = True
         stopped = time.monotonic()
         seen = await world.until("it is gone", absent("leader"))
-        assert time.monotonic() - stopped < patroni_keys.ROUND_S
+        assert time.monotonic() - stopped < writer.ROUND_S
         assert {"initialize", "sync", "status", "history", "members/n1"} <= set(seen)
         state.holding = False
         await world.until("it is back", leader("n1"))
@@ -276,7 +275,7 @@ async def test_what_somebody_removes_or_changes_is_put_again(world: World) -> No
 async def test_positions_alone_are_written_seldom(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(patroni_keys, "ROUND_S", 0.05)
+    monkeypatch.setattr(writer, "ROUND_S", 0.05)
     state = primary()
     async with world.member(state):
         await world.until("all keys", complete)
@@ -285,7 +284,7 @@ async def test_positions_alone_are_written_seldom(
             state.postgres = replace(state.postgres, position=Position(3, END + step + 1))
             await asyncio.sleep(0.1)
         assert await world.versions() == before
-        monkeypatch.setattr(patroni_keys, "POSITIONS_S", 0.0)
+        monkeypatch.setattr(writer, "POSITIONS_S", 0.0)
         seen = await world.until("the last", lambda seen: str(END + 10) in seen["status"])
         assert json.loads(seen["members/n1"])["xlog_location"] == END + 10
 
@@ -301,7 +300,7 @@ async def test_a_write_under_way_does_not_outlive_the_agent(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A request that has been sent takes effect even if its sender is cancelled."""
-    monkeypatch.setattr(patroni_keys, "LEAVE_S", 10.0)
+    monkeypatch.setattr(writer, "LEAVE_S", 10.0)
     # In ZooKeeper, the very first write only creates the parent nodes.
     async with world.member(primary()) as earlier:
         await world.until("all keys", complete)
@@ -320,7 +319,7 @@ async def test_a_write_under_way_does_not_outlive_the_agent(
         return await asyncio.shield(request)
 
     monkeypatch.setattr(keys, "put", send)
-    keeper = patroni_keys.PatroniKeeper(keys, dcs, PLACE, node(primary()))
+    keeper = writer.PatroniKeeper(keys, dcs, PLACE, node(primary()))
     running = asyncio.create_task(keeper.run())
     request = await sent.get()
     running.cancel()

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.agent.store import Store
+from pgregent.agent.state_file import Store
 from pgregent.core.types import Durable, Incarnation
 
 MEMBER = Durable(Incarnation("n1", "abcd"))

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.agent.store import SLOTS, Store
+from pgregent.agent.state_file import SLOTS, Store
 from pgregent.core.types import Durable, Incarnation
 
 MEMBER = Durable(Incarnation("n1", "abcd"))

@@ -3,8 +3,8 @@
 from typing import Any, cast
 
 from pgregent.adapters.peers.channel import PATH
-from pgregent.agent import wiring
-from pgregent.api.signed import SIGNED
+from pgregent.agent import authentication
+from pgregent.api.signing import SIGNED
 from pgregent.config.load import check_config
 from pgregent.ports.keyring import Keyring
 from tests.config.test_load import MINIMAL
@@ -14,11 +14,11 @@ def test_signatures_prove_nothing_while_the_public_key_is_accepted() -> None:
     with_password, _ = check_config(MINIMAL)
     without, _ = check_config(MINIMAL.replace(", password: s3cret-two", ""))
     assert with_password is not None and without is not None
-    key = Keyring(wiring._key(with_password), lambda: None)
-    access = wiring._access(with_password, cast(Any, None), key, [])
+    key = Keyring(authentication.cluster_key(with_password), lambda: None)
+    access = authentication.build_access(with_password, cast(Any, None), key, [])
     assert access.unproven() == frozenset()
     for config in (without, with_password):
-        key.renew(wiring._key(config))
+        key.renew(authentication.cluster_key(config))
         assert access.unproven() == SIGNED | {PATH}
 
 

@@ -12,7 +12,7 @@ from aiohttp import web
 from pgregent import __version__
 from pgregent.api import access
 from pgregent.api.access import Access
-from pgregent.config.rest import RestSecurity
+from pgregent.config.sections.rest import RestSecurity
 from tests.api.members import LOOPBACK, node, primary, served
 
 CHANGE, SIGNED = "/change", "/signed"

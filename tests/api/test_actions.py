@@ -13,11 +13,11 @@ from typing import Any
 import aiohttp
 import pytest
 
-from pgregent.api import actions
-from pgregent.api.actions import Actions
+from pgregent.api import switchover
 from pgregent.api.forward import Forward
-from pgregent.api.operate import Operate
 from pgregent.api.schedule import ScheduledSwitchover
+from pgregent.api.signed.operations import Operate
+from pgregent.api.switchover import Actions
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Switchover
 from pgregent.core.state import State
@@ -117,7 +117,7 @@ def gives_up(state: State, event: Event) -> None:
 
 @contextlib.asynccontextmanager
 async def agent(
-    state: State, react: Told = nothing, ask: actions.AskPrimary = nobody
+    state: State, react: Told = nothing, ask: switchover.AskPrimary = nobody
 ) -> AsyncIterator[Agent]:
     made = Agent(state, react)
     async with served(
@@ -239,7 +239,7 @@ async def test_one_that_is_given_up() -> None:
 
 
 async def test_one_that_does_not_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(actions, "WAIT_S", 0.5)
+    monkeypatch.setattr(switchover, "WAIT_S", 0.5)
     async with agent(able()) as asked:
         code, text = await asked.ask("/failover", {"candidate": "n2"})
         assert code == 503

@@ -13,7 +13,7 @@ from aiohttp import web
 from pgregent.api.cluster import Cluster
 from pgregent.api.node import Node
 from pgregent.api.tls import client_context, server_context
-from pgregent.config.rest import Ctl, RestSecurity
+from pgregent.config.sections.rest import Ctl, RestSecurity
 from pgregent.core.state import State
 from tests.api.certificates import Authority
 from tests.api.members import LOOPBACK, N3, node, primary, served, standby
@@ -98,7 +98,7 @@ async def test_who_is_silent_is_not_waited_for(monkeypatch: pytest.MonkeyPatch) 
         for name in ("n2", "n3"):
             reached_at(made, name, port)
         made.peers["n3"].closed = True
-        monkeypatch.setattr("pgregent.api.others.TIMEOUT_S", 0.2)
+        monkeypatch.setattr("pgregent.api.ask_members.TIMEOUT_S", 0.2)
         assert await told(node(made)) == [{}, {}, {}]
         takes_and_says_nothing.setblocking(False)
         takes_and_says_nothing.accept()[0].close()

@@ -18,9 +18,9 @@ import yaml
 from click.testing import CliRunner, Result
 
 from pgregent.adapters.peers.auth import derive_key
-from pgregent.agent.dynamic import DynamicConfig
+from pgregent.agent.dynamic_config import DynamicConfig
 from pgregent.api import status
-from pgregent.api.signed_config import SignedConfig
+from pgregent.api.signed.config import SignedConfig
 from pgregent.cli.main import main
 from pgregent.config.load import parse_dynamic
 from pgregent.core.errors import Refused, Unavailable

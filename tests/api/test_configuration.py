@@ -13,7 +13,7 @@ import aiohttp
 import pytest
 
 from pgregent.adapters.dcs.local import LocalDcs
-from pgregent.agent.dynamic import DynamicConfig
+from pgregent.agent.dynamic_config import DynamicConfig
 from pgregent.api import configuration
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.load import FINDINGS_MAX, parse_dynamic, parse_stored

@@ -8,7 +8,7 @@ import aiohttp
 from prometheus_client.parser import text_string_to_metric_families
 
 from pgregent import __version__
-from pgregent.api import metrics, patroni, status
+from pgregent.api import metrics, patroni_documents, status
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Postgres, Rule, Walsender
 from tests.api.members import (
@@ -37,7 +37,7 @@ def own(document: dict[str, Any]) -> dict[str, Any]:
 
 
 def test_a_primary() -> None:
-    document = patroni.member(node(primary(), tags={"clonefrom": True, "nosync": False}))
+    document = patroni_documents.member(node(primary(), tags={"clonefrom": True, "nosync": False}))
     assert own(document) == {
         "version": __version__,
         "serving": True,
@@ -69,7 +69,7 @@ def test_a_primary() -> None:
 
 
 def test_a_standby() -> None:
-    document = patroni.member(node(standby(), mode="on"))
+    document = patroni_documents.member(node(standby(), mode="on"))
     own(document)
     assert document == {
         "state": "running",
@@ -86,13 +86,13 @@ def test_a_standby() -> None:
         "database_system_identifier": SYSTEM_ID,
         "patroni": {"version": "4.1.4", "scope": "demo", "name": "n2"},
     }
-    assert patroni.member(node(standby()))["quorum_standby"] is True
+    assert patroni_documents.member(node(standby()))["quorum_standby"] is True
 
 
 def test_a_member_that_knows_nothing() -> None:
     made = primary()
     made.postgres, made.read_at = Postgres(PgState.UNKNOWN), float("-inf")
-    document = patroni.member(node(with_register(made, electing=True)))
+    document = patroni_documents.member(node(with_register(made, electing=True)))
     assert (document["state"], document["cluster_unlocked"]) == ("unknown", True)
     assert document["dcs_last_seen"] == 0
     assert not {"xlog", "timeline", "replication"} & document.keys()
@@ -101,7 +101,7 @@ def test_a_member_that_knows_nothing() -> None:
 def test_a_primary_without_the_dcs() -> None:
     made = primary()
     made.dcs_ok = False
-    assert patroni.member(node(made))["failsafe_mode_is_active"] is True
+    assert patroni_documents.member(node(made))["failsafe_mode_is_active"] is True
 
 
 def addressed() -> State:
@@ -116,7 +116,7 @@ def addressed() -> State:
 
 def test_the_cluster() -> None:
     made = addressed()
-    document = patroni.cluster(node(made, mode="on", tags={"nosync": False}), {})
+    document = patroni_documents.cluster(node(made, mode="on", tags={"nosync": False}), {})
     assert document == {
         "scope": "demo",
         "members": [
@@ -161,7 +161,7 @@ async def test_who_is_asked_without_the_dcs() -> None:
 def test_the_cluster_in_an_election_has_no_leader() -> None:
     made = with_register(standby(), electing=True)
     made.peers["n1"].closed = True
-    members = {m["name"]: m for m in patroni.cluster(node(made), {})["members"]}
+    members = {m["name"]: m for m in patroni_documents.cluster(node(made), {})["members"]}
     assert [m["role"] for m in members.values()] == ["replica", "quorum_standby", "replica"]
     assert members["n1"]["state"] == "unknown"
     assert members["n3"]["state"] == "streaming"
@@ -170,12 +170,12 @@ def test_the_cluster_in_an_election_has_no_leader() -> None:
 def test_lag_in_the_cluster_is_unknown_without_the_primarys_word() -> None:
     made = standby()
     made.peers["n1"].record = None
-    members = patroni.cluster(node(made), {})["members"]
+    members = patroni_documents.cluster(node(made), {})["members"]
     assert [(m["lsn"], m["lag"]) for m in members] == [("0/5000000", "unknown")] * 2
 
 
 def test_history() -> None:
-    assert patroni.history(node(primary())) == [
+    assert patroni_documents.history(node(primary())) == [
         [1, 0x3000060, "n2 was killed", "2023-11-14T21:56:40+00:00", "n1"]
     ]
 
@@ -201,7 +201,7 @@ def test_what_postgresql_says_of_times_and_of_who_streams() -> None:
     senders = (Walsender(N2.label, True, END, "replicator", "10.0.0.2"), by_socket)
     made = node(primary(), server_version=lambda: 150004)
     made.state.postgres = replace(PRIMARY, started_at=STARTED, walsenders=senders)
-    told = patroni.member(made)
+    told = patroni_documents.member(made)
     assert told["postmaster_start_time"] == str(datetime.fromtimestamp(STARTED, UTC))
     assert [(r["usename"], r["client_addr"]) for r in told["replication"]] == [
         ("replicator", "10.0.0.2"),
@@ -215,7 +215,7 @@ def test_what_postgresql_says_of_times_and_of_who_streams() -> None:
 
     restores = replace(STANDBY, streaming=False, restores=True, replayed_at=REPLAYED)
     behind = node(standby(postgres=restores))
-    told = patroni.member(behind)
+    told = patroni_documents.member(behind)
     assert told["replication_state"] == "in archive recovery"
     assert told["xlog"]["replayed_timestamp"] == str(datetime.fromtimestamp(REPLAYED, UTC))
     found = measured(metrics.text(behind))
@@ -229,7 +229,7 @@ def test_a_dead_member_is_forgotten_as_patroni_does() -> None:
     silent.heard_at = silent.beat_changed_at = NOW - 31.0
 
     def names() -> list[str]:
-        return [m["name"] for m in patroni.cluster(node(made), {})["members"]]
+        return [m["name"] for m in patroni_documents.cluster(node(made), {})["members"]]
 
     assert names() == ["n1", "n3"]
     forgotten = status.status(node(made), dict)["forgotten"]
@@ -304,10 +304,10 @@ async def test_documents_over_http() -> None:
     subject = node(primary())
     async with served(subject) as port, aiohttp.ClientSession() as session:
         for path, document in {
-            "/patroni": patroni.member(subject),
-            "/primary": patroni.member(subject),
-            "/replica": patroni.member(subject),
-            "/history": patroni.history(subject),
+            "/patroni": patroni_documents.member(subject),
+            "/primary": patroni_documents.member(subject),
+            "/replica": patroni_documents.member(subject),
+            "/history": patroni_documents.history(subject),
         }.items():
             async with session.get(f"http://{LOOPBACK}:{port}{path}") as answer:
                 assert await answer.json() == document
@@ -325,17 +325,17 @@ def test_what_waits_for_a_start_of_postgresql() -> None:
     found = {"max_connections": ("100", "200")}
     subject = node(primary(), pending_restart=found)
     told = {"max_connections": {"old_value": "100", "new_value": "200"}}
-    assert patroni.member(subject)["pending_restart"] is True
-    assert patroni.member(subject)["pending_restart_reason"] == told
+    assert patroni_documents.member(subject)["pending_restart"] is True
+    assert patroni_documents.member(subject)["pending_restart_reason"] == told
     of_n2 = {"pending_restart": True, "pending_restart_reason": {}}
-    own, other, third = patroni.cluster(subject, {"n2": of_n2})["members"]
+    own, other, third = patroni_documents.cluster(subject, {"n2": of_n2})["members"]
     assert (own["name"], own["pending_restart_reason"]) == ("n1", told)
     assert other | of_n2 == other
     assert "pending_restart" not in third
     assert measured(metrics.text(subject))["patroni_pending_restart"] == 1
     subject.pending_since = subject.state.server_started_at
-    assert patroni.member(subject)["pending_restart"]
+    assert patroni_documents.member(subject)["pending_restart"]
     subject.state.server_started_at = 7.0
-    assert "pending_restart" not in patroni.member(subject), "it was started since"
+    assert "pending_restart" not in patroni_documents.member(subject), "it was started since"
     assert measured(metrics.text(node(primary())))["patroni_pending_restart"] == 0
-    assert "pending_restart" not in patroni.member(node(primary()))
+    assert "pending_restart" not in patroni_documents.member(node(primary()))

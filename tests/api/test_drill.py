@@ -13,8 +13,8 @@ import pytest
 
 from pgregent.adapters import faults
 from pgregent.adapters.processes import descendants, is_alive
-from pgregent.api.drill import Drill
-from pgregent.api.signed import DRILL, HEADER, sign
+from pgregent.api.signed.drill import Drill
+from pgregent.api.signing import DRILL, HEADER, sign
 from pgregent.api.status import started_at
 from tests.api.members import LOOPBACK, node, primary, served
 

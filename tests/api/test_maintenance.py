@@ -9,8 +9,8 @@ from typing import Any
 import aiohttp
 import pytest
 
-from pgregent.api import maintenance
-from pgregent.api.maintenance import Maintenance
+from pgregent.api import restart
+from pgregent.api.restart import Maintenance
 from pgregent.core.effects import Clone
 from pgregent.core.events import Event, Reinitialize, Restart
 from pgregent.core.state import Restarting, State
@@ -244,7 +244,7 @@ async def test_a_copy_that_is_given_up_says_why() -> None:
 
 
 async def test_one_that_waits_long_is_under_way(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(maintenance, "_BEGIN_S", 0.3)
+    monkeypatch.setattr(restart, "_BEGIN_S", 0.3)
     async with agent(spared(), waits) as asked:
         assert await asked.ask("/reinitialize") == (200, "reinitialize started")
 

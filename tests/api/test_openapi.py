@@ -8,17 +8,17 @@ import pytest
 import yaml
 
 from pgregent.api import app
-from pgregent.api.actions import Actions
 from pgregent.api.cluster import Cluster
-from pgregent.api.drill import Drill
 from pgregent.api.events import Events
 from pgregent.api.forward import Forward
-from pgregent.api.maintenance import Maintenance
-from pgregent.api.operate import Operate
-from pgregent.api.signed_config import SignedConfig
-from pgregent.api.signed_schedule import SignedSchedule
+from pgregent.api.restart import Maintenance
+from pgregent.api.signed.config import SignedConfig
+from pgregent.api.signed.drill import Drill
+from pgregent.api.signed.operations import Operate
+from pgregent.api.signed.schedule import SignedSchedule
+from pgregent.api.signed.wal import WalParts
+from pgregent.api.switchover import Actions
 from pgregent.api.ui.site import Site
-from pgregent.api.wal import WalParts
 from pgregent.ports.dcs import CasDone, CasResult
 from tests.api.members import node, primary
 from tests.api.test_actions import Later

@@ -11,8 +11,8 @@ import aiohttp
 import pytest
 
 from pgregent.api import body
-from pgregent.api.operate import Operate
-from pgregent.api.signed import (
+from pgregent.api.signed.operations import Operate
+from pgregent.api.signing import (
     ACCEPT_LOSS,
     HEADER,
     REINITIALIZE,

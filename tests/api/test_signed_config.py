@@ -10,9 +10,9 @@ from typing import Any
 import aiohttp
 import pytest
 
-from pgregent.agent.dynamic import DynamicConfig
-from pgregent.api.signed import EDIT_CONFIG, HEADER, RELOAD, SHOW_CONFIG, sign
-from pgregent.api.signed_config import SignedConfig
+from pgregent.agent.dynamic_config import DynamicConfig
+from pgregent.api.signed.config import SignedConfig
+from pgregent.api.signing import EDIT_CONFIG, HEADER, RELOAD, SHOW_CONFIG, sign
 from pgregent.config.load import parse_dynamic
 from pgregent.core.errors import Refused, Unavailable
 from tests.api.members import LOOPBACK, node, primary, served

@@ -5,13 +5,13 @@ from typing import Any
 
 import aiohttp
 
-from pgregent.api.actions import Actions
 from pgregent.api.forward import Forward
-from pgregent.api.maintenance import Maintenance
+from pgregent.api.restart import Maintenance
 from pgregent.api.schedule import ScheduledSwitchover, parse_time
-from pgregent.api.signed import HEADER, SCHEDULE, sign
-from pgregent.api.signed_schedule import SignedSchedule
+from pgregent.api.signed.schedule import SignedSchedule
+from pgregent.api.signing import HEADER, SCHEDULE, sign
 from pgregent.api.status import status
+from pgregent.api.switchover import Actions
 from tests.api.members import LOOPBACK, node, primary, served
 from tests.api.test_actions import LATER, PAST, Later
 

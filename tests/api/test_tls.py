@@ -19,7 +19,7 @@ from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.api import server
 from pgregent.api.access import Access
 from pgregent.api.tls import client_context, server_context
-from pgregent.config.rest import Ctl, RestSecurity
+from pgregent.config.sections.rest import Ctl, RestSecurity
 from pgregent.core.errors import Refused
 from pgregent.ports.peers import Evidence, PeerClosed, PeerConnected, PeerEvent, PeerMessage
 from tests.api.certificates import Authority

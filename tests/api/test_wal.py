@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from pgregent.api.wal import FetchWal, WalParts
+from pgregent.api.signed.wal import FetchWal, WalParts
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.keyring import Key
 from tests.api.members import LOOPBACK, node, primary, served

@@ -12,7 +12,7 @@ from pgregent.adapters.peers import auth
 from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.api import server
 from pgregent.api.tls import client_context, server_context
-from pgregent.config.rest import Ctl, RestSecurity
+from pgregent.config.sections.rest import Ctl, RestSecurity
 
 LOOPBACK, LIMIT_S = "127.0.0.1", 60
 

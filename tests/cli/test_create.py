@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pgregent.adapters.postgres.installation import service_owner
+from pgregent.adapters.postgres.process.installation import service_owner
 from pgregent.config.load import load_config
 from pgregent.core.errors import Refused
 from pgregent.up import plan

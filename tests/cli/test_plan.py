@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres.installation import REQUIRED
+from pgregent.adapters.postgres.process.installation import REQUIRED
 from pgregent.core.errors import Refused
 from pgregent.up import free_ports, plan
 from pgregent.up.cluster_dir import ClusterDir, Server

@@ -12,9 +12,9 @@ from typing import Any
 import psycopg
 import pytest
 
-from pgregent.adapters.postgres.installation import service_owner
-from pgregent.adapters.postgres.render import Owner
-from pgregent.adapters.postgres.tools import initdb
+from pgregent.adapters.postgres.atomic_files import Owner
+from pgregent.adapters.postgres.process.installation import service_owner
+from pgregent.adapters.postgres.process.tools import initdb
 from pgregent.adapters.processes import descendants, is_alive
 from pgregent.api.client import Statuses
 from pgregent.up import plan, processes

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import yaml
 
-from pgregent.agent.store import Store
+from pgregent.agent.state_file import Store
 from pgregent.cli.patroni.scope import Scope
 from pgregent.config.load import check_config
 from tests.config.test_seed import SEED

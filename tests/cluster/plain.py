@@ -10,7 +10,7 @@ from pathlib import Path
 
 import psycopg
 
-from pgregent.adapters.postgres.installation import service_owner
+from pgregent.adapters.postgres.process.installation import service_owner
 from tests.cluster.processes import alive, descendants, kill_all_of, send, wait_for, working_in
 from tests.places import make_directory
 from tests.ports import free_port

@@ -3,7 +3,7 @@
 from importlib.util import find_spec
 from pathlib import Path
 
-from pgregent.adapters.postgres.installation import WHEEL
+from pgregent.adapters.postgres.process.installation import WHEEL
 
 DEBIAN = 15
 _IN_WHEEL = {16: "pginstall", 18: "pginstall18"}

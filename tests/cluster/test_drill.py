@@ -12,7 +12,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from pgregent.adapters.postgres.alive import stopped
+from pgregent.adapters.postgres.process.liveness import stopped
 from pgregent.drill.table import APPLICATION, MARK
 from tests.cluster.cluster import Cluster
 from tests.cluster.command import COMMAND, clean_environment, run_cli

@@ -5,19 +5,19 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.config.table import rows
+from pgregent.config.docs_table import rows
 
 TESTS = Path(__file__).parents[1]
 
 AGENT = "conformance/test_agent_settings.py::test_where_it_is_found_and_what_it_logs"
-NO_EFFECT = "config/test_remarks.py::test_what_has_no_effect_is_checked_and_said"
+NO_EFFECT = "config/test_warnings.py::test_what_has_no_effect_is_checked_and_said"
 CALLBACKS = "conformance/test_agent_callbacks.py::test_start_reload_promotion_and_stop"
 LIBPQ = (
     *("sslmode", "sslcert", "sslkey", "sslrootcert", "sslcrl", "sslcrldir"),
     *("gssencmode", "channel_binding"),
 )
 ROLES = "conformance/test_server_files.py::test_each_role_connects_as_it_is_told"
-RELAYS = "cluster/test_relays.py::test_standbys_get_their_wal_where_their_tags_say"
+RELAYS = "cluster/test_cascading.py::test_standbys_get_their_wal_where_their_tags_say"
 FOLLOWS = "cluster/test_standby_cluster.py::test_the_second_site_follows_through_failovers"
 FROM_ARCHIVE = "cluster/test_standby_cluster.py::test_a_site_that_only_has_the_archive"
 
@@ -119,9 +119,9 @@ EFFECTS = {
     "etcd3.cert": "conformance/test_dcs_etcd.py::test_tls_checks_authority_name_and_certificate",
     "etcd3.key": "conformance/test_dcs_etcd.py::test_tls_with_an_authority_of_ones_own",
     "local.path": "cluster/test_cli.py::test_corrupt_register",
-    "bootstrap.dcs.ttl": "config/test_outage.py::test_patronis_timers_change_nothing",
-    "bootstrap.dcs.loop_wait": "config/test_outage.py::test_patronis_timers_change_nothing",
-    "bootstrap.dcs.retry_timeout": "config/test_outage.py::test_patronis_timers_change_nothing",
+    "bootstrap.dcs.ttl": "config/test_downtime.py::test_patronis_timers_change_nothing",
+    "bootstrap.dcs.loop_wait": "config/test_downtime.py::test_patronis_timers_change_nothing",
+    "bootstrap.dcs.retry_timeout": "config/test_downtime.py::test_patronis_timers_change_nothing",
     "bootstrap.dcs.maximum_lag_on_failover": "api/test_health.py::"
     "test_readiness_goes_by_the_configured_maximum",
     "bootstrap.dcs.synchronous_mode": "cli/test_config.py::"
@@ -155,11 +155,11 @@ EFFECTS = {
     "test_pg_hba_is_the_first_that_is_given",
     "bootstrap.dcs.postgresql.pg_ident": "conformance/test_server_files.py::"
     "test_pg_ident_says_who_may_be_whom",
-    "postgresql.create_replica_methods": "conformance/test_restored.py::"
+    "postgresql.create_replica_methods": "conformance/test_restore_command.py::"
     "test_commands_of_ones_own_make_a_replica",
-    "postgresql.recovery_conf": "conformance/test_restored.py::"
+    "postgresql.recovery_conf": "conformance/test_restore_command.py::"
     "test_a_standby_gets_from_the_archive_what_its_primary_has_removed",
-    "bootstrap.dcs.postgresql.recovery_conf": "config/test_spellings.py::"
+    "bootstrap.dcs.postgresql.recovery_conf": "config/test_legacy_keys.py::"
     "test_recovery_conf_and_its_place_among_the_parameters",
     "bootstrap.dcs.postgresql.basebackup": "conformance/test_server_files.py::"
     "test_basebackup_options_are_pg_basebackups",

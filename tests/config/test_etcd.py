@@ -2,9 +2,9 @@
 
 import pytest
 
-from pgregent.config.etcd import Etcd3
 from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
+from pgregent.config.sections.etcd import Etcd3
 from pgregent.config.types import HostPort
 from tests.config.test_load import MINIMAL
 

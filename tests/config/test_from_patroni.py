@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 import yaml
 
-from pgregent.config.in_vain import IN_VAIN
-from pgregent.config.later import LATER
+from pgregent.config.docs_table import rows
+from pgregent.config.ignored_keys import IN_VAIN
 from pgregent.config.load import check_config
-from pgregent.config.section import NO_EFFECT
-from pgregent.config.table import rows
+from pgregent.config.sections.base import NO_EFFECT
+from pgregent.config.unsupported_keys import LATER
 from tests.config.test_load import MINIMAL
 
 PAGE = Path(__file__).parents[2] / "docs" / "from-patroni.md"

@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from pgregent.config.load import check_config
-from pgregent.config.log import Log
+from pgregent.config.sections.log import Log
 from tests.config.test_load import MINIMAL
 
 

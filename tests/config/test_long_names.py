@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import installation
+from pgregent.adapters.postgres.process import installation
 from pgregent.config.types import parse_host_port
 from pgregent.core.types import Incarnation
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from pgregent.adapters.postgres import render
-from pgregent.adapters.postgres.layout import FIXED_PARAMETERS
-from pgregent.adapters.postgres.render import OWNED_PARAMETERS
+from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.conf_format import OWNED_PARAMETERS
+from pgregent.adapters.postgres.server_config import FIXED_PARAMETERS
 from pgregent.config.load import check_config
 from pgregent.config.parameters import CLUSTER_WIDE, OWN, merge, parameter_warnings
 from tests.config.test_load import MINIMAL
@@ -46,8 +46,8 @@ def test_pgregents_own_are_dropped_and_said_when_they_differ() -> None:
 
 def test_what_adapters_rely_on_is_dropped_here() -> None:
     settable = {"unix_socket_directories", "full_page_writes", "fsync", "synchronous_commit"}
-    assert render.CLUSTER_WIDE == CLUSTER_WIDE - OWN
-    settable |= render.CLUSTER_WIDE
+    assert conf_format.CLUSTER_WIDE == CLUSTER_WIDE - OWN
+    settable |= conf_format.CLUSTER_WIDE
     assert set(OWNED_PARAMETERS) | set(FIXED_PARAMETERS) - settable <= OWN | settable
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres.check import (
+from pgregent.adapters.postgres.preflight import (
     check_members_login,
     check_own_login,
     check_parameters,
@@ -18,9 +18,9 @@ from pgregent.adapters.postgres.check import (
 )
 from pgregent.adapters.postgres.sql import Server
 from pgregent.agent.settings import dcs_of_new_cluster, server_of
-from pgregent.config.document import Finding
 from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
+from pgregent.config.yaml_document import Finding
 from pgregent.core.errors import Refused
 
 FILES = Path(__file__).parent / "patroni"

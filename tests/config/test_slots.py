@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
-from pgregent.agent.dynamic import merged
+from pgregent.agent.dynamic_config import merged
 from pgregent.config.dynamic import document
 from pgregent.config.load import parse_dynamic
-from pgregent.config.slots import ANY, ignored_names, physical_slots
+from pgregent.config.sections.slots import ANY, ignored_names, physical_slots
 from pgregent.core.errors import Refused
 
 

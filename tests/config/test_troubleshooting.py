@@ -27,14 +27,14 @@ NO_WHY = {
 }
 AROUND = {
     "adapters/postgres/server.py": {"_guard_event", "_tell_failed_start"},
-    "adapters/postgres/standby_slots.py": {"_why_restart"},
-    "adapters/postgres/start_fault.py": {"_port", "_owner"},
-    "adapters/postgres/disks.py": {"full", "fault"},
-    "adapters/postgres/observe.py": {"session_fault"},
-    "adapters/postgres/settings_watch.py": {"_rejects"},
-    "adapters/postgres/watchdog.py": {"_unusable"},
-    "agent/events.py": {"set_aside"},
-    "agent/failover_key.py": {"_take_request"},
+    "adapters/postgres/slots/logical_copies.py": {"_why_restart"},
+    "adapters/postgres/start_failure.py": {"_port", "_owner"},
+    "adapters/postgres/monitor/disks.py": {"full", "fault"},
+    "adapters/postgres/monitor/observer.py": {"session_fault"},
+    "adapters/postgres/monitor/safety_settings.py": {"_rejects"},
+    "adapters/postgres/process/watchdog.py": {"_unusable"},
+    "agent/event_log.py": {"set_aside"},
+    "agent/patroni_keys/failover_key.py": {"_take_request"},
     "api/status.py": {"_member"},
 }
 TELLS = {"Announce", "_on_exit"}

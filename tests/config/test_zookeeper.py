@@ -3,8 +3,8 @@
 import pytest
 
 from pgregent.config.load import check_config
+from pgregent.config.sections.zookeeper import Zookeeper
 from pgregent.config.types import HostPort
-from pgregent.config.zookeeper import Zookeeper
 from tests.config.test_load import MINIMAL
 
 LOCAL = "local: {path: /srv/demo/dcs.sqlite}"

@@ -16,7 +16,11 @@ from functools import cache
 from pathlib import Path
 from typing import LiteralString, TypeVar
 
-from pgregent.adapters.postgres import installation, render, sql, tools, wal
+from pgregent.adapters.postgres import conf_format, sql
+from pgregent.adapters.postgres.atomic_files import Owner, write_file
+from pgregent.adapters.postgres.process import installation, tools
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.wal.control_file import tool_environment
 from pgregent.core.errors import Unavailable
 from tests.places import KEPT, fast_parent
 from tests.ports import free_port
@@ -26,7 +30,7 @@ _libc = ctypes.CDLL(None)
 SUPERUSER = "admin"
 PASSWORD = "p'a\\s:s w%rd"
 ADMIN = sql.Credentials(SUPERUSER, PASSWORD)
-SMALL: Mapping[str, render.Value] = {
+SMALL: Mapping[str, conf_format.Value] = {
     "shared_buffers": "16MB",
     "max_wal_size": "256MB",
     "wal_keep_size": "128MB",
@@ -55,7 +59,7 @@ async def eventually(
 
 
 @contextmanager
-def folder(owner: render.Owner | None, prefix: str = "pg-") -> Generator[Path]:
+def folder(owner: Owner | None, prefix: str = "pg-") -> Generator[Path]:
     """A folder that PostgreSQL reaches, removed at the end; in memory if possible: copying a
     data directory is most of the work of a test."""
     path = Path(tempfile.mkdtemp(prefix=prefix, dir=fast_parent()))
@@ -110,7 +114,7 @@ class Pg:
     name: str
     bin_dir: Path
     data_dir: Path
-    owner: render.Owner | None
+    owner: Owner | None
     port: int = field(default_factory=free_port)
     process: "subprocess.Popen[bytes] | None" = None
 
@@ -126,23 +130,23 @@ class Pg:
     def log(self) -> Path:
         return self.data_dir.with_name(f"{self.name}.log")
 
-    def upstream(self, other: "Pg") -> render.Upstream:
+    def upstream(self, other: "Pg") -> conf_format.Upstream:
         """How this server reaches `other`, with a password file of its own."""
-        entry = render.PassEntry("127.0.0.1", "*", SUPERUSER, PASSWORD)
-        render.write_file(self.passfile, render.pass_file([entry]), self.owner)
-        return render.Upstream("127.0.0.1", other.port, SUPERUSER, self.passfile, self.name)
+        entry = conf_format.PassEntry("127.0.0.1", "*", SUPERUSER, PASSWORD)
+        write_file(self.passfile, conf_format.pass_file([entry]), self.owner)
+        return conf_format.Upstream("127.0.0.1", other.port, SUPERUSER, self.passfile, self.name)
 
-    def configure(self, **parameters: render.Value) -> None:
-        render.keep_base(self.data_dir, self.data_dir, self.owner)
-        text = render.postgresql_conf({**SMALL, "port": self.port, **parameters})
-        render.write_file(self.data_dir / render.POSTGRESQL_CONF, text, self.owner)
+    def configure(self, **parameters: conf_format.Value) -> None:
+        conf_format.keep_base(self.data_dir, self.data_dir, self.owner)
+        text = conf_format.postgresql_conf({**SMALL, "port": self.port, **parameters})
+        write_file(self.data_dir / conf_format.POSTGRESQL_CONF, text, self.owner)
         hba = ["host all all 127.0.0.1/32 scram-sha-256"]
         hba.append("host replication all 127.0.0.1/32 scram-sha-256")
-        render.write_file(self.data_dir / "pg_hba.conf", render.lines_conf(hba), self.owner)
+        write_file(self.data_dir / "pg_hba.conf", conf_format.lines_conf(hba), self.owner)
 
-    def set_role(self, role: render.Role) -> None:
-        path = self.data_dir / render.ROLE_CONF
-        render.write_file(path, render.role_conf(role), self.owner)
+    def set_role(self, role: conf_format.Role) -> None:
+        path = self.data_dir / conf_format.ROLE_CONF
+        write_file(path, conf_format.role_conf(role), self.owner)
 
     def spawn(self) -> None:
         with open(self.log, "ab") as log:
@@ -152,7 +156,7 @@ class Pg:
                 stdout=log,
                 stderr=log,
                 cwd="/",
-                env=wal.tool_environment() | {"HOME": str(self.data_dir.parent)},
+                env=tool_environment() | {"HOME": str(self.data_dir.parent)},
                 start_new_session=True,
                 preexec_fn=_stop_with_tests,  # noqa: PLW1509 (one system call)
                 user=None if self.owner is None else self.owner.uid,
@@ -220,9 +224,9 @@ class Pg:
             rows = await cursor.fetchall() if cursor.description else []
             return [tuple(row.values()) for row in rows]
 
-    async def status(self) -> sql.PgStatus:
+    async def status(self) -> status_queries.PgStatus:
         async with self.session() as conn:
-            return await sql.observe(conn)
+            return await status_queries.observe(conn)
 
 
 @dataclass
@@ -232,7 +236,7 @@ class Servers:
     bin_dir: Path
     root: Path
     template: Path
-    owner: render.Owner | None
+    owner: Owner | None
     made: list[Pg] = field(default_factory=list[Pg])
 
     def _new(self, name: str) -> Pg:
@@ -240,27 +244,27 @@ class Servers:
         self.made.append(pg)
         return pg
 
-    async def primary(self, name: str, **parameters: render.Value) -> Pg:
+    async def primary(self, name: str, **parameters: conf_format.Value) -> Pg:
         """A running primary made from the template."""
         pg = self._new(name)
         copy_tree(self.template, pg.data_dir)
         pg.configure(**parameters)
-        pg.set_role(render.Role())
+        pg.set_role(conf_format.Role())
         await pg.start()
         return pg
 
-    async def standby(self, name: str, of: Pg, **parameters: render.Value) -> Pg:
+    async def standby(self, name: str, of: Pg, **parameters: conf_format.Value) -> Pg:
         """A running standby that streams from `of`, which has all its WAL still."""
         pg = self._new(name)
         copy_tree(self.template, pg.data_dir)
         await self.start_standby(pg, of, **parameters)
         return pg
 
-    async def start_standby(self, pg: Pg, of: Pg, **parameters: render.Value) -> None:
+    async def start_standby(self, pg: Pg, of: Pg, **parameters: conf_format.Value) -> None:
         """Configure `pg`, start it and wait until it streams from `of`."""
         pg.configure(**parameters)
-        pg.set_role(render.Role(upstream=pg.upstream(of)))
-        render.set_standby_signal(pg.data_dir, True, self.owner)
+        pg.set_role(conf_format.Role(upstream=pg.upstream(of)))
+        conf_format.set_standby_signal(pg.data_dir, True, self.owner)
         await pg.start()
         await eventually(f"{pg.name} streams", lambda: streams(pg, of))
 
@@ -291,16 +295,16 @@ def copy_tree(source: Path, target: Path) -> None:
     subprocess.run(["cp", "-a", "--", source, target], check=True, timeout=30)
 
 
-async def make_template(bin_dir: Path, root: Path, owner: render.Owner | None) -> Path:
+async def make_template(bin_dir: Path, root: Path, owner: Owner | None) -> Path:
     """A data directory fresh from initdb."""
     pwfile, template = root / "pwfile", root / "template"
-    render.write_file(pwfile, PASSWORD, owner)
+    write_file(pwfile, PASSWORD, owner)
     await tools.initdb(bin_dir, template, superuser=SUPERUSER, pwfile=pwfile, owner=owner)
     return template
 
 
 @cache
-def template_of(bin_dir: Path) -> tuple[Path, Path, render.Owner | None]:
+def template_of(bin_dir: Path) -> tuple[Path, Path, Owner | None]:
     """Programs within reach, a template made with them, and the user; kept until the end."""
     owner = installation.service_owner()
     kept = folder(owner, KEPT)

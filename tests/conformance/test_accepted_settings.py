@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import installation, trial
-from pgregent.adapters.postgres.check import check_configuration
-from pgregent.adapters.postgres.layout import ServerConfig
+from pgregent.adapters.postgres.conf import dry_run
+from pgregent.adapters.postgres.preflight import check_configuration
+from pgregent.adapters.postgres.process import installation
+from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 from tests.conformance import pg
 from tests.ports import free_port
@@ -127,11 +128,11 @@ async def test_what_was_wrong_before_is_no_reason_to_refuse_something_else(
 
 
 async def test_where_nothing_is_known_nothing_is_said(config: ServerConfig) -> None:
-    assert await trial.complaint(replace(config, bin_dir=Path("/nowhere"))) == ""
-    assert await trial.complaint(replace(config, data_dir=Path("/nowhere/data"))) == ""
+    assert await dry_run.complaint(replace(config, bin_dir=Path("/nowhere"))) == ""
+    assert await dry_run.complaint(replace(config, data_dir=Path("/nowhere/data"))) == ""
     wrong = {"superuser_reserved_connections": "200"}
     fresh = replace(config, data_dir=config.data_dir.parent / "fresh", parameters=wrong)
-    assert await trial.complaint(fresh), "without a data directory it can be tried, too"
+    assert await dry_run.complaint(fresh), "without a data directory it can be tried, too"
 
 
 @pytest.mark.needs("root")
@@ -141,7 +142,7 @@ async def test_a_full_disk_refuses_no_setting(config: ServerConfig, free_mb: int
     with pg.small_disk(config.data_dir.parent / "disk", free_mb) as disk:
         (disk / "data").mkdir()
         full = replace(config, data_dir=disk / "data")
-        assert await trial.complaint(full) == ""
+        assert await dry_run.complaint(full) == ""
         assert list(disk.iterdir()) == [disk / "data"]
 
 
@@ -152,5 +153,5 @@ async def test_what_a_killed_trial_left_is_removed_by_a_later_one(config: Server
         (left / "pg_wal").mkdir(parents=True)
     hour_ago = time.time() - 3600
     os.utime(killed, (hour_ago, hour_ago))
-    await trial.complaint(config)
+    await dry_run.complaint(config)
     assert (killed.exists(), runs.exists()) == (False, True)

@@ -15,8 +15,8 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from pgregent.adapters.postgres import render
-from pgregent.agent.store import Store
+from pgregent.adapters.postgres.atomic_files import write_file
+from pgregent.agent.state_file import Store
 from pgregent.cli import main as program
 from pgregent.config.lockfile import hold_lock
 from pgregent.core.codec import decode, encode
@@ -236,7 +236,7 @@ async def test_a_standby_waits_for_its_primary(host: Host, servers: pg.Servers) 
 
 async def test_adopted_released_and_adopted_again(host: Host) -> None:
     hba = "# by hand\nhost all,replication all 127.0.0.1/32 scram-sha-256\n"
-    render.write_file(host.data_dir / "pg_hba.conf", hba, host.server.owner)
+    write_file(host.data_dir / "pg_hba.conf", hba, host.server.owner)
     done = await host.run("adopt")
     assert done.code == 0 and "a is adopted as the primary" in done.out, done.message
     first, durable = host.register(), Store(host.state_dir).load("a")
@@ -289,7 +289,7 @@ async def test_patroni_was_started_again_before_the_agents(host: Host) -> None:
     for name in ("pg_hba.conf", "postgresql.conf"):
         file = host.data_dir / name
         text = hba if name == "pg_hba.conf" else f"# Patroni's\n{file.read_text()}"
-        render.write_file(file, text, host.server.owner)
+        write_file(file, text, host.server.owner)
     assert (await host.run("adopt")).code == 0
     host.put(sync={"leader": "b", "sync_standby": "a"})
     agent = await host.run("agent")

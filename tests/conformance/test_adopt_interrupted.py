@@ -8,10 +8,11 @@ from typing import Any
 
 import pytest
 
-from pgregent.adapters.postgres import render
-from pgregent.adapters.postgres.guard_client import guard_runs
+from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.postmaster import postmaster_of, remember_pid_file
-from pgregent.agent.store import Store
+from pgregent.adapters.postgres.process.guard_client import guard_runs
+from pgregent.agent.state_file import Store
 from pgregent.cli.patroni import write
 from pgregent.core.codec import encode
 from pgregent.core.types import NOBODY, Stage
@@ -89,8 +90,8 @@ async def test_a_server_whose_guard_was_killed_is_not_given_back_while_it_runs(
     host.server.stop()
     assert (await host.run("release")).code == 0
     server = standby.server
-    text = f"{render.HEADER}{(server.data_dir / 'postgresql.conf').read_text()}"
-    render.write_file(server.data_dir / "postgresql.conf", text, server.owner)
+    text = f"{conf_format.HEADER}{(server.data_dir / 'postgresql.conf').read_text()}"
+    write_file(server.data_dir / "postgresql.conf", text, server.owner)
     assert server.process is not None
     remember_pid_file(server.data_dir, standby.state_dir, server.process.pid)
     await standby.refused("release", "PostgreSQL runs there (process")

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pgregent.adapters.postgres import installation
+from pgregent.adapters.postgres.process import installation
 from tests.conformance import pg
 from tests.conformance.test_agent_settings import Agent, Agents
 from tests.ports import free_port

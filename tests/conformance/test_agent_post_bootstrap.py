@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import installation, sql
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.process import installation
 from tests.conformance import pg
 from tests.conformance.test_agent_settings import Agent, Agents
 from tests.ports import free_port

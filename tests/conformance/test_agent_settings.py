@@ -20,7 +20,7 @@ import pytest
 import yaml
 
 from pgregent.adapters.dcs.local import LocalDcs
-from pgregent.adapters.postgres import installation
+from pgregent.adapters.postgres.process import installation
 from pgregent.config.lockfile import hold_lock
 from tests.conformance import pg
 from tests.conformance.trio import _kill as kill

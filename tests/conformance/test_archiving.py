@@ -9,23 +9,25 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import (
-    archive_notes,
-    archive_probe,
-    archive_slot,
+from pgregent.adapters.postgres.archive import (
     archive_status,
-    archiving,
-    inherited,
-    restored,
-    wal,
+    completeness,
+    lookup,
+    old_timelines,
+    restore_command,
+    saved_state,
+    standby_slot,
 )
-from pgregent.adapters.postgres.layout import ARCHIVE_SLOT
 from pgregent.adapters.postgres.server import LocalServer
+from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT
+from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.adapters.postgres.wal.segments import format_lsn, segment_name, segment_number
+from pgregent.adapters.postgres.wal.timelines import STUB, history_name
 from pgregent.core.errors import Unavailable
 from pgregent.core.types import ARCHIVE_GAP
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE
-from tests.conformance.test_copies import NOBODY, directory, follow, give, member
+from tests.conformance.test_clone import NOBODY, directory, follow, give, member
 from tests.conformance.test_settings import shown
 from tests.conformance.trio import RealTrio, real_trio
 from tests.ports import free_port
@@ -37,7 +39,7 @@ REFUSING = "test ! -f {0}/%f && cat %p > {0}/%f"
 
 @pytest.fixture
 async def trio(bin_dir: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncGenerator[RealTrio]:
-    monkeypatch.setattr(archiving, "PASS_EVERY", 0.1)
+    monkeypatch.setattr(completeness, "PASS_EVERY", 0.1)
     async with real_trio(bin_dir) as made:
         assert isinstance(made, RealTrio)
         yield made
@@ -68,12 +70,12 @@ async def backlog(trio: RealTrio, command: str, segments: int) -> tuple[Path, li
     await n1.keep_slots(("n2",))
     await n2.clone(trio.upstream("n1"))
     await follow(trio, "n2", "n1")
-    after = wal.segment_number(await switch(n1), SEGMENT_SIZE) + 1
+    after = segment_number(await switch(n1), SEGMENT_SIZE) + 1
 
     async def slot_follows() -> bool:
         await n2.observe()
         at = await shown(n2, "SELECT slot_name, restart_lsn::text FROM pg_replication_slots")
-        return at == [(ARCHIVE_SLOT, wal.format_lsn(after * SEGMENT_SIZE))]
+        return at == [(ARCHIVE_SLOT, format_lsn(after * SEGMENT_SIZE))]
 
     await pg.eventually("the slot follows the archiver", slot_follows)
     (archive / "down").touch()
@@ -95,7 +97,7 @@ async def promote(server: LocalServer, term: int) -> None:
     async def done() -> bool:
         await server.observe()
         slots = await shown(server, "SELECT slot_name FROM pg_replication_slots")
-        return archive_notes.read(server.config.state_dir).history == term and not slots
+        return saved_state.read(server.config.state_dir).history == term and not slots
 
     await pg.eventually("all is archived", done, timeout=30, every=0.05)
 
@@ -111,13 +113,13 @@ async def test_a_new_primary_archives_the_backlog_and_skipped_timelines(trio: Re
     for name in names:
         original = member(trio, "n1").config.data_dir / "pg_wal" / name
         assert (archive / name).read_bytes() == original.read_bytes()
-    found = [(archive / wal.history_name(n)).read_bytes() for n in range(2, 8)]
-    assert found == [wal.STUB, lost, *[wal.STUB] * 4]
+    found = [(archive / history_name(n)).read_bytes() for n in range(2, 8)]
+    assert found == [STUB, lost, *[STUB] * 4]
     assert (await n2.observe()).problems == ()
 
     # As an earlier release has left it.
     await n2.stop(immediate=False)
-    (n2.config.state_dir / archive_notes.FILE).unlink()
+    (n2.config.state_dir / saved_state.FILE).unlink()
     (archive / "00000002.history").unlink()
     await n2.start("", "", None, False, trio.deadline)
     await until(n2, "the archive is repaired", (archive / "00000002.history").exists)
@@ -177,7 +179,7 @@ async def test_what_follows_a_switch_record_makes_no_gap(trio: RealTrio) -> None
     assert (await n2.observe()).problems == ()
     cut = content.rstrip(b"\0")[:-24].ljust(len(content), b"\0")
     (archive / "cut").write_bytes(cut)
-    assert not archive_probe.is_same_wal(archive / "cut", archive / name)
+    assert not lookup.is_same_wal(archive / "cut", archive / name)
 
 
 @pytest.mark.slow
@@ -189,9 +191,11 @@ async def test_a_walsender_sees_a_segment_that_comes_from_the_archive(trio: Real
     content = segment.read_bytes()
     fetched.write_bytes(content)
     segment.write_bytes(content[:64].ljust(len(content), b"\0"))
-    system_id = wal.controldata(config.bin_dir, config.data_dir).system_identifier
+    system_id = controldata(config.bin_dir, config.data_dir).system_identifier
     with segment.open("rb") as walsenders:
-        restored.place(config, fetched, name, restored.Lineage(system_id, 1, b"", SEGMENT_SIZE))
+        restore_command.place(
+            config, fetched, name, restore_command.Lineage(system_id, 1, b"", SEGMENT_SIZE)
+        )
         assert walsenders.read() == content
 
 
@@ -202,13 +206,13 @@ async def test_a_truncated_segment_is_a_gap_and_a_hanging_probe_keeps_no_wal(
     archive, (short, _) = await backlog(trio, "test ! -f {0}/%f && " + COPY, 2)
     (archive / short).write_bytes(b"cp was killed")
     n2 = member(trio, "n2")
-    last = wal.segment_name(1, wal.segment_number(short, SEGMENT_SIZE) + 2, SEGMENT_SIZE)
+    last = segment_name(1, segment_number(short, SEGMENT_SIZE) + 2, SEGMENT_SIZE)
     (archive / f"{last}.partial").touch()
 
     async def times_out(*_: object) -> bool:
         raise Unavailable("postgres", "the command hangs")
 
-    monkeypatch.setattr(inherited, "_lacks", times_out)
+    monkeypatch.setattr(old_timelines, "_lacks", times_out)
     await n2.seal(1, NOBODY)
     await n2.promote(3, "")
 
@@ -229,9 +233,9 @@ async def test_a_stub_does_not_replace_a_history_file_that_cannot_be_read_for_a_
     lost = b"1\t0/9000000\ta primary that no member has heard of\n"
     (archive / "00000002.history").write_bytes(lost)
     n2 = member(trio, "n2")
-    monkeypatch.setattr(inherited, "HISTORY_RETRY_S", 2.0)
+    monkeypatch.setattr(old_timelines, "HISTORY_RETRY_S", 2.0)
     with monkeypatch.context() as patch:
-        patch.setattr(archive_probe, "reverse", lambda _: "false")
+        patch.setattr(lookup, "reverse", lambda _: "false")
         await n2.seal(1, NOBODY)
         await n2.promote(4, "")
 
@@ -247,7 +251,7 @@ async def test_a_stub_does_not_replace_a_history_file_that_cannot_be_read_for_a_
 async def test_a_standby_that_cannot_ask_what_is_archived_says_so(
     trio: RealTrio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(archive_slot, "STREAMED_PATIENCE", 0.2)
+    monkeypatch.setattr(standby_slot, "STREAMED_PATIENCE", 0.2)
     n1, n2 = member(trio, "n1"), member(trio, "n2")
     for server in (n1, n2):
         command = COPY.format(directory(trio, f"archive-{server.config.name}"))
@@ -260,7 +264,7 @@ async def test_a_standby_that_cannot_ask_what_is_archived_says_so(
 
     async def warns() -> bool:
         await switch(n1)
-        return (await n2.observe()).problems == (archiving.UNKNOWN,)
+        return (await n2.observe()).problems == (completeness.UNKNOWN,)
 
     await pg.eventually("the standby warns", warns, timeout=30, every=0.3)
     await n1.stop(immediate=True)
@@ -287,18 +291,18 @@ async def test_a_gap_and_a_failing_archive_are_reported(
         await pg.eventually(f"it reports {expected}", does)
 
     for name in ("FAILING_AFTER", "RETRY_EVERY"):
-        monkeypatch.setattr(archiving, name, 0.2)
+        monkeypatch.setattr(completeness, name, 0.2)
     (archive / "down").touch()
     await switch(n2)
-    await reports(archiving.FAILING)
+    await reports(completeness.FAILING)
     (archive / "down").unlink()
     await reports()
-    monkeypatch.setattr(archiving, "STALLED_AFTER", 0.5)
+    monkeypatch.setattr(completeness, "STALLED_AFTER", 0.5)
     give(n2, {"archive_command": "no-such-command %p"})
     await n2.reconfigure(n2.config)
     await switch(n2)
     await switch(n2)
-    await reports(archiving.STALLED)
+    await reports(completeness.STALLED)
 
 
 @pytest.mark.parametrize(
@@ -314,4 +318,4 @@ async def test_a_gap_and_a_failing_archive_are_reported(
     ],
 )
 def test_the_restore_command_of_an_archive_command(push: str, get: str) -> None:
-    assert archive_probe.reverse(push) == get
+    assert lookup.reverse(push) == get

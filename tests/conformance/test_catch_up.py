@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.core.durability import standby_names
 from pgregent.core.errors import Unavailable
+from pgregent.core.synchronous_standbys import standby_names
 from tests.conformance.trio import any_of, real_standbys, real_trio
 
 NOBODY = standby_names()

@@ -20,9 +20,9 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.dcs.etcd import EtcdDcs, EtcdOptions
+from pgregent.adapters.dcs.etcd.store import EtcdDcs, EtcdOptions
 from pgregent.adapters.dcs.local import LINE_MAX, WAL_MAX_BYTES, LocalDcs
-from pgregent.adapters.dcs.zookeeper import ZookeeperDcs, ZookeeperOptions
+from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs, ZookeeperOptions
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs, Versioned
 from tests.conformance import etcd_servers, zookeeper_servers

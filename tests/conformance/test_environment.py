@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import sql, tools
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.process import tools
 from tests.conformance import pg
-from tests.conformance.test_copies import follow, member, session
+from tests.conformance.test_clone import follow, member, session
 from tests.conformance.trio import RealTrio, real_trio
 
 GIVEN = {

@@ -10,7 +10,9 @@ from typing import Any, LiteralString
 import pytest
 import yaml
 
-from pgregent.adapters.postgres import render, sql, tools
+from pgregent.adapters.postgres import conf_format, sql
+from pgregent.adapters.postgres.atomic_files import write_file
+from pgregent.adapters.postgres.process import tools
 from tests.conformance import pg
 from tests.conformance.test_agent_post_bootstrap import agents, serves
 from tests.conformance.test_agent_settings import Agent, Agents
@@ -57,9 +59,9 @@ async def backup(servers: pg.Servers) -> AsyncIterator[Backup]:
     # These would win over what the new cluster is told, and keep it from its moment.
     await source.execute("ALTER SYSTEM SET recovery_target_name = 'nowhere'")
     passfile = servers.root / "backup.pgpass"
-    entry = render.PassEntry("*", "*", pg.SUPERUSER, pg.PASSWORD)
-    render.write_file(passfile, render.pass_file([entry]), servers.owner)
-    login = render.Upstream("127.0.0.1", source.port, pg.SUPERUSER, passfile, "backup")
+    entry = conf_format.PassEntry("*", "*", pg.SUPERUSER, pg.PASSWORD)
+    write_file(passfile, conf_format.pass_file([entry]), servers.owner)
+    login = conf_format.Upstream("127.0.0.1", source.port, pg.SUPERUSER, passfile, "backup")
     await tools.basebackup(servers.bin_dir, made.base, login, owner=servers.owner)
     await source.execute("INSERT INTO public.t VALUES (2)")
     ((at,),) = await source.execute("SELECT clock_timestamp()")

@@ -23,8 +23,13 @@ from typing import Any
 import psycopg
 import pytest
 
-from pgregent.adapters.postgres import guard_client
-from pgregent.adapters.postgres.guard_client import (
+from pgregent.adapters.postgres.postmaster import (
+    empty_data_directory,
+    remember_pid_file,
+    remove_stale_pid_file,
+)
+from pgregent.adapters.postgres.process import guard_client
+from pgregent.adapters.postgres.process.guard_client import (
     DeadlinePassed,
     Emptied,
     Ended,
@@ -33,11 +38,6 @@ from pgregent.adapters.postgres.guard_client import (
     GuardEvent,
     GuardLost,
     Started,
-)
-from pgregent.adapters.postgres.postmaster import (
-    empty_data_directory,
-    remember_pid_file,
-    remove_stale_pid_file,
 )
 from pgregent.core.errors import Refused, Unavailable
 from tests.places import make_directory
@@ -430,7 +430,7 @@ async def test_deadline_moves_only_for_the_server_that_was_meant(site: Site) -> 
 
 CLIENT = """
 import asyncio, json, pathlib, sys
-from pgregent.adapters.postgres.guard_client import Guard
+from pgregent.adapters.postgres.process.guard_client import Guard
 async def main(state_dir, data_dir, user, log, *argv):
     guard = await Guard.connect_or_spawn(pathlib.Path(state_dir), pathlib.Path(data_dir),
                                          user=user or None)

@@ -16,7 +16,7 @@ from click.testing import CliRunner, Result
 from pgregent.adapters.entry.haproxy import Entry
 from pgregent.api.tls import server_context
 from pgregent.cli.haproxy import command
-from pgregent.config.rest import RestSecurity
+from pgregent.config.sections.rest import RestSecurity
 from pgregent.core.errors import Refused
 from tests.api.certificates import Authority
 from tests.conformance.test_haproxy import (

@@ -5,8 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import hba, render, sql
-from pgregent.adapters.postgres.hba import Login
+from pgregent.adapters.postgres import conf_format, sql
+from pgregent.adapters.postgres.atomic_files import write_file
+from pgregent.adapters.postgres.conf import hba
+from pgregent.adapters.postgres.conf.hba import Login
 from pgregent.core.errors import Unavailable
 from tests.conformance import pg
 
@@ -123,8 +125,8 @@ async def test_nobody_else_gets_into_a_closed_server(servers: pg.Servers) -> Non
             given = lines
             if closes:
                 given = hba.closing(lines, roles, major=major, folder=server.data_dir) + lines
-            text = render.lines_conf(given)
-            render.write_file(server.data_dir / render.HBA_CONF, text, server.owner)
+            text = conf_format.lines_conf(given)
+            write_file(server.data_dir / conf_format.HBA_CONF, text, server.owner)
             server.stop()
             await server.start()
             assert await enters(server, pg.ADMIN), given

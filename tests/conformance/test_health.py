@@ -5,13 +5,15 @@ import signal
 
 import pytest
 
-from pgregent.adapters.postgres import render, settings_watch
+from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.conf.auto_conf import in_auto_conf
+from pgregent.adapters.postgres.monitor import safety_settings
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.types import DURABILITY_REDUCED, MEMBER_UNFIT, PgState
 from tests.cluster.chaos.disks import Disk
 from tests.cluster.chaos.net import run as run_program
 from tests.conformance import pg
-from tests.conformance.test_alive import primary, run, soon
+from tests.conformance.test_liveness import primary, run, soon
 from tests.conformance.test_settings import NOBODY, Members, members, shown
 
 __all__ = ["members", "soon"]
@@ -19,8 +21,8 @@ __all__ = ["members", "soon"]
 
 @pytest.fixture(autouse=True)
 def often(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(settings_watch, "CHECK_EVERY", 0.1)
-    monkeypatch.setattr(settings_watch, "CHECK_AFTER", 0.0)
+    monkeypatch.setattr(safety_settings, "CHECK_EVERY", 0.1)
+    monkeypatch.setattr(safety_settings, "CHECK_AFTER", 0.0)
 
 
 async def reports(server: LocalServer, kind: str, text: str) -> None:
@@ -54,8 +56,8 @@ async def test_settings_that_promises_rest_on(members: Members) -> None:
         return await shown(server, query) == [(work_mem, "on")]
 
     await pg.eventually("ALTER SYSTEM is undone", is_undone)
-    assert not render.in_auto_conf(server.config.data_dir)
-    with (server.config.data_dir / render.POSTGRESQL_CONF).open("a") as file:
+    assert not in_auto_conf(server.config.data_dir)
+    with (server.config.data_dir / conf_format.POSTGRESQL_CONF).open("a") as file:
         file.write("fsync off\n")
     await run(server, "ALTER SYSTEM SET work_mem = '6MB'")
     await run(server, "SELECT pg_reload_conf()")
@@ -67,7 +69,7 @@ async def test_settings_that_promises_rest_on(members: Members) -> None:
     await server.apply_names("", checkpoint=False)
     await reports(server, DURABILITY_REDUCED, "")
 
-    base = server.config.data_dir / render.BASE_CONF
+    base = server.config.data_dir / conf_format.BASE_CONF
     before = base.read_text()
     base.write_text(before + "work_mem = 5 MB\n")
     await reports(server, MEMBER_UNFIT, f"correct {base}, line ")

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from pgregent.adapters.postgres import wal
-from pgregent.core.durability import standby_names
+from pgregent.adapters.postgres.wal.timelines import HistoryEntry, history_files, parse_history
+from pgregent.core.synchronous_standbys import standby_names
 from tests.conformance.trio import label, real_standbys, real_trio
 
 NOBODY = standby_names()
@@ -27,15 +27,15 @@ async def test_its_timeline_forks_from_the_one_that_its_log_is_on(bin_dir: Path)
         await n3.follow(label("n3"), NOBODY, trio.upstream("n2"))
 
         async def heard() -> bool:
-            return 2 in wal.history_files(n3.config.data_dir)
+            return 2 in history_files(n3.config.data_dir)
 
         await trio.eventually("n3 has heard of timeline 2", heard)
         await n2.stop(True)
         end = (await n3.seal(2, NOBODY)).position
         promoted = await n3.promote(3, NOBODY)
         assert (promoted.parent, promoted.start) == (1, end.lsn)
-        history = wal.history_files(n3.config.data_dir)[3]
-        assert wal.parse_history(history) == (wal.HistoryEntry(1, end.lsn),)
+        history = history_files(n3.config.data_dir)[3]
+        assert parse_history(history) == (HistoryEntry(1, end.lsn),)
         # It asks n3 for the WAL between its end and the fork, and for what follows.
         await n3.keep_slots(("n2",))
         await n2.clone(trio.upstream("n3"))

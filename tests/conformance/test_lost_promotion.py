@@ -5,9 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import sql, wal
-from pgregent.core.durability import standby_names
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.queries import promotion as promotion_queries
+from pgregent.adapters.postgres.wal.timelines import history_files
 from pgregent.core.errors import Unavailable
+from pgregent.core.synchronous_standbys import standby_names
 from pgregent.core.types import PgState
 from tests.conformance.trio import label, real_standbys, real_trio
 
@@ -34,23 +36,23 @@ async def test_who_is_rewound_forgets_what_the_primary_lacks(
         await n3.follow(label("n3"), NOBODY, trio.upstream("n2"))
 
         async def heard() -> bool:
-            return 2 in wal.history_files(n3.config.data_dir)
+            return 2 in history_files(n3.config.data_dir)
 
         await trio.eventually("n3 has heard of timeline 2", heard)
         await n2.stop(True)
         end = (await n3.seal(2, NOBODY)).position
-        whole = sql.promote
+        whole = promotion_queries.promote
 
         async def unheard(
             conn: sql.Connection, *, timeout: float
-        ) -> sql.Promoted | sql.PromotionPending:
+        ) -> promotion_queries.Promoted | promotion_queries.PromotionPending:
             found = await whole(conn, timeout=timeout)
             if not lost:
                 return found
             raise Unavailable("postgres", "connection lost")
 
         with monkeypatch.context() as patched:
-            patched.setattr(sql, "promote", unheard)
+            patched.setattr(promotion_queries, "promote", unheard)
             with contextlib.suppress(Unavailable):
                 await n3.promote(3, NOBODY)
 

@@ -8,20 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import (
-    access_files,
-    beside,
-    copies,
-    log_files,
-    render,
-    replica_command,
-    sql,
-    tools,
-    trial,
-)
-from pgregent.adapters.postgres.check import check_files
-from pgregent.adapters.postgres.layout import DEFAULT_HBA, ServerConfig
+from pgregent.adapters.postgres import conf_format, sql
+from pgregent.adapters.postgres.atomic_files import write_file
+from pgregent.adapters.postgres.conf import access_files, dry_run, log_files
+from pgregent.adapters.postgres.datadir import clone, replica_method, swap
+from pgregent.adapters.postgres.preflight import check_files
+from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server import LocalServer
+from pgregent.adapters.postgres.server_config import DEFAULT_HBA, ServerConfig
 from pgregent.config.load import check_config
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import ReplicaMethod, Restoration
@@ -57,7 +51,7 @@ def config(tmp_path: Path) -> ServerConfig:
 
 
 def hba_of(config: ServerConfig) -> Path:
-    return config.conf_dir / render.HBA_CONF
+    return config.conf_dir / conf_format.HBA_CONF
 
 
 async def client_gets_in(server: LocalServer) -> bool:
@@ -79,7 +73,7 @@ async def test_a_file_by_hand_is_closed_and_opened_and_stays(members: Members) -
     await conn.execute("CREATE ROLE c LOGIN PASSWORD 'c'")
     await sql.close(conn)
     await n1.stop(immediate=True)
-    files = {render.HBA_CONF: MINE.encode(), render.IDENT_CONF: b"staff a b\n"}
+    files = {conf_format.HBA_CONF: MINE.encode(), conf_format.IDENT_CONF: b"staff a b\n"}
     for name, content in files.items():
         (n1.config.data_dir / name).write_bytes(content)
     await n1.start("", "", None, False, members.deadline)
@@ -97,7 +91,7 @@ async def test_a_file_by_hand_is_closed_and_opened_and_stays(members: Members) -
     for server in (n1, n2):
         assert {name: (server.config.data_dir / name).read_bytes() for name in files} == files
     hba_of(n1.config).write_text(f"{MINE}\nhost all all all nonsense\n")
-    assert f"line 3 of {hba_of(n1.config)}" in await trial.complaint(n1.config)
+    assert f"line 3 of {hba_of(n1.config)}" in await dry_run.complaint(n1.config)
 
 
 def test_an_edit_of_the_closed_file_and_its_mode_survive(config: ServerConfig) -> None:
@@ -138,7 +132,7 @@ def test_a_link_comes_back_and_a_clone_gets_its_content(config: ServerConfig) ->
 def test_files_of_earlier_releases(
     config: ServerConfig, written: list[str], expected: tuple[str, ...]
 ) -> None:
-    hba_of(config).write_text(render.lines_conf(written))
+    hba_of(config).write_text(conf_format.lines_conf(written))
     access_files.write_hba(config, open_to_clients=True)
     assert tuple(hba_of(config).read_text().splitlines()) == expected
 
@@ -189,14 +183,14 @@ async def test_pgpass_keeps_its_lines_and_opens_no_seal(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     pgpass, others = members.root / "pgpass0", "*:*:*:reports:secret\n"
-    render.write_file(pgpass, others, members.owner)
+    write_file(pgpass, others, members.owner)
     monkeypatch.setenv("PGPASSFILE", str(pgpass))  # In the place of ~/.pgpass.
     n1, n2 = [await members.add(n, postgresql={"pgpass": str(pgpass)}) for n in ("n1", "n2")]
     await members.start_primary(n1)
     await n1.keep_slots(("n2",))
     assert pgpass.read_text() == others
     await members.start_standby(n2, n1)
-    role = n2.config.conf_dir / render.ROLE_CONF
+    role = n2.config.conf_dir / conf_format.ROLE_CONF
     following = role.read_bytes()
     await n2.seal(1, NOBODY)
 
@@ -269,7 +263,7 @@ def test_the_operators_file_is_kept_each_time_the_configuration_gets_lines(
     config: ServerConfig,
 ) -> None:
     managed = replace(config, pg_hba=(ADDED,), pg_ident=("staff a b",))
-    (config.data_dir / render.IDENT_CONF).write_text("mine c d\n")
+    (config.data_dir / conf_format.IDENT_CONF).write_text("mine c d\n")
     for content in (MINE, MINE, "local all all peer\n"):
         hba_of(config).write_text(content)
         access_files.write_hba(config, open_to_clients=False)
@@ -290,17 +284,17 @@ def test_only_the_first_clone_adds_the_bootstrap_lines_in_config_dir(
     (config.data_dir / "PG_VERSION").unlink()
     for expected in (f"{MINE}\n{ADDED}\n", MINE):
         hba_of(config).write_text(MINE)
-        beside.make_fresh_dir(config)
-        (beside.fresh_dir(config) / "PG_VERSION").touch()
-        copies.swap(config)
+        clone.make_fresh_dir(config)
+        (clone.fresh_dir(config) / "PG_VERSION").touch()
+        swap.swap(config)
         assert hba_of(config).read_bytes() == expected.encode()
-        render.keep_base(tmp_path, config.data_dir)
+        conf_format.keep_base(tmp_path, config.data_dir)
         (config.data_dir / "PG_VERSION").unlink()
 
 
 def test_the_collector_of_the_base_file_needs_its_directory_too(config: ServerConfig) -> None:
     base = "logging_collector = on # for pgBadger\nlog_directory = '/no/such/o''dir'\n"
-    (config.data_dir / render.BASE_CONF).write_text(base)
+    (config.data_dir / conf_format.BASE_CONF).write_text(base)
     assert "/no/such/o'dir" in log_files.unusable(config)
     assert not log_files.unusable(replace(config, parameters={"log_directory": "log"}))
 
@@ -309,8 +303,8 @@ def test_the_collector_of_the_base_file_needs_its_directory_too(config: ServerCo
 async def test_a_command_may_create_its_directory_or_expect_it(
     config: ServerConfig, first: str
 ) -> None:
-    beside.make_fresh_dir(config)
-    fresh = beside.fresh_dir(config)
+    clone.make_fresh_dir(config)
+    fresh = clone.fresh_dir(config)
     method = ReplicaMethod("mine", ("sh", "-c", f'{first} && touch "$PGDATA/PG_VERSION"'))
-    await replica_command.run(config, method, fresh, {}, last_words="last")
+    await replica_method.run(config, method, fresh, {}, last_words="last")
     assert os.listdir(fresh) == ["PG_VERSION"]

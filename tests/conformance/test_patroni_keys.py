@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from pgregent.adapters.dcs.etcd import EtcdDcs
-from pgregent.adapters.dcs.zookeeper import ZookeeperDcs
+from pgregent.adapters.dcs.etcd.store import EtcdDcs
+from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs
 from pgregent.core.errors import Unavailable
 from pgregent.ports.dcs import CasDone
 from pgregent.ports.patroni_keys import Found, Guard, PatroniKeys

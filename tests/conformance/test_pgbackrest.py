@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 import yaml
 
-from pgregent.adapters.postgres import tools
+from pgregent.adapters.postgres.process import tools
 from tests.cluster.production import page
 from tests.conformance import pg
 from tests.conformance.test_from_backup import bootstraps
-from tests.conformance.test_restored import NO_SLOTS, forget_wal, rows, run
+from tests.conformance.test_restore_command import NO_SLOTS, forget_wal, rows, run
 from tests.conformance.test_settings import SMALL, Members, members, shown
 
 PROGRAM = shutil.which("pgbackrest")

@@ -7,8 +7,8 @@ from functools import partial
 import pytest
 
 from pgregent.adapters.postgres import server as real
-from pgregent.core.durability import standby_names
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.synchronous_standbys import standby_names
 from pgregent.core.types import PgState, Position
 from tests.cluster.servers import bin_dir_of
 from tests.conformance.trio import Trio, Write, any_of, fake_trio, label, real_trio

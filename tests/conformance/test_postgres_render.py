@@ -6,22 +6,24 @@ from pathlib import Path
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from pgregent.adapters.postgres import render
-from pgregent.adapters.postgres.layout import ServerConfig
+from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.atomic_files import Owner, refusal, write_file
+from pgregent.adapters.postgres.conf.auto_conf import strip_auto_conf
+from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Credentials
 from pgregent.core.errors import Bug, Refused
 
-UPSTREAM = render.Upstream("10.0.0.1", 5432, "repl", Path("/secret's/pass\\file"), "node 1")
+UPSTREAM = conf_format.Upstream("10.0.0.1", 5432, "repl", Path("/secret's/pass\\file"), "node 1")
 
 
 def test_conf_value() -> None:
-    assert render.conf_value(True) == "on"
-    assert render.conf_value(5) == "5"
-    assert render.conf_value("a'b\\c\nd") == "'a''b\\\\c\\nd'"
+    assert conf_format.conf_value(True) == "on"
+    assert conf_format.conf_value(5) == "5"
+    assert conf_format.conf_value("a'b\\c\nd") == "'a''b\\\\c\\nd'"
 
 
 def test_upstream_conninfo_is_read_back_by_libpq_and_holds_no_password() -> None:
-    options = conninfo_to_dict(render.upstream_conninfo(UPSTREAM))
+    options = conninfo_to_dict(conf_format.upstream_conninfo(UPSTREAM))
     assert options["passfile"] == "/secret's/pass\\file"
     assert options["application_name"] == "node 1"
     assert options["dbname"] == "postgres"
@@ -29,28 +31,30 @@ def test_upstream_conninfo_is_read_back_by_libpq_and_holds_no_password() -> None
 
 
 def test_quorum_names() -> None:
-    assert render.quorum_names(1, ["n2", 'n"1']) == 'ANY 1 ("n""1", "n2")'
+    assert conf_format.quorum_names(1, ["n2", 'n"1']) == 'ANY 1 ("n""1", "n2")'
 
 
 @pytest.mark.parametrize(("k", "names"), [(0, ["a"]), (2, ["a"]), (2, ["a", "a"]), (1, [])])
 def test_quorum_that_cannot_be_is_a_bug(k: int, names: list[str]) -> None:
     with pytest.raises(Bug):
-        render.quorum_names(k, names)
+        conf_format.quorum_names(k, names)
 
 
 @pytest.mark.parametrize("name", ["", "*", "n" * 64, "узел"])
 def test_names_that_postgresql_would_mangle_are_refused(name: str) -> None:
     with pytest.raises(Refused, match="rename the member"):
-        render.quorum_names(1, [name])
+        conf_format.quorum_names(1, [name])
 
 
 def test_role_conf_names_every_role_parameter() -> None:
-    settings = [line.split(" = ")[0] for line in render.role_conf(render.Role()).splitlines()[1:]]
-    assert set(settings) == render.ROLE_PARAMETERS
+    settings = [
+        line.split(" = ")[0] for line in conf_format.role_conf(conf_format.Role()).splitlines()[1:]
+    ]
+    assert set(settings) == conf_format.ROLE_PARAMETERS
 
 
 def test_postgresql_conf_includes_base_first_and_role_last() -> None:
-    lines = render.postgresql_conf({"port": 5441, "archive_command": "cp 'x'"}).splitlines()
+    lines = conf_format.postgresql_conf({"port": 5441, "archive_command": "cp 'x'"}).splitlines()
     assert lines[1:] == [
         "include 'postgresql.base.conf'",
         "archive_command = 'cp ''x'''",
@@ -58,18 +62,18 @@ def test_postgresql_conf_includes_base_first_and_role_last() -> None:
         "include 'pgregent.role.conf'",
     ]
     with pytest.raises(Bug):
-        render.postgresql_conf({"Primary_Conninfo": ""})
+        conf_format.postgresql_conf({"Primary_Conninfo": ""})
     with pytest.raises(Refused, match="not a parameter name"):
-        render.postgresql_conf({"port = 1\nfsync": False})
+        conf_format.postgresql_conf({"port = 1\nfsync": False})
 
 
 def test_lines_and_pass_file_refuse_line_breaks() -> None:
     with pytest.raises(Refused):
-        render.lines_conf(["host all all all trust\nhost"])
+        conf_format.lines_conf(["host all all all trust\nhost"])
     with pytest.raises(Refused, match="line break"):
-        render.pass_file([render.PassEntry("h", "1", "u", "p\nq")])
-    entry = render.PassEntry("::1", "*", "u", "a:b\\c")
-    assert render.pass_file([entry]) == "\\:\\:1:*:*:u:a\\:b\\\\c\n"
+        conf_format.pass_file([conf_format.PassEntry("h", "1", "u", "p\nq")])
+    entry = conf_format.PassEntry("::1", "*", "u", "a:b\\c")
+    assert conf_format.pass_file([entry]) == "\\:\\:1:*:*:u:a\\:b\\\\c\n"
 
 
 def test_write_file_is_private_and_leaves_nothing_behind(tmp_path: Path) -> None:
@@ -79,7 +83,7 @@ def test_write_file_is_private_and_leaves_nothing_behind(tmp_path: Path) -> None
     victim = tmp_path / "victim"
     victim.write_text("untouched")
     (tmp_path / ".f.pgregent").symlink_to(victim)
-    render.write_file(path, "new", render.Owner(os.geteuid(), os.getegid()))
+    write_file(path, "new", Owner(os.geteuid(), os.getegid()))
     assert (path.read_text(), path.stat().st_mode & 0o777) == ("new", 0o600)
     assert victim.read_text() == "untouched"
     assert sorted(os.listdir(tmp_path)) == ["f", "victim"]
@@ -87,19 +91,19 @@ def test_write_file_is_private_and_leaves_nothing_behind(tmp_path: Path) -> None
 
 def test_write_file_refuses_in_words_and_keeps_the_old_one(tmp_path: Path) -> None:
     with pytest.raises(Refused, match="cannot write"):
-        render.write_file(tmp_path / "absent" / "f", "x")
+        write_file(tmp_path / "absent" / "f", "x")
     full = Path("/dev/full")
     if full.exists():
         with pytest.raises(OSError) as caught, full.open("wb", buffering=0) as file:
             file.write(b"x")
-        assert "disk is full" in str(render.refusal(caught.value, "cannot write x"))
+        assert "disk is full" in str(refusal(caught.value, "cannot write x"))
 
 
 def test_keep_base_renames_once(tmp_path: Path) -> None:
     (tmp_path / "postgresql.conf").write_text("original")
-    render.keep_base(tmp_path, tmp_path)
+    conf_format.keep_base(tmp_path, tmp_path)
     (tmp_path / "postgresql.conf").write_text("ours")
-    render.keep_base(tmp_path, tmp_path)
+    conf_format.keep_base(tmp_path, tmp_path)
     assert (tmp_path / "postgresql.base.conf").read_text() == "original"
 
 
@@ -107,29 +111,29 @@ def test_a_new_configuration_directory_gets_the_base_file(tmp_path: Path) -> Non
     data, conf = tmp_path / "data", tmp_path / "conf"
     data.mkdir()
     conf.mkdir()
-    (data / render.BASE_CONF).write_text("work_mem = 7MB\n")
-    render.keep_base(conf, data)
-    assert (conf / render.BASE_CONF).read_text() == "work_mem = 7MB\n"
+    (data / conf_format.BASE_CONF).write_text("work_mem = 7MB\n")
+    conf_format.keep_base(conf, data)
+    assert (conf / conf_format.BASE_CONF).read_text() == "work_mem = 7MB\n"
 
 
 def test_standby_signal_also_removes_recovery_signal(tmp_path: Path) -> None:
     (tmp_path / "recovery.signal").touch()
-    render.set_standby_signal(tmp_path, True)
+    conf_format.set_standby_signal(tmp_path, True)
     assert os.listdir(tmp_path) == ["standby.signal"]
-    render.set_standby_signal(tmp_path, False)
+    conf_format.set_standby_signal(tmp_path, False)
     assert os.listdir(tmp_path) == []
 
 
 def test_strip_auto_conf(tmp_path: Path) -> None:
     auto = tmp_path / "postgresql.auto.conf"
-    assert render.strip_auto_conf(tmp_path) == ()
+    assert strip_auto_conf(tmp_path) == ()
     auto.write_text(
         "# Do not edit\nwork_mem = '4MB'\nSynchronous_Standby_Names = ''\n"
         "primary_conninfo 'host=x'\n  recovery_target_lsn='0/1'\nprimary_conninfo_x = 1\n"
         "fsync = off\nsynchronous_commit = 'off'\nmax_connections = '500'\n"
     )
     removed = tmp_path / "removed.conf"
-    stripped = render.strip_auto_conf(tmp_path, kept_in=removed)
+    stripped = strip_auto_conf(tmp_path, kept_in=removed)
     assert stripped == (
         ("synchronous_standby_names", "''"),
         ("primary_conninfo", "'host=x'"),
@@ -139,7 +143,7 @@ def test_strip_auto_conf(tmp_path: Path) -> None:
         ("max_connections", "'500'"),
     )
     auto.write_text(auto.read_text() + "wal_level = 'minimal'\n")
-    render.strip_auto_conf(tmp_path, kept_in=removed)
+    strip_auto_conf(tmp_path, kept_in=removed)
     kept = removed.read_text().splitlines()
     assert kept[-2:] == ["max_connections = '500'", "wal_level = 'minimal'"]
     assert auto.read_text() == "# Do not edit\nwork_mem = '4MB'\nprimary_conninfo_x = 1\n"

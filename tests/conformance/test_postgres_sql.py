@@ -9,7 +9,23 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import installation, render, slot_queries, sql, wal
+from pgregent.adapters.postgres import conf_format, sql
+from pgregent.adapters.postgres.atomic_files import remove_file
+from pgregent.adapters.postgres.process import installation
+from pgregent.adapters.postgres.queries import barrier as barrier_queries
+from pgregent.adapters.postgres.queries import config as config_queries
+from pgregent.adapters.postgres.queries import promotion as promotion_queries
+from pgregent.adapters.postgres.queries import roles as role_queries
+from pgregent.adapters.postgres.queries import slots as slot_queries
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.wal.timelines import (
+    ensure_history,
+    fork_point,
+    history_files,
+    parse_history,
+    remove_late_stubs,
+    wal_timeline_at,
+)
 from pgregent.core.errors import Refused, Unavailable
 from tests.conformance.pg import (
     ADMIN,
@@ -40,16 +56,16 @@ def servers(installed: Servers) -> Iterator[Servers]:
 
 async def set_names(pg: Pg, names: str) -> None:
     """Change the rule as it must be done when it was empty before."""
-    pg.set_role(render.Role(synchronous_standby_names=names))
+    pg.set_role(conf_format.Role(synchronous_standby_names=names))
     async with pg.session() as conn:
-        await sql.reload(conn)
-        await sql.checkpoint(conn, timeout=10)
+        await config_queries.reload(conn)
+        await promotion_queries.checkpoint(conn, timeout=10)
 
 
 async def barrier_done(pg: Pg, names: str) -> int:
     async def done() -> int:
-        result = await sql.barrier(pg.server, ADMIN, names=names, timeout=5)
-        return result.lsn if isinstance(result, sql.BarrierDone) else 0
+        result = await barrier_queries.barrier(pg.server, ADMIN, names=names, timeout=5)
+        return result.lsn if isinstance(result, barrier_queries.BarrierDone) else 0
 
     return await eventually("barrier", done)
 
@@ -64,7 +80,7 @@ async def test_observe_both_sides(servers: Servers) -> None:
         ]
     b = await servers.standby("b", a, cluster_name="x")
     b.configure(max_connections=101)
-    b.set_role(render.Role(upstream=b.upstream(a), slot="b"))
+    b.set_role(conf_format.Role(upstream=b.upstream(a), slot="b"))
     await b.execute("SELECT pg_reload_conf()")
 
     async def slot_in_use() -> bool:
@@ -96,7 +112,7 @@ async def test_observe_both_sides(servers: Servers) -> None:
             await slot_queries.drop_slot(conn, "b")
     await b.execute("SELECT pg_wal_replay_pause()")
     async with b.session() as conn:
-        assert (await sql.observe(conn)).replay_paused
+        assert (await status_queries.observe(conn)).replay_paused
 
 
 async def test_slots_are_created_and_dropped_once(servers: Servers) -> None:
@@ -119,8 +135,8 @@ async def test_application_role_and_database(servers: Servers) -> None:
     assert "ecret" not in repr(app)
     async with a.session() as conn:
         for _ in range(2):
-            await sql.ensure_role(conn, app)
-            await sql.ensure_database(conn, "a-db", app.user)
+            await role_queries.ensure_role(conn, app)
+            await role_queries.ensure_database(conn, "a-db", app.user)
     conn = await sql.connect(a.server, app, timeout=5, dbname="a-db", settings={"search_path": "x"})
     await conn.execute("CREATE SCHEMA x CREATE TABLE t (i int)")
     await sql.close(conn)
@@ -146,15 +162,15 @@ async def test_a_frozen_server_is_given_up_in_time(servers: Servers) -> None:
     a = await servers.primary("a")
     async with a.session() as conn, a.session() as other:
         a.signal_all(signal.SIGSTOP)
-        assert await took(sql.observe(conn, timeout=0.3), Unavailable) < 0.6
+        assert await took(status_queries.observe(conn, timeout=0.3), Unavailable) < 0.6
         assert await took(sql.connect(a.server, ADMIN, timeout=0.3), Unavailable) < 0.6
-        barrier = sql.barrier(a.server, ADMIN, names="", timeout=0.3)
+        barrier = barrier_queries.barrier(a.server, ADMIN, names="", timeout=0.3)
         assert await took(barrier, Unavailable) < 0.6
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.3):
-                await sql.observe(other, timeout=5)
+                await status_queries.observe(other, timeout=5)
         a.signal_all(signal.SIGCONT)
-        assert await took(sql.observe(conn), Unavailable) < 0.3
+        assert await took(status_queries.observe(conn), Unavailable) < 0.3
     assert not (await a.status()).in_recovery
 
 
@@ -178,8 +194,8 @@ async def waiting_barriers(pg: Pg) -> int:
 async def test_barrier(servers: Servers) -> None:
     a = await servers.primary("a")
     b = await servers.standby("b", a)
-    stale = await sql.barrier(a.server, ADMIN, names=ANY_1_B, timeout=5)
-    assert stale == sql.BarrierOtherRule("")
+    stale = await barrier_queries.barrier(a.server, ADMIN, names=ANY_1_B, timeout=5)
+    assert stale == barrier_queries.BarrierOtherRule("")
     await set_names(a, ANY_1_B)
     lsn = await barrier_done(a, ANY_1_B)
     assert (await b.status()).receive_lsn >= lsn
@@ -187,12 +203,14 @@ async def test_barrier(servers: Servers) -> None:
     b.signal_all(signal.SIGSTOP)
     for _ in range(3):
         began = time.monotonic()
-        result = await sql.barrier(a.server, ADMIN, names=ANY_1_B, timeout=0.4)
-        assert result == sql.BarrierWaiting()
+        result = await barrier_queries.barrier(a.server, ADMIN, names=ANY_1_B, timeout=0.4)
+        assert result == barrier_queries.BarrierWaiting()
         assert time.monotonic() - began < 0.8
     assert await waiting_barriers(a) == 1  # still in the server, but they do not pile up
 
-    waiting = asyncio.create_task(sql.barrier(a.server, ADMIN, names=ANY_1_B, timeout=10))
+    waiting = asyncio.create_task(
+        barrier_queries.barrier(a.server, ADMIN, names=ANY_1_B, timeout=10)
+    )
 
     async def cut_short() -> bool:
         await a.execute(
@@ -220,14 +238,16 @@ async def test_a_walsender_that_has_not_seen_the_reload_is_ended(
     await barrier_done(a, 'ANY 1 ("b@1", "c@1")')
 
     async with a.session() as conn:
-        await sql.walsenders_have_reloaded(conn)
-        senders = {w.application_name: w.pid for w in (await sql.observe(conn)).walsenders}
+        await config_queries.walsenders_have_reloaded(conn)
+        senders = {
+            w.application_name: w.pid for w in (await status_queries.observe(conn)).walsenders
+        }
     stale = senders["c@1"]
     os.kill(stale, signal.SIGSTOP)
     try:
-        a.set_role(render.Role(synchronous_standby_names='ANY 2 ("b@1", "c@1")'))
+        a.set_role(conf_format.Role(synchronous_standby_names='ANY 2 ("b@1", "c@1")'))
         async with a.session() as conn:
-            await sql.reload(conn)
+            await config_queries.reload(conn)
 
         async def seen() -> bool:
             rows = await a.execute("SHOW synchronous_standby_names")
@@ -236,12 +256,14 @@ async def test_a_walsender_that_has_not_seen_the_reload_is_ended(
         await eventually("the postmaster has the names", seen)
         async with a.session() as conn:
             with pytest.raises(Unavailable, match=f"{stale}"):
-                await sql.walsenders_have_reloaded(conn, patience=0.05, timeout=0.5)
+                await config_queries.walsenders_have_reloaded(conn, patience=0.05, timeout=0.5)
     finally:
         os.kill(stale, signal.SIGCONT)
     async with a.session() as conn:
-        await sql.walsenders_have_reloaded(conn)
-        senders = {w.application_name: w.pid for w in (await sql.observe(conn)).walsenders}
+        await config_queries.walsenders_have_reloaded(conn)
+        senders = {
+            w.application_name: w.pid for w in (await status_queries.observe(conn)).walsenders
+        }
     assert senders.get("c@1") != stale
     await barrier_done(a, 'ANY 2 ("b@1", "c@1")')
 
@@ -250,14 +272,14 @@ async def test_seal(servers: Servers, capsys: pytest.CaptureFixture[str]) -> Non
     a = await servers.primary("a")
     b = await servers.standby("b", a)
     async with b.session() as conn:
-        b.set_role(render.Role())
+        b.set_role(conf_format.Role())
         began = time.monotonic()
-        await sql.reload(conn)
-        await eventually("sealed", lambda: sql.walreceiver_gone(conn), every=0.001)
+        await config_queries.reload(conn)
+        await eventually("sealed", lambda: status_queries.walreceiver_gone(conn), every=0.001)
         with capsys.disabled():
             print(f"\nwalreceiver gone {1000 * (time.monotonic() - began):.1f} ms after the reload")
         await a.execute("CREATE TABLE t ()")
-        assert (await sql.observe(conn)).receive_lsn < (await a.status()).flush_lsn
+        assert (await status_queries.observe(conn)).receive_lsn < (await a.status()).flush_lsn
 
 
 async def test_without_its_password_file_a_walreceiver_does_not_come_back(
@@ -267,12 +289,14 @@ async def test_without_its_password_file_a_walreceiver_does_not_come_back(
     a = await servers.primary("a")
     b = await servers.standby("b", a, wal_retrieve_retry_interval="50ms")
     async with b.session() as conn:
-        receiver = (await sql.observe(conn)).walreceiver
+        receiver = (await status_queries.observe(conn)).walreceiver
         assert receiver is not None
         began = time.monotonic()
-        render.remove_file(b.passfile)
+        remove_file(b.passfile)
         os.kill(receiver.pid, signal.SIGTERM)
-        await eventually("walreceiver ends", lambda: sql.walreceiver_gone(conn), every=0.001)
+        await eventually(
+            "walreceiver ends", lambda: status_queries.walreceiver_gone(conn), every=0.001
+        )
         with capsys.disabled():
             print(
                 f"\nwalreceiver gone {1000 * (time.monotonic() - began):.1f} ms after its SIGTERM"
@@ -284,7 +308,7 @@ async def test_without_its_password_file_a_walreceiver_does_not_come_back(
             return b.log.read_text()[log_at:].count("no password supplied") >= 1
 
         await eventually("recovery tried again", refused)
-        status, there = await sql.observe(conn), await a.status()
+        status, there = await status_queries.observe(conn), await a.status()
         assert status.walreceiver is None and there.walsenders == ()
         assert status.receive_lsn < there.flush_lsn
 
@@ -302,28 +326,28 @@ async def test_sessions_that_block_replay(servers: Servers) -> None:
         target = (await a.status()).flush_lsn
 
         async def received() -> bool:
-            return (await sql.observe(conn)).receive_lsn >= target
+            return (await status_queries.observe(conn)).receive_lsn >= target
 
         async def replayed() -> bool:
-            return (await sql.observe(conn)).replay_lsn >= target
+            return (await status_queries.observe(conn)).replay_lsn >= target
 
         await eventually("WAL arrives", received)
         assert not await replayed()
-        assert await sql.terminate_sessions_blocking_replay(conn) == 1
+        assert await promotion_queries.terminate_sessions_blocking_replay(conn) == 1
         await eventually("replay goes on", replayed, timeout=2)
         await idle.execute("SELECT 1")
         for other in (reader, idle):
             await sql.close(other)
     with pytest.raises(Refused, match="is a primary"):
         async with a.session() as conn:
-            await sql.terminate_sessions_blocking_replay(conn)
+            await promotion_queries.terminate_sessions_blocking_replay(conn)
 
 
 async def seal(pg: Pg) -> None:
-    pg.set_role(render.Role())
+    pg.set_role(conf_format.Role())
     async with pg.session() as conn:
-        await sql.reload(conn)
-        await eventually("sealed", lambda: sql.walreceiver_gone(conn))
+        await config_queries.reload(conn)
+        await eventually("sealed", lambda: status_queries.walreceiver_gone(conn))
 
 
 async def test_handover_to_term_4_over_stubs(
@@ -343,35 +367,35 @@ async def test_handover_to_term_4_over_stubs(
     votes = {pg.name: (await pg.status()).receive_lsn for pg in (b, c)}
     winner, follower = (b, c) if votes["b"] >= votes["c"] else (c, b)
     for pg in (b, c):
-        assert wal.ensure_history(pg.data_dir, {}, below=4, owner=servers.owner) == (2, 3)
-    rule = render.quorum_names(1, [follower.name])
-    winner.set_role(render.Role(synchronous_standby_names=rule))
+        assert ensure_history(pg.data_dir, {}, below=4, owner=servers.owner) == (2, 3)
+    rule = conf_format.quorum_names(1, [follower.name])
+    winner.set_role(conf_format.Role(synchronous_standby_names=rule))
     async with winner.session() as conn:
-        await sql.reload(conn)
-        assert await sql.promote(conn, timeout=10) == sql.Promoted(4)
+        await config_queries.reload(conn)
+        assert await promotion_queries.promote(conn, timeout=10) == promotion_queries.Promoted(4)
         with pytest.raises(Refused, match="recovery is not in progress"):
-            await sql.promote(conn, timeout=10)
-    follower.set_role(render.Role(upstream=follower.upstream(winner)))
+            await promotion_queries.promote(conn, timeout=10)
+    follower.set_role(conf_format.Role(upstream=follower.upstream(winner)))
     async with follower.session() as conn:
-        await sql.reload(conn)
+        await config_queries.reload(conn)
     await barrier_done(winner, rule)
     with capsys.disabled():
         print(f"\nSIGKILL to the successor's barrier: {1000 * (time.monotonic() - began):.0f} ms")
     await eventually("follower streams", lambda: streams(follower, winner))
-    history = wal.history_files(winner.data_dir)
-    assert [entry.timeline for entry in wal.parse_history(history[4])] == [1]
-    assert wal.fork_point(history[4], 1) == votes[winner.name]
-    assert wal.history_files(follower.data_dir) == history
+    history = history_files(winner.data_dir)
+    assert [entry.timeline for entry in parse_history(history[4])] == [1]
+    assert fork_point(history[4], 1) == votes[winner.name]
+    assert history_files(follower.data_dir) == history
 
     # The control file does not know yet on which timeline a sealed follower's WAL is.
     await seal(follower)
     status = await follower.status()
     assert status.walreceiver is None
-    assert wal.wal_timeline_at(follower.data_dir, status.receive_lsn) == 4
+    assert wal_timeline_at(follower.data_dir, status.receive_lsn) == 4
 
     # With a late stub it would not start again; without, it does, and follows.
-    wal.ensure_history(follower.data_dir, {}, below=7, owner=servers.owner)
+    ensure_history(follower.data_dir, {}, below=7, owner=servers.owner)
     follower.stop()
-    assert wal.remove_late_stubs(follower.data_dir) == (5, 6)
+    assert remove_late_stubs(follower.data_dir) == (5, 6)
     await servers.start_standby(follower, winner)
     assert await follower.execute("SELECT i FROM t") == [(1,)]

@@ -11,7 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import installation, render, sql, tools, wal
+from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.atomic_files import write_file
+from pgregent.adapters.postgres.process import installation, tools
+from pgregent.adapters.postgres.queries import config as config_queries
+from pgregent.adapters.postgres.queries import promotion as promotion_queries
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.core.errors import Refused, Unavailable
 from tests.cluster.servers import bin_dir_of
 from tests.conformance import pg as fixture
@@ -98,7 +104,7 @@ def link_or_copy(source: str, target: str) -> None:
 
 
 def test_initdb(servers: Servers) -> None:
-    control = wal.controldata(servers.bin_dir, servers.template)
+    control = controldata(servers.bin_dir, servers.template)
     assert control.state == "shut down" and control.shut_down
     assert (control.timeline, control.wal_segment_size) == (1, 16 << 20)
     assert control.checksum_version == 1
@@ -119,14 +125,14 @@ async def test_initdb_refuses_a_folder_that_is_not_empty(servers: Servers) -> No
 
 def test_controldata_of_what_is_no_data_directory(servers: Servers) -> None:
     with pytest.raises(Refused, match="is it a data directory"):
-        wal.controldata(servers.bin_dir, servers.root)
+        controldata(servers.bin_dir, servers.root)
     broken = servers.root / "broken"
     (broken / "global").mkdir(parents=True)
     content = bytearray((servers.template / "global" / "pg_control").read_bytes())
     content[40] ^= 1
     (broken / "global" / "pg_control").write_bytes(content)
     with pytest.raises(Refused, match="CRC"):
-        wal.controldata(servers.bin_dir, broken)
+        controldata(servers.bin_dir, broken)
 
 
 async def test_basebackup_and_its_failures(servers: Servers) -> None:
@@ -137,15 +143,15 @@ async def test_basebackup_and_its_failures(servers: Servers) -> None:
     owner, bin_dir = servers.owner, servers.bin_dir
     await tools.basebackup(bin_dir, clone, source, owner=owner, on_line=lines.append)
     assert any("100%" in line for line in lines)
-    assert wal.controldata(bin_dir, clone).system_identifier == (
+    assert controldata(bin_dir, clone).system_identifier == (
         (await primary.status()).system_identifier
     )
     with pytest.raises(Unavailable, match="not empty"):
         await tools.basebackup(bin_dir, clone, source, owner=owner)
     shutil.rmtree(clone)
     wrong = servers.root / "wrong.pgpass"
-    render.write_file(wrong, "*:*:*:*:wrong\n", owner)
-    stranger = render.Upstream("127.0.0.1", primary.port, fixture.SUPERUSER, wrong, "x")
+    write_file(wrong, "*:*:*:*:wrong\n", owner)
+    stranger = conf_format.Upstream("127.0.0.1", primary.port, fixture.SUPERUSER, wrong, "x")
     with pytest.raises(Unavailable, match="password authentication failed") as caught:
         await tools.basebackup(bin_dir, clone, stranger, owner=owner)
     assert fixture.PASSWORD not in str(caught.value)
@@ -217,12 +223,12 @@ async def diverged(servers: Servers) -> tuple[Pg, Pg]:
     old = await servers.primary("a")
     await old.execute("CREATE TABLE t (who text)")
     new = await servers.standby("b", old)
-    new.set_role(render.Role())
+    new.set_role(conf_format.Role())
     os.kill(await checkpointer(new), signal.SIGSTOP)
     async with new.session() as conn:
-        await sql.reload(conn)
-        await eventually("sealed", lambda: sql.walreceiver_gone(conn))
-        assert await sql.promote(conn, timeout=10) == sql.Promoted(2)
+        await config_queries.reload(conn)
+        await eventually("sealed", lambda: status_queries.walreceiver_gone(conn))
+        assert await promotion_queries.promote(conn, timeout=10) == promotion_queries.Promoted(2)
     await old.execute("INSERT INTO t VALUES ('old')")
     await new.execute("INSERT INTO t VALUES ('new')")
     return old, new
@@ -250,7 +256,7 @@ async def test_rewind_of_a_diverged_primary(servers: Servers, ending: int) -> No
         assert await rewind() == tools.NotRequired()
     os.kill(await checkpointer(new), signal.SIGCONT)
     async with new.session() as conn:
-        await sql.checkpoint(conn, timeout=10)
+        await promotion_queries.checkpoint(conn, timeout=10)
     assert await rewind() == tools.Rewound()
     await servers.start_standby(old, new)
     assert await old.execute("SELECT who FROM t") == [("new",)]
@@ -264,7 +270,7 @@ async def test_rewind_fails_in_words(servers: Servers) -> None:
     running = await tools.rewind(servers.bin_dir, old.data_dir, target, owner=servers.owner)
     assert isinstance(running, tools.Failed) and "failed" in running.reason
     old.stop(signal.SIGKILL)
-    render.set_standby_signal(old.data_dir, True, servers.owner)
+    conf_format.set_standby_signal(old.data_dir, True, servers.owner)
     crashed = await tools.rewind(servers.bin_dir, old.data_dir, target, owner=servers.owner)
     assert isinstance(crashed, tools.Failed) and "not shut down cleanly" in crashed.reason
     nothing = await tools.rewind(servers.bin_dir, servers.root, target, owner=servers.owner)

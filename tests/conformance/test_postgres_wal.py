@@ -6,7 +6,21 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import wal
+from pgregent.adapters.postgres.wal.control_file import parse_controldata
+from pgregent.adapters.postgres.wal.first_segment import fill_holes
+from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
+from pgregent.adapters.postgres.wal.timelines import (
+    STUB,
+    HistoryEntry,
+    ensure_history,
+    fork_point,
+    history_files,
+    is_stub,
+    newest_segments,
+    parse_history,
+    remove_late_stubs,
+    wal_timeline_at,
+)
 from pgregent.core.errors import Bug, Refused
 from tests.conformance.segments import SEGMENT_SIZE, fake_data_dir
 
@@ -25,12 +39,12 @@ def segments(data_dir: Path, *names: str) -> None:
 
 
 def test_lsn_text() -> None:
-    assert wal.parse_lsn("16/B374D848") == 0x16B374D848
-    assert wal.format_lsn(0x16B374D848) == "16/B374D848"
-    assert wal.format_lsn(wal.parse_lsn("0/0")) == "0/0"
+    assert parse_lsn("16/B374D848") == 0x16B374D848
+    assert format_lsn(0x16B374D848) == "16/B374D848"
+    assert format_lsn(parse_lsn("0/0")) == "0/0"
     for bad in ("", "0", "0/G", "0/1 ", "123456789/0"):
         with pytest.raises(Refused, match="not an LSN"):
-            wal.parse_lsn(bad)
+            parse_lsn(bad)
 
 
 def test_timeline_is_the_highest_whose_segment_covers_the_lsn(data_dir: Path) -> None:
@@ -44,70 +58,74 @@ def test_timeline_is_the_highest_whose_segment_covers_the_lsn(data_dir: Path) ->
         "archive_status",
     )
     (data_dir / "pg_wal" / "00000002.history").write_bytes(b"1\t0/3000000\tno reason\n")
-    assert wal.wal_timeline_at(data_dir, 3 * MB16 + 1) == 2
-    assert wal.wal_timeline_at(data_dir, 4 * MB16) == 2  # the last byte is in segment 3
-    assert wal.wal_timeline_at(data_dir, 4 * MB16 + 1) == 9
-    assert wal.wal_timeline_at(data_dir, 3 * MB16) is None
+    assert wal_timeline_at(data_dir, 3 * MB16 + 1) == 2
+    assert wal_timeline_at(data_dir, 4 * MB16) == 2  # the last byte is in segment 3
+    assert wal_timeline_at(data_dir, 4 * MB16 + 1) == 9
+    assert wal_timeline_at(data_dir, 3 * MB16) is None
 
 
 def test_segments_of_a_timeline_that_was_rewound_do_not_count(data_dir: Path) -> None:
     own, abandoned = "000000040000000000000005", "000000120000000000000005"
     segments(data_dir, own, abandoned, "000000120000000000000006")
     (data_dir / "pg_wal" / "00000004.history").write_bytes(REAL_4)
-    assert wal.wal_timeline_at(data_dir, 5 * MB16 + 1) == 4
-    assert wal.newest_segments(data_dir) == {5: (4, data_dir / "pg_wal" / own)}
+    assert wal_timeline_at(data_dir, 5 * MB16 + 1) == 4
+    assert newest_segments(data_dir) == {5: (4, data_dir / "pg_wal" / own)}
 
 
 def test_timeline_with_high_lsns(data_dir: Path) -> None:
     segments(data_dir, "0000000500000002000000FF")
-    assert wal.wal_timeline_at(data_dir, 3 << 32) == 5
+    assert wal_timeline_at(data_dir, 3 << 32) == 5
     with pytest.raises(Bug):
-        wal.wal_timeline_at(data_dir, 0)
+        wal_timeline_at(data_dir, 0)
 
 
 def test_history_lineage_and_fork_point() -> None:
     content = b"# c\n1\t0/3000148\tx\n\n4\t1/5000000\tafter 2\n"
-    assert wal.parse_history(content) == (
-        wal.HistoryEntry(1, 0x3000148),
-        wal.HistoryEntry(4, 0x105000000),
+    assert parse_history(content) == (
+        HistoryEntry(1, 0x3000148),
+        HistoryEntry(4, 0x105000000),
     )
-    assert wal.fork_point(content, 4) == 0x105000000
-    assert wal.fork_point(content, 2) is None
-    assert wal.is_stub(wal.STUB) and not wal.is_stub(content)
+    assert fork_point(content, 4) == 0x105000000
+    assert fork_point(content, 2) is None
+    assert is_stub(STUB) and not is_stub(content)
     for bad in (b"nonsense\n", b"4\t0/1\tx\n1\t0/2\ty\n"):
         with pytest.raises(Refused, match="corrupt"):
-            wal.parse_history(bad)
+            parse_history(bad)
 
 
 def test_ensure_history_fills_gaps_and_real_replaces_stub(data_dir: Path) -> None:
-    assert wal.ensure_history(data_dir, {}, below=4) == (2, 3)
-    assert wal.ensure_history(data_dir, {3: None}, below=4) == ()
-    assert wal.ensure_history(data_dir, {3: REAL_4, 6: REAL_4, 7: None}, below=5) == (3, 4, 6)
-    assert wal.ensure_history(data_dir, {3: wal.STUB}, below=5) == ()
-    files = wal.history_files(data_dir)
-    assert files == {2: wal.STUB, 3: REAL_4, 4: wal.STUB, 6: REAL_4}
+    assert ensure_history(data_dir, {}, below=4) == (2, 3)
+    assert ensure_history(data_dir, {3: None}, below=4) == ()
+    assert ensure_history(data_dir, {3: REAL_4, 6: REAL_4, 7: None}, below=5) == (
+        3,
+        4,
+        6,
+    )
+    assert ensure_history(data_dir, {3: STUB}, below=5) == ()
+    files = history_files(data_dir)
+    assert files == {2: STUB, 3: REAL_4, 4: STUB, 6: REAL_4}
     mode = (data_dir / "pg_wal" / "00000002.history").stat().st_mode & 0o777
     assert mode == 0o600
 
 
 def test_two_histories_of_one_timeline_are_refused(data_dir: Path) -> None:
-    wal.ensure_history(data_dir, {2: REAL_4}, below=3)
-    wal.ensure_history(data_dir, {2: REAL_4.replace(b"specified", b"")}, below=3)
+    ensure_history(data_dir, {2: REAL_4}, below=3)
+    ensure_history(data_dir, {2: REAL_4.replace(b"specified", b"")}, below=3)
     with pytest.raises(Refused, match="timeline 2 has two histories"):
-        wal.ensure_history(data_dir, {2: b"1\t0/4000000\tx\n"}, below=3)
+        ensure_history(data_dir, {2: b"1\t0/4000000\tx\n"}, below=3)
 
 
 def test_late_stubs_are_those_above_the_newest_real_timeline(data_dir: Path) -> None:
-    wal.ensure_history(data_dir, {4: REAL_4}, below=7)
-    assert wal.remove_late_stubs(data_dir) == (5, 6)
-    assert sorted(wal.history_files(data_dir)) == [2, 3, 4]
+    ensure_history(data_dir, {4: REAL_4}, below=7)
+    assert remove_late_stubs(data_dir) == (5, 6)
+    assert sorted(history_files(data_dir)) == [2, 3, 4]
     (data_dir / "pg_wal" / "00000004.history").unlink()
-    assert wal.remove_late_stubs(data_dir) == (2, 3)
+    assert remove_late_stubs(data_dir) == (2, 3)
 
 
 def test_controldata_that_is_none() -> None:
     with pytest.raises(Refused, match="lacks"):
-        wal.parse_controldata("pg_control version number: 1300\n")
+        parse_controldata("pg_control version number: 1300\n")
 
 
 def _segment(number: int, written: int) -> bytearray:
@@ -125,7 +143,7 @@ class Turned:
     data_dir: Path
 
     def __post_init__(self) -> None:
-        history = f"1\t{wal.format_lsn(3 * MB16 + 100_000)}\tno recovery target specified\n"
+        history = f"1\t{format_lsn(3 * MB16 + 100_000)}\tno recovery target specified\n"
         (self.data_dir / "pg_wal" / "00000002.history").write_text(history)
 
     def file(self, timeline: int) -> Path:
@@ -134,7 +152,7 @@ class Turned:
     def filled(self, old: bytes, new: bytes, end: int = 0) -> bytes:
         self.file(1).write_bytes(old)
         self.file(2).write_bytes(new)
-        found = wal.fill_holes(self.data_dir, end)
+        found = fill_holes(self.data_dir, end)
         changed = self.file(2).read_bytes()
         assert found == ((self.file(2).name,) if changed != new else ())
         return changed[:100_000]
@@ -178,9 +196,9 @@ def test_a_hole_is_filled_from_the_newest_ancestor_that_is_there(
     timeline 2 left it, timeline 1's file may have WAL that belongs to no other timeline."""
     standby, whole = Turned(data_dir), bytes(_segment(3, 200_000))
     left = 3 * MB16 + left_2_at
-    history = f"1\t{wal.format_lsn(3 * MB16 + 100_000)}\tx\n2\t{wal.format_lsn(left)}\tx\n"
-    wal.ensure_history(data_dir, {3: history.encode()}, below=4)
+    history = f"1\t{format_lsn(3 * MB16 + 100_000)}\tx\n2\t{format_lsn(left)}\tx\n"
+    ensure_history(data_dir, {3: history.encode()}, below=4)
     standby.file(1).write_bytes(whole)
     standby.file(3).write_bytes(_segment(3, 8192))
-    assert wal.fill_holes(data_dir) == (standby.file(3).name,)
+    assert fill_holes(data_dir) == (standby.file(3).name,)
     assert standby.file(3).read_bytes() == whole[:100_000].ljust(MB16, b"\0")

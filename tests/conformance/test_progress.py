@@ -7,9 +7,10 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.adapters.postgres import progress, sql
+from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.postmaster import children_titled
-from tests.conformance.test_alive import primary, run
+from pgregent.adapters.postgres.process import progress
+from tests.conformance.test_liveness import primary, run
 from tests.conformance.test_settings import Members, members
 
 __all__ = ["members"]

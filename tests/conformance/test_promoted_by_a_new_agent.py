@@ -3,9 +3,9 @@
 from dataclasses import replace
 from pathlib import Path
 
-from pgregent.adapters.postgres import render
+from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core.durability import standby_names
+from pgregent.core.synchronous_standbys import standby_names
 from tests.conformance.trio import real_standbys, real_trio
 
 
@@ -20,6 +20,6 @@ async def test_a_reload_writes_its_pg_hba(bin_dir: Path) -> None:
             await agent.promote(2, standby_names())
             line = "host all intruder 127.0.0.1/32 reject"
             await agent.reconfigure(replace(agent.config, pg_hba=(line, *n2.config.pg_hba)))
-            assert line in (n2.config.conf_dir / render.HBA_CONF).read_text()
+            assert line in (n2.config.conf_dir / conf_format.HBA_CONF).read_text()
         finally:
             await agent.close()

@@ -8,27 +8,41 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import (
-    archiving,
-    check,
-    missing_wal,
-    restored,
-    slot_queries,
-    sql,
-    trial,
-    wal,
-    wal_tail,
-)
-from pgregent.adapters.postgres.layout import ARCHIVE_SLOT
-from pgregent.adapters.postgres.segment_files import PART
+from pgregent.adapters.postgres import preflight, sql
+from pgregent.adapters.postgres.archive import completeness, restore_command
+from pgregent.adapters.postgres.conf import dry_run
+from pgregent.adapters.postgres.queries import slots as slot_queries
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.queries import wal as wal_queries
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.adapters.postgres.wal_records import LONG_HEADER, PAGE, SHORT_HEADER
+from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT
+from pgregent.adapters.postgres.standby import catch_up_from_peer
+from pgregent.adapters.postgres.wal import torn_record
+from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.adapters.postgres.wal.first_segment import fill_holes
+from pgregent.adapters.postgres.wal.records import LONG_HEADER, PAGE, SHORT_HEADER
+from pgregent.adapters.postgres.wal.segment_files import PART
+from pgregent.adapters.postgres.wal.segments import (
+    format_lsn,
+    parse_lsn,
+    segment_name,
+    segment_number,
+    segment_size,
+)
+from pgregent.adapters.postgres.wal.timelines import (
+    HistoryEntry,
+    file_of,
+    forks,
+    history_name,
+    newest_segments,
+    wal_timeline_at,
+)
 from pgregent.core.errors import Refused
 from pgregent.core.types import ARCHIVE_FAILING, ARCHIVE_GAP
 from tests.conformance import pg
 from tests.conformance.segments import fake_data_dir
 from tests.conformance.test_archiving import promote, switch
-from tests.conformance.test_copies import NOBODY, directory, follow, give, member, session
+from tests.conformance.test_clone import NOBODY, directory, follow, give, member, session
 from tests.conformance.test_settings import shown
 from tests.conformance.trio import RealTrio, any_of, real_trio
 
@@ -41,19 +55,19 @@ SIZES = pytest.mark.parametrize("size", [MB, 64 * MB], ids=["1MB", "64MB"])
     [(MB, "000000030000000200000C00"), (1024 * MB, "000000030000000200000003")],
 )
 def test_names_of_segments(tmp_path: Path, size: int, name: str) -> None:
-    data, lsn = fake_data_dir(tmp_path, size), wal.parse_lsn("2/C0000028")
+    data, lsn = fake_data_dir(tmp_path, size), parse_lsn("2/C0000028")
     (data / "pg_wal" / name).touch()
-    assert wal.file_of(b"1\t2/C0000028\tx\n", 3, lsn // size, size) == name
-    assert wal.newest_segments(data) == {lsn // size: (3, data / "pg_wal" / name)}
-    assert wal.wal_timeline_at(data, lsn) == 3
-    assert wal.wal_timeline_at(data, lsn + size) is None
+    assert file_of(b"1\t2/C0000028\tx\n", 3, lsn // size, size) == name
+    assert newest_segments(data) == {lsn // size: (3, data / "pg_wal" / name)}
+    assert wal_timeline_at(data, lsn) == 3
+    assert wal_timeline_at(data, lsn + size) is None
 
 
 def test_a_size_is_never_guessed(tmp_path: Path) -> None:
     with pytest.raises(Refused, match="cannot read"):
-        wal.segment_size(tmp_path)
+        segment_size(tmp_path)
     with pytest.raises(Refused, match="no WAL segment size"):
-        wal.segment_size(fake_data_dir(tmp_path, 3 * MB))
+        segment_size(fake_data_dir(tmp_path, 3 * MB))
 
 
 def _pages(start: int, length: int) -> bytearray:
@@ -67,13 +81,13 @@ def _pages(start: int, length: int) -> bytearray:
 @SIZES
 def test_a_hole_before_a_fork_is_filled(tmp_path: Path, size: int) -> None:
     data, before = fake_data_dir(tmp_path, size), size - PAGE
-    old, new = (data / "pg_wal" / wal.segment_name(timeline, 70, size) for timeline in (1, 2))
-    history = f"1\t{wal.format_lsn(70 * size + before)}\tx\n"
-    (data / "pg_wal" / wal.history_name(2)).write_text(history)
+    old, new = (data / "pg_wal" / segment_name(timeline, 70, size) for timeline in (1, 2))
+    history = f"1\t{format_lsn(70 * size + before)}\tx\n"
+    (data / "pg_wal" / history_name(2)).write_text(history)
     whole = _pages(70 * size, size)
     old.write_bytes(whole)
     new.write_bytes(whole[:PAGE].ljust(size, b"\0"))
-    assert wal.fill_holes(data) == (new.name,)
+    assert fill_holes(data) == (new.name,)
     assert new.read_bytes() == whole[:before] + bytes(PAGE)
 
 
@@ -82,18 +96,18 @@ def test_a_record_that_goes_on_in_a_missing_segment_is_cut(tmp_path: Path, size:
     data, content = fake_data_dir(tmp_path, size), _pages(70 * size, size)
     at = size - PAGE + SHORT_HEADER
     content[at : at + 4] = (2 * PAGE).to_bytes(4, sys.byteorder)
-    path = data / "pg_wal" / wal.segment_name(1, 70, size)
+    path = data / "pg_wal" / segment_name(1, 70, size)
     path.write_bytes(content)
-    assert wal_tail.cut(data, 70 * size + LONG_HEADER)
+    assert torn_record.cut(data, 70 * size + LONG_HEADER)
     assert path.read_bytes() == content[:at].ljust(size, b"\0")
 
 
 def test_an_agent_sends_a_large_segment_only_in_parts(tmp_path: Path) -> None:
     data = fake_data_dir(tmp_path, 64 * MB)
-    (data / "pg_wal" / wal.segment_name(2, 70, 64 * MB)).write_bytes(bytes(40 * MB) + b"end")
-    assert missing_wal.read(data, 70, 40 * MB, 40 * MB + 3) == (2, b"end")
+    (data / "pg_wal" / segment_name(2, 70, 64 * MB)).write_bytes(bytes(40 * MB) + b"end")
+    assert catch_up_from_peer.read(data, 70, 40 * MB, 40 * MB + 3) == (2, b"end")
     with pytest.raises(Refused, match="has no part"):
-        missing_wal.read(data, 70, 0, PART + 1)
+        catch_up_from_peer.read(data, 70, 0, PART + 1)
 
 
 @pytest.fixture
@@ -101,7 +115,7 @@ async def trio(
     bin_dir: Path, size: int, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncGenerator[RealTrio]:
     """Members that create a cluster with such segments, and do not use initdb's postgresql.conf."""
-    monkeypatch.setattr(archiving, "PASS_EVERY", 0.1)
+    monkeypatch.setattr(completeness, "PASS_EVERY", 0.1)
     async with real_trio(bin_dir) as made:
         assert isinstance(made, RealTrio)
         options = ("--no-sync", f"--wal-segsize={size // MB}")
@@ -114,7 +128,7 @@ async def _pair(trio: RealTrio) -> tuple[LocalServer, LocalServer]:
     """A new primary, and its standby."""
     n1, n2 = member(trio, "n1"), member(trio, "n2")
     system_id = await n1.initdb()
-    check.check_data_dir(n1.config.data_dir, n1.config.bin_dir, system_id)
+    preflight.check_data_dir(n1.config.data_dir, n1.config.bin_dir, system_id)
     await n1.start("", "", None, False, trio.deadline)
     await trio.prepare("n1")
     await n1.keep_slots(("n2",))
@@ -133,7 +147,7 @@ async def _emit(server: LocalServer, megabytes: int) -> None:
 @SIZES
 async def test_a_failover_under_writes_and_a_rewind(trio: RealTrio, size: int) -> None:
     n1, n2 = await _pair(trio)
-    assert wal.segment_size(n2.config.data_dir) == size
+    assert segment_size(n2.config.data_dir) == size
     await n1.apply_names(any_of("n2"), True)
     await _emit(n1, 20)
     kept = await trio.acknowledged("n1")
@@ -144,7 +158,7 @@ async def test_a_failover_under_writes_and_a_rewind(trio: RealTrio, size: int) -
     lost = await trio.write("n1")
     await n1.stop(True)
     await n2.promote(2, any_of("n1"))
-    assert wal.forks(n2.config.data_dir)[2] == wal.HistoryEntry(1, vote.position.lsn)
+    assert forks(n2.config.data_dir)[2] == HistoryEntry(1, vote.position.lsn)
     await n2.keep_slots(("n1",))
     await n1.rewind(trio.upstream("n2"), vote.position.lsn)
     await follow(trio, "n1", "n2")
@@ -184,7 +198,7 @@ async def test_a_new_primary_archives_what_the_old_one_had_not(
         give(server, {"archive_mode": "on", "archive_command": command, "wal_keep_size": "0"})
         server.config = replace(server.config, restore_command=f"cp {archive}/%f %p")
     n1, n2 = await _pair(trio)
-    after = wal.format_lsn((wal.segment_number(await switch(n1), size) + 1) * size)
+    after = format_lsn((segment_number(await switch(n1), size) + 1) * size)
 
     async def slot_follows() -> bool:
         await n2.observe()
@@ -199,9 +213,9 @@ async def test_a_new_primary_archives_what_the_old_one_had_not(
     await trio.has_all_of("n2", "n1")
 
     config, copy = n2.config, archive / there
-    async with restored.visit(config, trio.upstream("n1")) as primary:
-        assert await restored.download(config, primary, there, copy, size)
-        assert not await restored.download(config, primary, "F" * 24, copy, size)
+    async with restore_command.visit(config, trio.upstream("n1")) as primary:
+        assert await restore_command.download(config, primary, there, copy, size)
+        assert not await restore_command.download(config, primary, "F" * 24, copy, size)
     await n1.stop(True)
     (archive / "down").unlink()
     await promote(n2, 2)
@@ -210,8 +224,8 @@ async def test_a_new_primary_archives_what_the_old_one_had_not(
     assert not {one.kind for one in (await n2.observe()).problems} & {ARCHIVE_FAILING, ARCHIVE_GAP}
 
     conn = await session(trio, "n2")
-    end = (await sql.observe(conn)).flush_lsn
-    assert await sql.has_wal(conn, wal.format_lsn(end))
+    end = (await status_queries.observe(conn)).flush_lsn
+    assert await wal_queries.has_wal(conn, format_lsn(end))
     assert await slot_queries.skip_wal(conn, end + 70 * MB) >= end + 70 * MB
     await sql.close(conn)
 
@@ -219,16 +233,16 @@ async def test_a_new_primary_archives_what_the_old_one_had_not(
 @pytest.mark.postgresql(15, 16, 18)
 def test_the_size_is_found_in_each_versions_control_file(bin_dir: Path) -> None:
     reached, template, _ = pg.template_of(bin_dir)
-    assert wal.segment_size(template) == wal.controldata(reached, template).wal_segment_size
+    assert segment_size(template) == controldata(reached, template).wal_segment_size
 
 
 @pytest.mark.parametrize(("size", "enough"), [(MB, 2), (64 * MB, 128), (1024 * MB, 2048)])
 async def test_a_trial_asks_for_two_segments(trio: RealTrio, enough: int) -> None:
     n1 = member(trio, "n1")
     n1.config = replace(n1.config, parameters={"unix_socket_directories": ""})
-    assert await trial.complaint(n1.config) == ""
+    assert await dry_run.complaint(n1.config) == ""
     give(n1, {"min_wal_size": f"{enough}MB", "max_wal_size": f"{enough}MB"})
-    assert await trial.complaint(n1.config) == ""
+    assert await dry_run.complaint(n1.config) == ""
     if enough > 2:
         give(n1, {"max_wal_size": f"{enough - 1}MB"})
-        assert f"max_wal_size is {enough - 1}MB" in await trial.complaint(n1.config)
+        assert f"max_wal_size is {enough - 1}MB" in await dry_run.complaint(n1.config)

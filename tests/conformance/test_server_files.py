@@ -14,8 +14,10 @@ from typing import LiteralString
 
 import pytest
 
-from pgregent.adapters.postgres import installation, render, sql
-from pgregent.adapters.postgres.check import check_configuration, check_files
+from pgregent.adapters.postgres import conf_format, sql
+from pgregent.adapters.postgres.atomic_files import Owner
+from pgregent.adapters.postgres.preflight import check_configuration, check_files
+from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.agent.reload import Hooks, Reload
 from pgregent.agent.settings import custom_conf_of, server_of
@@ -174,7 +176,7 @@ async def test_a_changed_custom_conf_is_taken_once_the_parser_has_seen_it(member
         (f"data_directory = '{elsewhere}'", f"found data_directory {elsewhere}, expected none"),
     ):
         custom.write_text(f"work_mem = 8MB\n{line}\n")
-        changed = replace(server.config, custom_conf=render.custom_conf(custom))
+        changed = replace(server.config, custom_conf=conf_format.custom_conf(custom))
         with pytest.raises(Refused, match=r"postgresql\.custom_conf: ") as caught:
             await check_files(changed)
         assert complaint in str(caught.value)
@@ -183,7 +185,7 @@ async def test_a_changed_custom_conf_is_taken_once_the_parser_has_seen_it(member
     await server.start("", "", None, False, members.deadline)
     assert (await values(server))["work_mem"] == "7MB"
     custom.write_text(f"work_mem = 8MB\ndata_directory = '{server.config.data_dir}'\n")
-    changed = replace(server.config, custom_conf=render.custom_conf(custom))
+    changed = replace(server.config, custom_conf=conf_format.custom_conf(custom))
     await check_files(changed)
     await server.reconfigure(changed)
 
@@ -192,7 +194,7 @@ async def test_a_changed_custom_conf_is_taken_once_the_parser_has_seen_it(member
 
     await pg.eventually("it is taken", taken)
     with pytest.raises(Refused, match=r"custom_conf: cannot read .*nothing: No such file"):
-        render.custom_conf(members.root / "nothing")
+        conf_format.custom_conf(members.root / "nothing")
 
 
 async def test_config_dir_has_postgresqls_files(members: Members) -> None:
@@ -209,7 +211,7 @@ async def test_config_dir_has_postgresqls_files(members: Members) -> None:
         files = {found[name] for name in ("config_file", "hba_file", "ident_file")}
         assert {os.path.dirname(file) for file in files} == {folder}
         assert (found["work_mem"], found["temp_buffers"]) == ("7MB", "9MB")
-        assert not (server.config.data_dir / render.ROLE_CONF).exists()
+        assert not (server.config.data_dir / conf_format.ROLE_CONF).exists()
     await n2.seal(1, NOBODY)
     await n2.promote(2, "")
     await n1.stop(immediate=True)
@@ -278,7 +280,7 @@ async def with_config_dir(members: Members, name: str) -> LocalServer:
     return await members.add(name, postgresql=section)
 
 
-def process_of(owner: render.Owner | None) -> "subprocess.Popen[bytes]":
+def process_of(owner: Owner | None) -> "subprocess.Popen[bytes]":
     """Some other process of PostgreSQL's user."""
     return subprocess.Popen(["sleep", "600"], user=owner.uid if owner is not None else None)
 

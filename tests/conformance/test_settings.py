@@ -13,14 +13,16 @@ from typing import LiteralString
 import pytest
 import yaml
 
-from pgregent.adapters.postgres import roles, sql, wal
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.datadir import roles
 from pgregent.adapters.postgres.server import LocalServer
+from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.agent import settings as agent_settings
 from pgregent.agent.settings import custom_conf_of, server_of
 from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
-from pgregent.core.durability import standby_names
 from pgregent.core.errors import Unavailable
+from pgregent.core.synchronous_standbys import standby_names
 from pgregent.core.types import PgState
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
@@ -197,7 +199,7 @@ async def test_a_standby_keeps_what_its_primary_had_until_that_has_less(members:
     assert await shown(n1, query) == [("80",)]
 
     async def replayed() -> bool:
-        control = await asyncio.to_thread(wal.controldata, members.bin_dir, n2.config.data_dir)
+        control = await asyncio.to_thread(controldata, members.bin_dir, n2.config.data_dir)
         return control.max_locks_per_xact == 80
 
     await pg.eventually("n2 knows that its primary has less", replayed)
@@ -255,7 +257,7 @@ async def test_initdb_takes_options(members: Members) -> None:
     await n1.initdb()
     data = n1.config.data_dir
     assert stat.S_IMODE(data.stat().st_mode) == 0o750
-    assert wal.controldata(members.bin_dir, data).shut_down
+    assert controldata(members.bin_dir, data).shut_down
     await n1.start("", "", None, False, members.deadline)
     query: LiteralString = (
         "SELECT pg_encoding_to_char(encoding), datcollate FROM pg_database ORDER BY datname"

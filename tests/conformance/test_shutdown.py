@@ -9,12 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import slot_queries, sql, wal
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.server import LocalServer
+from pgregent.adapters.postgres.wal.control_file import controldata, tool_environment
 from pgregent.core.errors import Unavailable
 from pgregent.core.types import PgState
 from tests.conformance import pg
-from tests.conformance.test_copies import NOBODY, directory, follow, give, member, session
+from tests.conformance.test_clone import NOBODY, directory, follow, give, member, session
 from tests.conformance.trio import RealTrio, real_trio
 
 
@@ -47,7 +49,7 @@ async def test_it_does_not_wait_for_an_archive_command_that_hangs(trio: RealTrio
     began = time.monotonic()
     await n1.stop(False)
     assert time.monotonic() - began < 5
-    assert wal.controldata(n1.config.bin_dir, n1.config.data_dir).state == "shut down"
+    assert controldata(n1.config.bin_dir, n1.config.data_dir).state == "shut down"
     assert len(unarchived(n1.config.data_dir)) >= 1
 
 
@@ -87,7 +89,7 @@ def restart_by_hand(server: LocalServer) -> int:
         [*argv, "restart"],
         check=True,
         cwd="/",
-        env=wal.tool_environment(),
+        env=tool_environment(),
         user=None if owner is None else owner.uid,
         group=None if owner is None else owner.gid,
         extra_groups=None if owner is None else [],

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import sockets
-from pgregent.adapters.postgres.layout import ServerConfig
+from pgregent.adapters.postgres.conf import socket_dirs
+from pgregent.adapters.postgres.server_config import ServerConfig
 from tests.conformance import pg
 
 
@@ -37,9 +37,9 @@ def test_one_that_another_server_has_taken_is_left_out(
         directory.mkdir()
     lock = taken / ".s.PGSQL.5432.lock"
     lock.write_text(f"{os.getpid()}\n/another/data\n")
-    assert sockets.default(config, base) == str(free)
+    assert socket_dirs.default(config, base) == str(free)
     lock.write_text(f"{os.getpid()}\n{config.data_dir}\n")
-    assert sockets.default(config, base) == f"{taken}, {free}"
-    sockets.prepare(config, f"{taken}, {tmp_path / 'new'}")
+    assert socket_dirs.default(config, base) == f"{taken}, {free}"
+    socket_dirs.prepare(config, f"{taken}, {tmp_path / 'new'}")
     assert not lock.exists()
     assert (tmp_path / "new").is_dir()

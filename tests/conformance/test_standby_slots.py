@@ -8,14 +8,18 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import member_slots, slot_files, slot_queries, sql, wal
-from pgregent.adapters.postgres.layout import DecodingSlot
+from pgregent.adapters.postgres import slot_files, sql
+from pgregent.adapters.postgres.queries import promotion as promotion_queries
+from pgregent.adapters.postgres.queries import slots as slot_queries
+from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server import LocalServer
+from pgregent.adapters.postgres.server_config import DecodingSlot
+from pgregent.adapters.postgres.slots import manager
 from pgregent.core.types import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE
-from tests.conformance.test_copies import NOBODY, follow, give, member, session
+from tests.conformance.test_clone import NOBODY, follow, give, member, session
 from tests.conformance.trio import RealTrio, label, real_trio
 from tests.ports import free_port
 
@@ -47,7 +51,7 @@ async def consume(trio: RealTrio, name: str) -> None:
     """Have the consumer of `cdc` confirm everything."""
     conn = await session(trio, name)
     try:
-        end = (await sql.observe(conn)).flush_lsn
+        end = (await status_queries.observe(conn)).flush_lsn
         await slot_queries.advance(conn, "cdc", end)
     finally:
         await sql.close(conn)
@@ -75,7 +79,9 @@ async def test_a_clone_starts_with_the_logical_slots(trio: RealTrio) -> None:
     end = (await n2.seal(1, NOBODY)).position.lsn
     await n2.promote(2, "")
     conn = await session(trio, "n2")
-    assert (await sql.observe(conn)).flush_lsn >= (end // SEGMENT_SIZE + 2) * SEGMENT_SIZE
+    assert (await status_queries.observe(conn)).flush_lsn >= (
+        end // SEGMENT_SIZE + 2
+    ) * SEGMENT_SIZE
     await sql.close(conn)
     keep(n2, {})
     await n2.stop(False)
@@ -95,7 +101,7 @@ async def test_what_is_read_of_a_slots_file(trio: RealTrio) -> None:
     conn = await session(trio, "n1")
     try:
         for _ in range(3):  # Decoding stores a snapshot at what a checkpoint writes into WAL.
-            await sql.checkpoint(conn, timeout=30)
+            await promotion_queries.checkpoint(conn, timeout=30)
             await trio.write("n1")
             await consume(trio, "n1")
         since = await slot_queries.hold(conn, "cdc")
@@ -141,7 +147,7 @@ async def test_physical_slots_move_along(trio: RealTrio) -> None:
     there, here = await session(trio, "n1"), await session(trio, "n2")
     try:
         await slot_queries.skip_wal(there, 0)
-        end = (await sql.observe(there)).flush_lsn
+        end = (await status_queries.observe(there)).flush_lsn
         await slot_queries.advance(there, "barman", end)
 
         async def moved() -> bool:
@@ -325,7 +331,7 @@ async def test_the_next_agent_finishes_a_promotion_for_the_consumers(
         raise InterruptedError
 
     with monkeypatch.context() as patch, pytest.raises(InterruptedError):
-        patch.setattr(wal, "correct_fork", agent_dies)
+        patch.setattr("pgregent.adapters.postgres.server.correct_fork", agent_dies)
         await n2.promote(2, "", sent=sent)
     for _ in range(3):  # The consumer reads on meanwhile, which moves its slot past the fork.
         await n2.checkpoint()
@@ -360,7 +366,7 @@ async def test_a_copy_that_begins_after_the_standbys_wal_is_reported_lost(trio: 
 async def test_a_standby_reports_that_it_cannot_log_in_at_the_primary(
     trio: RealTrio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(member_slots, "REPORTED_AFTER", 0.2)
+    monkeypatch.setattr(manager, "REPORTED_AFTER", 0.2)
     _, n2 = await with_a_consumers_slot(trio)
     await n2.start(label("n2"), NOBODY, publisher(trio, "n1"), True, None)
 

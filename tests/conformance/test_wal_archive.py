@@ -15,7 +15,13 @@ import click
 import pytest
 
 import pgregent
-from pgregent.adapters.postgres import render, sql, tools, wal
+from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.atomic_files import write_file
+from pgregent.adapters.postgres.process import tools
+from pgregent.adapters.postgres.queries import config as config_queries
+from pgregent.adapters.postgres.queries import promotion as promotion_queries
+from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.adapters.postgres.wal.timelines import STUB, ensure_history, history_name
 from tests.conformance.pg import Pg, Servers, copy_tree, eventually, servers_of, streams
 from tests.conformance.segments import SEGMENT_SIZE
 
@@ -153,7 +159,7 @@ def archive(module_servers: Servers) -> Iterator[Archive]:
     root.mkdir()
     if servers.owner is not None:
         os.chown(root, servers.owner.uid, servers.owner.gid)
-    system_id = wal.controldata(servers.bin_dir, servers.template).system_identifier
+    system_id = controldata(servers.bin_dir, servers.template).system_identifier
     yield Archive(servers, write_program(servers), root, system_id)
     servers.close()
     shutil.rmtree(root)
@@ -377,12 +383,12 @@ async def test_history_files_and_stubs(archive: Archive) -> None:
     local = pg.data_dir / "pg_wal"
 
     def have(number: int, content: bytes) -> str:
-        name = wal.history_name(number)
+        name = history_name(number)
         archive.give(local / name, content)
         return name
 
     # A stub alone would stop standbys from starting: it waits for a later real one.
-    stub3 = have(3, wal.STUB)
+    stub3 = have(3, STUB)
     assert archive.push(pg, stub3) == (0, "")
     assert stub3 not in archive.names()
     four = have(4, real4)
@@ -395,7 +401,7 @@ async def test_history_files_and_stubs(archive: Archive) -> None:
     have(3, real2)
     assert archive.push(pg, stub3) == (0, "")
     assert (archive.folder / stub3).read_bytes() == real2
-    have(3, wal.STUB)
+    have(3, STUB)
     assert archive.push(pg, stub3) == (0, "")
     assert (archive.folder / stub3).read_bytes() == real2
     have(4, real2)
@@ -462,9 +468,9 @@ def restored(archive: Archive, name: str, backup: Path, signal_file: str, comman
     archive.servers.made.append(pg)
     copy_tree(backup, pg.data_dir)
     pg.configure(archive_mode="off", wal_retrieve_retry_interval="50ms")
-    pg.set_role(render.Role(restore_command=command))
-    render.set_standby_signal(pg.data_dir, signal_file == "standby.signal", pg.owner)
-    render.write_file(pg.data_dir / signal_file, b"", pg.owner)
+    pg.set_role(conf_format.Role(restore_command=command))
+    conf_format.set_standby_signal(pg.data_dir, signal_file == "standby.signal", pg.owner)
+    write_file(pg.data_dir / signal_file, b"", pg.owner)
     return pg
 
 
@@ -532,7 +538,7 @@ async def test_standby_follows_a_promotion_through_the_archive_alone(archive: Ar
     await eventually("c replays", lambda: has(100))
     a.stop()
     async with b.session() as conn:
-        assert await sql.promote(conn, timeout=10) == sql.Promoted(2)
+        assert await promotion_queries.promote(conn, timeout=10) == promotion_queries.Promoted(2)
     await switch(b, 50)
     await eventually("c follows", lambda: has(150))
 
@@ -558,7 +564,9 @@ def overwrite_tail(path: Path) -> None:
 
 async def promoted_by_hand(pg: Pg, timeline: int) -> None:
     async with pg.session() as conn:
-        assert await sql.promote(conn, timeout=10) == sql.Promoted(timeline)
+        assert await promotion_queries.promote(conn, timeout=10) == promotion_queries.Promoted(
+            timeline
+        )
 
 
 def plain(folder: Path, copy: str = "cp %p {}") -> str:
@@ -570,13 +578,13 @@ def plain(folder: Path, copy: str = "cp %p {}") -> str:
 async def reload_archive_command(pg: Pg, command: str) -> None:
     pg.configure(archive_mode="always", archive_command=command)
     async with pg.session() as conn:
-        await sql.reload(conn)
+        await config_queries.reload(conn)
 
 
 async def test_fault_1_a_second_promoter_is_not_blocked_by_the_same_history(
     archive: Archive,
 ) -> None:
-    options: dict[str, render.Value] = {
+    options: dict[str, conf_format.Value] = {
         "archive_mode": "always",
         "archive_command": plain(archive.folder),
     }
@@ -633,7 +641,7 @@ async def test_fault_2_an_interrupted_copy_is_set_aside(archive: Archive) -> Non
 
 async def test_all_members_archive_to_one_place_across_a_failover(archive: Archive) -> None:
     """archive_mode = always: the same files from everybody, stubs, and an old timeline's end."""
-    options: dict[str, render.Value] = {
+    options: dict[str, conf_format.Value] = {
         "archive_mode": "always",
         "archive_command": archive.push_command,
     }
@@ -648,12 +656,12 @@ async def test_all_members_archive_to_one_place_across_a_failover(archive: Archi
     end = max(p.name for p in (d.data_dir / "pg_wal").glob("0" * 7 + "1" + "?" * 16))
     overwrite_tail(d.data_dir / "pg_wal" / end)
     for pg in (b, c, d):
-        wal.ensure_history(pg.data_dir, {}, below=4, owner=pg.owner)
+        ensure_history(pg.data_dir, {}, below=4, owner=pg.owner)
     await promoted_by_hand(b, 4)
     for pg in (c, d):
-        pg.set_role(render.Role(upstream=pg.upstream(b)))
+        pg.set_role(conf_format.Role(upstream=pg.upstream(b)))
         async with pg.session() as conn:
-            await sql.reload(conn)
+            await config_queries.reload(conn)
     names = [await switch(b) for _ in range(3)]
     for pg in (c, d):
         await eventually(f"{pg.name} follows", lambda pg=pg: streams(pg, b))
@@ -665,4 +673,4 @@ async def test_all_members_archive_to_one_place_across_a_failover(archive: Archi
     assert {end, f"{end}.partial"} <= archive.names()
     logs = c.log.read_text() + d.log.read_text()
     assert f"pg_wal/{end} and {archive.folder / end} differ after" in logs
-    assert (archive.folder / "00000003.history").read_bytes() == wal.STUB
+    assert (archive.folder / "00000003.history").read_bytes() == STUB

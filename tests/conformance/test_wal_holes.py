@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core.durability import standby_names
 from pgregent.core.errors import Unavailable
+from pgregent.core.synchronous_standbys import standby_names
 from pgregent.core.types import Position
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg

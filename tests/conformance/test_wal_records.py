@@ -6,8 +6,11 @@ import re
 import subprocess
 from pathlib import Path
 
-from pgregent.adapters.postgres import sql, wal, wal_records
-from pgregent.core.durability import standby_names
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.wal import records
+from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
+from pgregent.core.synchronous_standbys import standby_names
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE
@@ -20,7 +23,7 @@ RECORD = re.compile(r"len \(rec/tot\):\s+\d+/\s*(\d+),.*? lsn: ([0-9A-F/]+), pre
 async def log_end(conn: sql.Connection) -> int:
     row = await (await conn.execute("SELECT pg_current_wal_flush_lsn()::text AS lsn")).fetchone()
     assert row is not None
-    return wal.parse_lsn(row["lsn"])
+    return parse_lsn(row["lsn"])
 
 
 async def _emit(trio: Trio, sizes: list[int]) -> tuple[int, int]:
@@ -46,17 +49,17 @@ async def test_records_end_where_pg_waldump_finds_the_next_ones(bin_dir: Path) -
         began, end = await _emit(trio, sizes)
         config = trio.servers["n1"].config
         command = [config.bin_dir / "pg_waldump", "-p", config.data_dir / "pg_wal"]
-        command += ["-s", wal.format_lsn(began), "-e", wal.format_lsn(end)]
+        command += ["-s", format_lsn(began), "-e", format_lsn(end)]
         dump = await asyncio.to_thread(subprocess.check_output, command, text=True)
-        starts = [wal.parse_lsn(found[2]) for found in RECORD.finditer(dump)]
+        starts = [parse_lsn(found[2]) for found in RECORD.finditer(dump)]
         assert len(starts) >= 200 and starts[-1] // SEGMENT_SIZE > began // SEGMENT_SIZE
         # Up to 40 bytes before a record may be the header of its page.
         long = [n for n in range(1, len(starts) - 1) if starts[n + 1] - starts[n] > 80]
         for number in chance.choices(long, k=500):
             cut = chance.randrange(starts[number] + 1, starts[number + 1] - 40)
-            found = wal_records.whole_until(config.data_dir, 1, began, cut, 1000)
+            found = records.whole_until(config.data_dir, 1, began, cut, 1000)
             assert starts[number - 1] < found <= starts[number]
-            assert wal_records.surely_whole_until(config.data_dir, 1, cut) == found
+            assert records.surely_whole_until(config.data_dir, 1, cut) == found
 
 
 async def test_the_beginning_of_a_record_is_not_in_a_vote(bin_dir: Path) -> None:
@@ -77,7 +80,7 @@ async def test_the_beginning_of_a_record_is_not_in_a_vote(bin_dir: Path) -> None
 
             async def has_begun_it() -> bool:
                 async with n3._observer.connection() as conn:
-                    return (await sql.observe(conn)).receive_lsn > began + 50_000
+                    return (await status_queries.observe(conn)).receive_lsn > began + 50_000
 
             await trio.eventually("n3 has the beginning of the record", has_begun_it)
             vote = (await n3.seal(1, standby_names())).position

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import guard_client
-from pgregent.adapters.postgres.watchdog import Watchdog
+from pgregent.adapters.postgres.process import guard_client
+from pgregent.adapters.postgres.process.watchdog import Watchdog
 from pgregent.agent.settings import lacks_watchdog, settings_of
 from pgregent.config.load import load
 from pgregent.core.errors import Unavailable
 from pgregent.core.types import MEMBER_UNFIT, PgState
-from tests.conformance.test_copies import follow, member, trio
+from tests.conformance.test_clone import follow, member, trio
 from tests.conformance.test_guard import Site, boottime, server, site, until
 from tests.conformance.trio import RealTrio
 

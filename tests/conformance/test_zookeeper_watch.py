@@ -6,7 +6,7 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
-from pgregent.adapters.dcs.zookeeper_watch import Watcher
+from pgregent.adapters.dcs.zookeeper.watch import Watcher
 
 PREFIX, PATH = "/service/demo", "/service/demo/register"
 

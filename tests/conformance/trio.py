@@ -16,12 +16,14 @@ from typing import Any, TypeVar
 
 import psycopg
 
-from pgregent.adapters.postgres import roles, sql
-from pgregent.adapters.postgres.layout import ServerConfig
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.atomic_files import Owner
+from pgregent.adapters.postgres.datadir import roles
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core.durability import standby_names
+from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import Promoted, Sealed
+from pgregent.core.synchronous_standbys import standby_names
 from pgregent.core.types import Incarnation, Postgres
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
@@ -106,7 +108,7 @@ class RealTrio(Trio):
         self._numbers = itertools.count(1)
         self._clients: list[asyncio.Task[None]] = []
         stat = template.stat()
-        self._owner = pg.render.Owner(stat.st_uid, stat.st_gid) if os.geteuid() == 0 else None
+        self._owner = Owner(stat.st_uid, stat.st_gid) if os.geteuid() == 0 else None
         self.deadline = time.clock_gettime(time.CLOCK_BOOTTIME) + SERVERS_END_AFTER
         self._real = {
             name: LocalServer(self._config(root / name, name, bin_dir), lambda path, size: None)

@@ -47,7 +47,7 @@ REAL = "tests/mutants/test_real_postgres.py::"
 GUARD = "tests/conformance/test_guard.py::"
 FAILOVER = "tests/stories/test_failover.py::"
 PAUSE = "tests/stories/test_pause.py::"
-UNOPENED = "tests/stories/test_unopened.py::"
+UNOPENED = "tests/stories/test_not_accepting_connections.py::"
 REINITIALIZE = "tests/stories/test_reinitialize.py::"
 LOSSES = "tests/stories/test_accepted_loss.py::"
 HEALTH = "tests/stories/test_health.py::"
@@ -73,7 +73,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="older rule forgotten at the CAS",
-        file="core/durability.py",
+        file="core/synchronous_standbys.py",
         old="rules=with_rule(mixed, rule), why=why)",
         new="rules=(rule,), why=why)",
         why="Until the names are in force, commits are acknowledged under the rule before.",
@@ -92,7 +92,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="older rules dropped at the appointment",
-        file="core/election.py",
+        file="core/failover/election.py",
         old="rules=with_rule(register, make_rule(state, winner, followers)),",
         new="rules=(make_rule(state, winner, followers),),",
         why="An election before the barrier can be won by one that holds nothing of the old term.",
@@ -101,7 +101,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="older rules dropped at the handover",
-        file="core/switchover.py",
+        file="core/operations/switchover.py",
         old="rules=with_rule(register, make_rule(state, heir, others)),",
         new="rules=(make_rule(state, heir, others),),",
         why="The same where the office was handed over.",
@@ -110,7 +110,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="a barrier whose wait was cut short taken for acknowledged",
-        file="adapters/postgres/sql.py",
+        file="adapters/postgres/queries/barrier.py",
         old="""\
     if warnings:
 """,
@@ -132,7 +132,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="names empty on a standby",
-        file="core/durability.py",
+        file="core/synchronous_standbys.py",
         old="return f'ANY 1 (\"{PLACEHOLDER}\")'",
         new='return ""',
         why="A promotion begins without the sync flag, and commits do not wait for anybody.",
@@ -141,7 +141,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="a minimum that is ignored by a successor",
-        file="core/durability.py",
+        file="core/synchronous_standbys.py",
         old="""\
 < state.settings.minimum_k:
         return Rule(writer, 0, (), strict=True)""",
@@ -154,7 +154,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="mixture not listed",
-        file="core/durability.py",
+        file="core/synchronous_standbys.py",
         old="return () if mixed in (*rules, rule) else (mixed,)",
         new="return ()",
         why="While k changes, walsenders let through what satisfies neither rule.",
@@ -172,7 +172,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="one that is past the fork counted",
-        file="core/durability.py",
+        file="core/synchronous_standbys.py",
         old="""\
         current = current and record.upstream_timeline == register.term
 """,
@@ -183,7 +183,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="a standby counted that its primary does not see",
-        file="core/durability.py",
+        file="core/synchronous_standbys.py",
         old="not streams_as(state, record.incarnation) & labels",
         new="not labels",
         why="The rule keeps one that confirms nothing.",
@@ -217,7 +217,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="appointment without a timeline check",
-        file="core/election.py",
+        file="core/failover/election.py",
         old="if timeline not in appointed and timeline >= forgotten:",
         new="if not appointed:",
         why="A log on a timeline that nobody was appointed for is the newest.",
@@ -226,7 +226,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="a term that is on a disk already",
-        file="core/election.py",
+        file="core/failover/election.py",
         old="term = 1 + max([newest, *(v.newest_history for v in cast.values())])",
         new="term = 1 + newest",
         why="Two timelines with one number.",
@@ -247,7 +247,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="a lost register written again twice alike",
-        file="core/amnesia.py",
+        file="core/dcs_restore.py",
         old="known = max(register.seq, register.round, state.durable.rewritten)",
         new="known = max(register.seq, register.round)",
         why="The wall clock was set back in between.",
@@ -256,7 +256,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="an ineligible leader skipped",
-        file="core/election.py",
+        file="core/failover/election.py",
         old="if v.position <= vote.position)",
         new="if v.position <= vote.position or not v.eligible)",
         why="Only it has what was acknowledged last.",
@@ -265,7 +265,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="a vote of an earlier election counted",
-        file="core/election.py",
+        file="core/failover/election.py",
         old="""\
         and peer.record.vote.round == register.round
 """,
@@ -278,7 +278,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="vote from a directory that is being rewound",
-        file="core/voting.py",
+        file="core/failover/voting.py",
         old="case PgState.STOPPED if state.durable.stage is Stage.NONE:",
         new="case PgState.STOPPED:",
         why="A server is started on what is half one log, half another.",
@@ -287,7 +287,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="a node that was made anew keeps its incarnation",
-        file="core/work.py",
+        file="core/requests.py",
         old='incarnation=Incarnation(durable.incarnation.name, f"{base}.{count}"),',
         new="incarnation=durable.incarnation,",
         why="It counts for what its old data had.",
@@ -325,7 +325,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="a paused member suspects",
-        file="core/standby.py",
+        file="core/failover/detection.py",
         old="if state.leaving is not Leaving.NO or state.settings.paused:",
         new="if state.leaving is not Leaving.NO:",
         why="A primary that somebody stopped by hand is succeeded though the cluster is paused.",
@@ -343,7 +343,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="a copy begun while commits wait for the member",
-        file="core/reinitialize.py",
+        file="core/operations/reinitialize.py",
         old="if still_counted(state, register, state.reinitialize_since):",
         new="if False:",
         why="Commits wait, and an election lacks it, though the others suffice.",
@@ -380,7 +380,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="vote after a requested promotion without stopping",
-        file="core/voting.py",
+        file="core/failover/voting.py",
         old="""\
             state.why = "an election has begun: stopping, since a promotion cannot be recalled"
             do(state, Stop(immediate=True), preempt=True)""",
@@ -413,7 +413,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="one of two elects on silence alone",
-        file="core/election.py",
+        file="core/failover/election.py",
         old="if not decided and not _beat_stopped(state):",
         new="if False:",
         why="It may be deaf itself; the primary's beat in the DCS goes on.",
@@ -440,7 +440,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="a handover to one that has not everything",
-        file="core/switchover.py",
+        file="core/operations/switchover.py",
         old="if heir.replay_lsn > postgres.checkpoint_lsn:",
         new="if heir.replay_lsn > 0:",
         why="The successor opens without what was acknowledged last.",
@@ -469,7 +469,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="an older register accepted",
-        file="core/seen.py",
+        file="core/cluster_view.py",
         old="""\
             _lost(state, register.seq)
 """,
@@ -482,7 +482,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="a lost register written again during an election",
-        file="core/amnesia.py",
+        file="core/dcs_restore.py",
         old="""\
     if register.electing:
         return (
@@ -497,7 +497,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="a lost register written again during a handover",
-        file="core/amnesia.py",
+        file="core/dcs_restore.py",
         old="if state.durable.handing == register.seq:",
         new="if state.durable.handing < 0:",
         why="The successor may have been appointed by it.",
@@ -506,7 +506,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="a lost register written again though copies differ",
-        file="core/amnesia.py",
+        file="core/dcs_restore.py",
         old="if not record.register.is_copy_of(register):",
         new="if record.register.term != register.term:",
         why="A newer copy may show a successor, or a rule.",
@@ -515,7 +515,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="a lost register written again on words from before",
-        file="core/amnesia.py",
+        file="core/dcs_restore.py",
         old=">= state.lost_beat:",
         new=">= 0:",
         why="Since then they may have elected.",
@@ -524,7 +524,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="a lost register written again with the next numbers",
-        file="core/amnesia.py",
+        file="core/dcs_restore.py",
         old="fresh = max(known + JUMP, int(state.epoch * 1000))",
         new="fresh = register.seq + 1",
         why="Votes, and copies, of what was lost are taken for its.",
@@ -583,7 +583,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="a grant counted from the reply",
-        file="core/seen.py",
+        file="core/cluster_view.py",
         old="max(peer.granted_at, sent), record.grant",
         new="state.now, record.grant",
         why="The answer may be old when it arrives.",
@@ -592,7 +592,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="a read counted from when it is handled",
-        file="core/seen.py",
+        file="core/cluster_view.py",
         old="""\
 state.read_at = max(state.read_at, asked_at)
             if not register.electing:""",
@@ -684,7 +684,7 @@ state.read_at = state.now
     # The agent: what is on disk, and when
     Mutant(
         name="un-fsynced seal",
-        file="agent/store.py",
+        file="agent/state_file.py",
         old="""\
             os.fsync(fd) if new else os.fdatasync(fd)
 """,
@@ -749,7 +749,7 @@ state.read_at = state.now
     # A member that cannot serve gives way
     Mutant(
         name="one without the DCS appointed",
-        file="core/election.py",
+        file="core/failover/election.py",
         old='    if not state.dcs_ok:\n        return False, "it does not reach',
         new='    if False:\n        return False, "it does not reach',
         why="It cannot drop the rules before its own, and never serves.",
@@ -758,7 +758,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="one that failed to be promoted appointed again",
-        file="core/election.py",
+        file="core/failover/election.py",
         old="return lately and state.promotions_failed >= PROMOTIONS_TRIED",
         new="return lately and state.promotions_failed < 0",
         why="Another member has everything, and is never asked.",
@@ -767,7 +767,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="a standby without an agent stays in the rule",
-        file="core/durability.py",
+        file="core/synchronous_standbys.py",
         old="    streaming -= _without_agent(state, streaming)\n",
         new="",
         why="No election can have its vote.",
@@ -776,7 +776,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="nobody completes its log from an ineligible leader",
-        file="core/voting.py",
+        file="core/failover/voting.py",
         old="if (found := catching_up(counted, cast)) is not None:",
         new="if (found := catching_up(register, {})) is not None:",
         why="The only one with everything may not be primary, and blocks the election.",
@@ -786,8 +786,8 @@ state.read_at = state.now
     # PostgreSQL and its guard
     Mutant(
         name="a segment with a hole at the start of a server",
-        file="adapters/postgres/conf_files.py",
-        old="        wal.fill_holes(data)\n",
+        file="adapters/postgres/conf/conf_files.py",
+        old="        fill_holes(data)\n",
         new="        pass\n",
         why="What the standby acknowledged is hidden behind it.",
         caught_by=HOLES + "test_after_a_power_cut",
@@ -796,7 +796,7 @@ state.read_at = state.now
     Mutant(
         name="a segment with a hole at a seal",
         file="adapters/postgres/server.py",
-        old="await self._files(wal.fill_holes, self.config.data_dir, position.lsn)",
+        old="await self._files(fill_holes, self.config.data_dir, position.lsn)",
         new="pass",
         why="PostgreSQL cannot read its last record again, and the promotion ends in a PANIC.",
         caught_by=HOLES + "test_promoted_without_a_restart",
@@ -804,7 +804,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="seal answered before the walreceiver is gone",
-        file="adapters/postgres/sealing.py",
+        file="adapters/postgres/standby/seal.py",
         old="""\
             await _until_no_request_follows(conn, config)
             while not""",
@@ -816,7 +816,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="restore_command left on",
-        file="adapters/postgres/render.py",
+        file="adapters/postgres/conf_format.py",
         old="""\
             _setting("restore_command", role.restore_command),
 """,
@@ -836,7 +836,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="deadline that ends the postmaster only",
-        file="adapters/postgres/guard.py",
+        file="adapters/postgres/process/guard.py",
         old="""\
         kill_descendants()
         self.sweep_at""",
@@ -850,7 +850,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="guard that does not own orphans",
-        file="adapters/postgres/guard.py",
+        file="adapters/postgres/process/guard.py",
         old="""\
     prctl(PR_SET_CHILD_SUBREAPER, 1)
 """,
@@ -862,7 +862,7 @@ state.read_at = state.now
     # By a reader who had not seen the tests
     Mutant(
         name="only the first handover of a life remembered",
-        file="core/switchover.py",
+        file="core/operations/switchover.py",
         old="if state.durable.handing != register.seq:",
         new="if not state.durable.handing:",
         why="A lost register is written again by one whose second handover landed unheard.",
@@ -871,20 +871,20 @@ state.read_at = state.now
     ),
     Mutant(
         name="the log's end looked up before recovery is idle",
-        file="adapters/postgres/observe.py",
+        file="adapters/postgres/monitor/observer.py",
         old="""\
         if unread:
-            status = await sql.observe(conn)
+            status = await status_queries.observe(conn)
         return await""",
         new="        return await",
         why="A vote says less than its log has, and one that has less than that is appointed.",
-        caught_by="tests/conformance/test_postgres_log_end.py::"
+        caught_by="tests/conformance/test_end_of_wal.py::"
         "test_what_recovery_reads_between_two_looks_is_in_the_vote",
         says="its vote says less",
     ),
     Mutant(
         name="mixture with the new k",
-        file="core/durability.py",
+        file="core/synchronous_standbys.py",
         old="min(r.k for r in real), tuple(sorted(members))",
         new="rule.k, tuple(sorted(members))",
         why="While k rises, walsenders that still wait for fewer let commits through.",
@@ -893,7 +893,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="a term that is on a loser's disk",
-        file="core/election.py",
+        file="core/failover/election.py",
         old="max([newest, *(v.newest_history for v in cast.values())])",
         new="max(newest, vote.newest_history)",
         why="Two timelines with one number, and the longer one is not the newer one.",
@@ -902,7 +902,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="a turn counted from the newest suspicion",
-        file="core/standby.py",
+        file="core/failover/detection.py",
         old="if before is None or before.term != found.term:",
         new="if before is None or before != found:",
         why="Only the first in turn ever begins an election, and it may not reach the DCS.",
@@ -911,7 +911,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="a vote that outlives its server",
-        file="core/answers.py",
+        file="core/effect_results.py",
         old="state.server = ServerLife()",
         new="state.server = ServerLife(vote=state.server.vote)",
         why="The others may appoint a member whose server is dead.",
@@ -920,7 +920,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="every rule asked when the register is lost",
-        file="core/amnesia.py",
+        file="core/dcs_restore.py",
         old="if not register.rule.lets_elect(absent):",
         new="if not all(rule.lets_elect(absent) for rule in register.rules):",
         why="That the older ones were dropped may have landed unheard.",
@@ -929,7 +929,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="saves numbered anew by each agent",
-        file="agent/store.py",
+        file="agent/state_file.py",
         old="slot, (self._number, data) = max(",
         new="slot, (_, data) = max(",
         why="A new agent overwrites the newest state, and the next one loads that before it.",
@@ -950,7 +950,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="the minimum kept before anybody could clone",
-        file="core/durability.py",
+        file="core/synchronous_standbys.py",
         old="(state.server.opened or not _surely_gone(state, gone))",
         new="True",
         why="A successor whose only other member is lost never opens; who could join waits for it.",
@@ -968,7 +968,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="a lost register written again with its old round",
-        file="core/amnesia.py",
+        file="core/dcs_restore.py",
         old="again = replace(register, seq=fresh, round=fresh, electing=False, why=why)",
         new="again = replace(register, seq=fresh, electing=False, why=why)",
         why="Votes of an election before the loss count in the next one.",
@@ -978,7 +978,7 @@ state.read_at = state.now
     # Asynchronous replication
     Mutant(
         name="an asynchronous primary given up before its lease ends",
-        file="core/asynchronous.py",
+        file="core/failover/asynchronous.py",
         old="over = began + max(rule.lease for rule in lost) * DRIFT + GUARD_TIME",
         new="over = began",
         why="Two nodes acknowledge commits.",
@@ -987,7 +987,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="a new primary that lacks more than the operator allows",
-        file="core/asynchronous.py",
+        file="core/failover/asynchronous.py",
         old="if behind > state.settings.maximum_lag:",
         new="if False:",
         why="Nobody was asked whether that much may be lost.",
@@ -1014,7 +1014,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="a restored register that marks no loss",
-        file="core/amnesia.py",
+        file="core/dcs_restore.py",
         old="NOBODY, 0, lost_from, why",
         new="NOBODY, 0, 0, why",
         why="The old primary is rewound, and with it the only copy of its last commits.",
@@ -1041,7 +1041,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="seal answered while a walreceiver is still to come",
-        file="adapters/postgres/sealing.py",
+        file="adapters/postgres/standby/seal.py",
         old="            await _until_no_request_follows(conn, config)\n",
         new="",
         why="Without a password it gets in, and the old primary acknowledges after the vote.",
@@ -1050,7 +1050,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="a dying guard kills only the postmaster",
-        file="adapters/postgres/guard.py",
+        file="adapters/postgres/process/guard.py",
         old="PR_SET_PDEATHSIG, signal.SIGQUIT",
         new="PR_SET_PDEATHSIG, signal.SIGKILL",
         why="A long statement is acknowledged after an asynchronous failover, and lost.",
@@ -1059,7 +1059,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="an unfit member votes as eligible",
-        file="core/election.py",
+        file="core/failover/election.py",
         old="return not why_unfit(state), why_unfit(state)",
         new='return True, ""',
         why="A standby with a full disk is appointed, and cannot start to vote again.",
@@ -1068,7 +1068,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="only replayed WAL counts against a snapshot",
-        file="core/proved.py",
+        file="core/wal_high_water.py",
         old="record.flushed_lsn if current and not record.relayed else 0",
         new="0",
         why="A restored primary starts behind a standby whose replay is held back.",

@@ -10,13 +10,15 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import conf_files, sql
 from pgregent.adapters.postgres import server as adapter
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.conf import conf_files
+from pgregent.adapters.postgres.conf_format import BASE_CONF, ROLE_CONF
 from pgregent.adapters.postgres.postmaster import children_titled
-from pgregent.adapters.postgres.render import BASE_CONF, ROLE_CONF
+from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core.durability import standby_names
 from pgregent.core.errors import Unavailable
+from pgregent.core.synchronous_standbys import standby_names
 from tests.conformance import pg
 from tests.conformance.trio import Trio, any_of, label, real_trio
 
@@ -162,13 +164,13 @@ async def test_a_promotion_without_progress_is_given_up(
     query = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"
     ((startup,),) = await ask(trio, "n2", query)
     assert isinstance(startup, int)
-    promote = sql.promote
+    promote = promotion_queries.promote
 
     async def frozen(conn: sql.Connection, *, timeout: float) -> object:
         os.kill(startup, signal.SIGSTOP)
         return await promote(conn, timeout=timeout)
 
-    monkeypatch.setattr(sql, "promote", frozen)
+    monkeypatch.setattr(promotion_queries, "promote", frozen)
     try:
         with pytest.raises(Unavailable, match="has not completed"):
             await n2.promote(2, NOBODY)

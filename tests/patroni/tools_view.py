@@ -9,7 +9,7 @@ from typing import Any
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from pgregent.agent.connect import open_dcs
+from pgregent.agent.open_dcs import open_dcs
 from pgregent.config.load import load
 from tests.cluster.processes import wait_for
 from tests.cluster.site import HOST, WITHIN_S, Site

@@ -9,7 +9,7 @@ from pathlib import Path
 from subprocess import TimeoutExpired
 from tempfile import TemporaryDirectory
 
-from pgregent.adapters.postgres import installation
+from pgregent.adapters.postgres.process import installation
 from pgregent.drill.writers import Client, Pace, Writers, create_table
 from tests.cluster import servers
 from tests.cluster.plain import reap

@@ -4,7 +4,6 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from pgregent.core.durability import standby_names, synchronous_standby_names
 from pgregent.core.effects import (
     Admit,
     Announce,
@@ -53,11 +52,12 @@ from pgregent.core.events import (
     RegisterRead,
     Tick,
 )
-from pgregent.core.origin import REMOTE
 from pgregent.core.publish import serving
 from pgregent.core.state import State
 from pgregent.core.step import step
+from pgregent.core.synchronous_standbys import standby_names, synchronous_standby_names
 from pgregent.core.types import Incarnation, Record
+from pgregent.core.upstream import REMOTE
 from tests.sim.port import Port
 from tests.sim.world import Proc, Task, Work
 

@@ -3,10 +3,10 @@
 from collections.abc import Callable, Iterable, Mapping
 from random import Random
 
-from pgregent.core.durability import can_elect, satisfies_all
 from pgregent.core.events import RestoreDcs
-from pgregent.core.proved import is_short
+from pgregent.core.synchronous_standbys import can_elect, satisfies_all
 from pgregent.core.types import Register, Stage
+from pgregent.core.wal_high_water import is_short
 from tests.sim.cluster import Cluster
 from tests.sim.fake_link import FAST
 from tests.sim.node import Node

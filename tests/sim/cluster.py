@@ -29,7 +29,7 @@ class Gate:
         self._client()
 
     def heard(self, record: Record) -> None:
-        """As adapters/entry/feed.py: a record that is older than the one held changes nothing."""
+        """As adapters/entry/route_feed.py: an older record changes nothing."""
         name, register = record.incarnation.name, record.register
         before = self.records.get(name)
         if before is None or record.beat >= before.record.beat:

@@ -7,9 +7,9 @@ import itertools
 from collections.abc import Callable
 from dataclasses import replace
 
-from pgregent.core.proved import is_short
 from pgregent.core.state import Leaving
 from pgregent.core.types import Durable, PgState, Stage
+from pgregent.core.wal_high_water import is_short
 from tests.sim.chaos import Chaos
 from tests.sim.fake_wal import Disk
 from tests.sim.node import Node

@@ -6,20 +6,13 @@ from typing import Any
 
 import pytest
 
-from pgregent.core import (
-    durability,
-    election,
-    primary,
-    publish,
-    seen,
-    standby,
-    step,
-    switchover,
-    voting,
-)
+from pgregent.core import cluster_view, primary, publish, standby, step, synchronous_standbys
 from pgregent.core.effects import ApplyRule, Follow
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import Sealed
+from pgregent.core.failover import election, voting
+from pgregent.core.operations import switchover
+from pgregent.core.requests import do
 from pgregent.core.state import State
 from pgregent.core.types import (
     Durable,
@@ -32,7 +25,6 @@ from pgregent.core.types import (
     Stage,
     Vote,
 )
-from pgregent.core.work import do
 from tests.sim import scenes
 from tests.sim.agent import SimAgent
 from tests.sim.node import Guard, Node
@@ -69,7 +61,7 @@ def older_rules_dropped_at_the_appointment(patch: Patch) -> None:
 
 def rule_replaced(patch: Patch) -> None:
     """A change of the rule forgets the one before at once."""
-    whole = durability.appended
+    whole = synchronous_standbys.appended
 
     def appended(*args: Any) -> Register:
         register = whole(*args)
@@ -258,7 +250,7 @@ def rewound_counts(patch: Patch) -> None:
 
 def authority_from_the_reply(patch: Patch) -> None:
     """Authority is counted from when the answer came."""
-    register_read, peer_heard = seen.register_read, seen.peer_heard
+    register_read, peer_heard = cluster_view.register_read, cluster_view.peer_heard
 
     def read(state: State, register: Register | None, asked_at: float, members: Any) -> None:
         register_read(state, register, state.now, members)
@@ -350,7 +342,7 @@ def recreated_counts(patch: Patch) -> None:
 
 def older_register_accepted(patch: Patch) -> None:
     """What the DCS shows is believed, also when more was seen before."""
-    whole = seen.register_read
+    whole = cluster_view.register_read
 
     def read(state: State, register: Register | None, asked_at: float, members: Any) -> None:
         known = state.register
@@ -381,7 +373,7 @@ def no_deadline(patch: Patch) -> None:
 
 def past_the_fork_counts(patch: Patch) -> None:
     """Who streams is counted, whatever timeline its walreceiver is on."""
-    whole = durability.streaming_members
+    whole = synchronous_standbys.streaming_members
 
     def streaming(state: State) -> frozenset[Incarnation]:
         term = state.register.term if state.register is not None else 0
@@ -395,7 +387,7 @@ def past_the_fork_counts(patch: Patch) -> None:
             state.peers[name].record = record
         return found
 
-    patch.setattr(durability, "streaming_members", streaming)
+    patch.setattr(synchronous_standbys, "streaming_members", streaming)
     patch.setattr(primary, "streaming_members", streaming)
 
 

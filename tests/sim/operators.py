@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from pgregent.core.accepted_loss import SIGN_OF_LIFE, loss_refusal, missing_members
 from pgregent.core.events import AcceptLoss, Reinitialize, Restart, RestoreDcs, Switchover
+from pgregent.core.operations.accepted_loss import SIGN_OF_LIFE, loss_refusal, missing_members
 from pgregent.core.state import Leaving
 from pgregent.core.types import PgState
 from tests.sim.chaos import Chaos

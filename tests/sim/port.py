@@ -58,7 +58,7 @@ class Port:
             self.node.new_guard()
 
     def look(self) -> Postgres:
-        """See adapters/postgres/observe.py."""
+        """See adapters/postgres/monitor/observer.py."""
         node, server = self.node, self.node.server
         if server is None or server.told or node.guard is None:
             return self._from_disk()
@@ -75,7 +75,7 @@ class Port:
         return self._with_disk(self._compared(server, server.look(self._answered_at)))
 
     def _with_disk(self, seen: Postgres) -> Postgres:
-        """See adapters/postgres/disks.py."""
+        """See adapters/postgres/monitor/disks.py."""
         if (seconds := self.world.now - self.node.hangs_since - TRIED_AFTER) > 0:
             seen = replace(seen, fault=Fault("its disk completes no writes", seconds, True))
         if self.node.disk_is_full:
@@ -83,7 +83,7 @@ class Port:
         return seen
 
     def _compared(self, server: Server, seen: Postgres) -> Postgres:
-        """See adapters/postgres/other_cluster.py."""
+        """See adapters/postgres/standby/divergence.py."""
         node, remote = self.node, self.node.cluster_.remote
         if remote is None or not node.settings.follows or server.upstream is None:
             return seen
@@ -104,7 +104,7 @@ class Port:
         return answers and self.world.net.both("sql", self.node.name, other.name)
 
     def _stays_closed(self, server: Server) -> bool:
-        """See adapters/postgres/unopened.py."""
+        """See adapters/postgres/monitor/end_of_wal.py."""
         now = self.node.clock()
         waits = server.settled and server.upstream is None
         self._closed_since = min(self._closed_since, now) if waits else float("inf")
@@ -426,7 +426,7 @@ class Port:
         )
 
     def _can_follow(self, copied: Disk, source: str, term: int) -> bool:
-        """See adapters/postgres/beside.py."""
+        """See adapters/postgres/datadir/clone.py."""
         newest = max(copied.position.timeline, copied.newest_real_history)
         return newest <= term and extends(copied.log, self._source(source, None).disk.log)
 

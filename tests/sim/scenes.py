@@ -5,8 +5,8 @@ from collections.abc import Callable
 from typing import Any
 
 from pgregent.core.effects import WriteRegister
-from pgregent.core.election import choose, elect, votes
 from pgregent.core.events import Switchover
+from pgregent.core.failover.election import choose, elect, votes
 from pgregent.core.state import State
 from pgregent.core.types import Stage
 from tests.sim.cluster import Cluster

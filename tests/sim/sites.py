@@ -3,8 +3,8 @@ promotes and demotes. A demotion ends a rehearsal: what was written here meanwhi
 
 from typing import Any
 
-from pgregent.core.origin import REMOTE
 from pgregent.core.types import PgState, Register, Settings, Stage
+from pgregent.core.upstream import REMOTE
 from tests.sim.chaos import Chaos
 from tests.sim.cluster import Cluster
 from tests.sim.fake_wal import Disk, Wal, extends

@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from pgregent.api.loss import loss
-from pgregent.core.accepted_loss import loss_refusal, missing_members
+from pgregent.api.loss_estimate import loss
 from pgregent.core.effects import Promote
 from pgregent.core.events import AcceptLoss, RestoreDcs
+from pgregent.core.operations.accepted_loss import loss_refusal, missing_members
 from tests.stories.story import Story
 
 PATIENCE = 8.0

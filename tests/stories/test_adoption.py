@@ -5,7 +5,11 @@ from typing import Any
 
 import pytest
 
-from pgregent.core.adoption import (
+from pgregent.core.dcs_restore import restore_by_operator
+from pgregent.core.effects import WriteRegister
+from pgregent.core.errors import Refused
+from pgregent.core.failover.election import choose
+from pgregent.core.migration.adoption import (
     DataDir,
     Ended,
     Join,
@@ -16,13 +20,9 @@ from pgregent.core.adoption import (
     first_member,
     overtaken,
 )
-from pgregent.core.amnesia import restore_by_operator
-from pgregent.core.effects import WriteRegister
-from pgregent.core.election import choose
-from pgregent.core.errors import Refused
-from pgregent.core.history import Rejoin, rejoin
-from pgregent.core.release import GiveBack, Stopped, release
-from pgregent.core.standby_adoption import adopt_standby
+from pgregent.core.migration.release import GiveBack, Stopped, release
+from pgregent.core.migration.standby_adoption import adopt_standby
+from pgregent.core.rejoin import Rejoin, rejoin
 from pgregent.core.types import Durable, Incarnation, Position, Register, Rule, Vote
 from tests.stories.story import Story
 

@@ -3,7 +3,7 @@
 import pytest
 
 from pgregent.core.effects import WriteRegister
-from pgregent.core.election import elect
+from pgregent.core.failover.election import elect
 from pgregent.core.types import PgState
 from tests.stories.story import Story
 

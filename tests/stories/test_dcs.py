@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.core.amnesia import JUMP
+from pgregent.core.dcs_restore import JUMP
 from pgregent.core.effects import WriteRegister
 from pgregent.core.events import CasAnswer, RegisterRead, RestoreDcs
 from pgregent.core.state import State

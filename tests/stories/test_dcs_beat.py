@@ -3,8 +3,8 @@
 import pytest
 
 from pgregent.core.events import Switchover
+from pgregent.core.explain import successors
 from pgregent.core.publish import record_of
-from pgregent.core.reasons import successors
 from tests.stories.story import Story
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
+from pgregent.core.explain import if_dies, succession
 from pgregent.core.publish import record_of
-from pgregent.core.reasons import if_dies, succession
 from pgregent.core.types import DURABILITY_REDUCED, Fault, Problem
 from tests.stories.story import Story
 

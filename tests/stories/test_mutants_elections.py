@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from pgregent.core.effects import WriteRegister
-from pgregent.core.election import appoint, cancel, elect
+from pgregent.core.failover.election import appoint, cancel, elect
 from pgregent.core.state import State
 from pgregent.core.types import Incarnation, Position, Rule, Stage, Term, Vote
 from tests.stories.story import Story

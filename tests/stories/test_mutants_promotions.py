@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from pgregent.core.effects import WriteRegister
-from pgregent.core.election import elect
+from pgregent.core.failover.election import elect
 from pgregent.core.types import NOBODY, PgState
 from tests.sim.fake_postgres import Server
 from tests.stories.story import Story

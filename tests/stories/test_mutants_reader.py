@@ -3,9 +3,9 @@
 from collections.abc import Callable
 
 from pgregent.core.effects import WriteRegister
-from pgregent.core.election import elect
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import Switchover
+from pgregent.core.failover.election import elect
 from pgregent.core.state import State
 from tests.sim.world import Work
 from tests.stories.story import Story

@@ -2,10 +2,10 @@
 
 import pytest
 
-from pgregent.core.durability import streaming_members
 from pgregent.core.events import Switchover
 from pgregent.core.publish import record_of
 from pgregent.core.state import Peer, State
+from pgregent.core.synchronous_standbys import streaming_members
 from pgregent.core.types import (
     Durable,
     Incarnation,

@@ -1,6 +1,6 @@
 """Problems are published while they last, and announced once."""
 
-from pgregent.core import reasons
+from pgregent.core import explain
 from pgregent.core.publish import record_of
 from pgregent.core.types import ARCHIVE_FAILING, FAILOVER_LAG, STANDBY_STUCK, Problem
 from tests.stories.story import Story
@@ -25,7 +25,7 @@ def test_nobody_would_take_over_while_all_standbys_lag() -> None:
     assert primary is not None and standby is not None
 
     def fate() -> str:
-        return reasons.if_dies(standby.state, record_of(standby.state))["n1"]
+        return explain.if_dies(standby.state, record_of(standby.state))["n1"]
 
     story.block("sql", "n1", "n2")
     story.run(2.0)

@@ -7,8 +7,8 @@ import pytest
 
 from pgregent.core.errors import Refused
 from pgregent.core.events import Reinitialize, Restart, Tick
-from pgregent.core.reinitialize import reinitialize_refusal
-from pgregent.core.restart import restart_refusal
+from pgregent.core.operations.reinitialize import reinitialize_refusal
+from pgregent.core.operations.restart import restart_refusal
 from pgregent.core.standby import STUCK_RESTART
 from pgregent.core.step import step
 from pgregent.core.types import PgState, Postgres

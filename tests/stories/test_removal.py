@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from pgregent.core.events import Remove
-from pgregent.core.removal import removal_refusal
+from pgregent.core.operations.removal import removal_refusal
 from tests.stories.story import Story
 
 

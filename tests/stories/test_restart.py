@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from pgregent.core.events import Restart, Switchover
-from pgregent.core.restart import restart_refusal
+from pgregent.core.operations.restart import restart_refusal
 from tests.sim.port import Port
 from tests.sim.world import Work
 from tests.stories.story import Story

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.core.durability import streaming_members
+from pgregent.core.synchronous_standbys import streaming_members
 from tests.stories.story import Story
 
 

@@ -4,16 +4,16 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.core.answers import effect_done
-from pgregent.core.durability import make_rule
+from pgregent.core.effect_results import effect_done
 from pgregent.core.effects import Clone, Copy, Follow, Rewind, Seal, Start, Stop, WriteRegister
 from pgregent.core.events import Done, Sealed
+from pgregent.core.failover.standby_leader import following, led_by
+from pgregent.core.operations.reinitialize import begin_reinitialize
 from pgregent.core.problems import note_problems, problems
-from pgregent.core.reinitialize import begin_reinitialize
 from pgregent.core.standby import GONE
 from pgregent.core.standby_cluster import REMOTE, plan_demotion, plan_standby_cluster
-from pgregent.core.standby_leader import following, led_by
 from pgregent.core.state import State
+from pgregent.core.synchronous_standbys import make_rule
 from pgregent.core.types import (
     Durable,
     Incarnation,

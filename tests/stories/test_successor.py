@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.core import replay
 from pgregent.core.events import Switchover
+from pgregent.core.failover import replay_lag
 from tests.stories.story import Story
 
 
@@ -20,7 +20,7 @@ def prioritize(story: Story, name: str) -> None:
 def test_a_standby_with_a_replay_backlog_is_passed_over(
     monkeypatch: pytest.MonkeyPatch, synchronous: bool, has_more: bool
 ) -> None:
-    monkeypatch.setattr(replay, "BACKLOG", 500)
+    monkeypatch.setattr(replay_lag, "BACKLOG", 500)
     story = Story(synchronous=synchronous)
     server = story["n2"].server
     assert server is not None

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.core import reasons
+from pgregent.core import explain
 from pgregent.core.events import RestoreDcs, Switchover
+from pgregent.core.operations.switchover import switchover_refusal
 from pgregent.core.publish import record_of
-from pgregent.core.switchover import switchover_refusal
 from tests.sim.port import Port
 from tests.sim.world import Work
 from tests.stories.story import Story
@@ -197,8 +197,8 @@ def test_dcs_is_away() -> None:
     agent = story["n1"].agent
     assert agent is not None
     own = record_of(agent.state)
-    assert reasons.succession(agent.state, own).endswith("the DCS does not answer")
-    assert "nobody could take over" in reasons.if_dies(agent.state, own)["n1"]
+    assert explain.succession(agent.state, own).endswith("the DCS does not answer")
+    assert "nobody could take over" in explain.if_dies(agent.state, own)["n1"]
     story.heal()
     story.well()
     assert story.register.term == 1

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pgregent.adapters.postgres import installation
+from pgregent.adapters.postgres.process import installation
 from tests import places
 from tests.cluster import servers
 

@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import Page, expect, sync_playwright
 
 from pgregent.adapters.faults import frozen
-from pgregent.agent.outage import PARTS
+from pgregent.agent.downtime import PARTS
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import kill_postgres, some
 

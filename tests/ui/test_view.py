@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 from pgregent.api.node import Node
-from pgregent.api.ui.hour import EVERY, Hour
+from pgregent.api.ui.last_hour import EVERY, Hour
 from pgregent.api.ui.view import view
 from pgregent.core.state import State
 from pgregent.core.types import Position, Rule, Term

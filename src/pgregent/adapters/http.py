@@ -7,7 +7,7 @@ from typing import Any
 import aiohttp
 from aiohttp.abc import AbstractResolver, ResolveResult
 
-from pgregent.adapters import names
+from pgregent.adapters import dns
 
 
 class _Resolver(AbstractResolver):
@@ -19,11 +19,11 @@ class _Resolver(AbstractResolver):
                 hostname=host,
                 host=address,
                 port=port,
-                family=names.family(address),
+                family=dns.family(address),
                 proto=socket.IPPROTO_TCP,
                 flags=socket.AI_NUMERICHOST | socket.AI_NUMERICSERV,
             )
-            for address in await names.addresses(host)
+            for address in await dns.addresses(host)
         ]
 
     async def close(self) -> None:

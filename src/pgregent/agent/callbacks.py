@@ -12,8 +12,8 @@ import signal
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from pgregent.adapters.postgres.environment import of_callbacks
-from pgregent.config.callbacks import Callbacks as Section
+from pgregent.adapters.postgres.process.environment import of_callbacks
+from pgregent.config.sections.callbacks import Callbacks as Section
 from pgregent.core.publish import serving
 from pgregent.core.state import Restarting, State
 from pgregent.core.types import PgState

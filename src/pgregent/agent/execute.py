@@ -4,7 +4,6 @@ import asyncio
 import logging
 from collections.abc import Callable, Coroutine, Mapping
 
-from pgregent.core.durability import standby_names, synchronous_standby_names
 from pgregent.core.effects import (
     Admit,
     ApplyRule,
@@ -38,6 +37,7 @@ from pgregent.core.events import (
     Sealed,
 )
 from pgregent.core.standby_cluster import REMOTE
+from pgregent.core.synchronous_standbys import standby_names, synchronous_standby_names
 from pgregent.core.types import Incarnation, Postgres, Record, Rule
 from pgregent.ports.clock import Clock
 from pgregent.ports.postgres import Answer, Original, PostgresServer, Upstream

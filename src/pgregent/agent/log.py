@@ -10,7 +10,7 @@ from logging.handlers import QueueHandler, RotatingFileHandler
 from pathlib import Path
 from typing import Any
 
-from pgregent.config.log import Log
+from pgregent.config.sections.log import Log
 from pgregent.core.errors import Refused
 
 FILE = "pgregent.log"

@@ -5,9 +5,10 @@ import contextlib
 import logging
 from collections.abc import Callable, Mapping
 
-from pgregent.agent.claims import Claims
+from pgregent.agent.duplicate_address import Claims
 from pgregent.agent.execute import Executor
-from pgregent.agent.store import Store
+from pgregent.agent.state_file import Store
+from pgregent.core.cluster_view import is_anothers
 from pgregent.core.codec import Keys, api_address, decode, encode
 from pgregent.core.effects import (
     Announce,
@@ -38,7 +39,6 @@ from pgregent.core.events import (
     Tick,
 )
 from pgregent.core.publish import serving
-from pgregent.core.seen import is_anothers
 from pgregent.core.state import State
 from pgregent.core.step import step
 from pgregent.core.types import SLOT_UNPROTECTED, Durable, Record, Register

@@ -13,7 +13,7 @@ from pydantic import BaseModel
 from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded, parse_stored
 from pgregent.config.schema import AgentConfig
-from pgregent.config.section import waits_for_restart
+from pgregent.config.sections.base import waits_for_restart
 from pgregent.core.errors import Refused, Unavailable
 
 log = logging.getLogger("pgregent")

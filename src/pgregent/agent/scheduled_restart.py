@@ -7,8 +7,8 @@ import asyncio
 import logging
 from collections.abc import Callable
 
-from pgregent.api.conditions import conditions
 from pgregent.api.node import Node
+from pgregent.api.restart_conditions import conditions
 from pgregent.api.schedule import STALE_S, seconds_since
 from pgregent.core.events import Event, Restart
 

@@ -5,20 +5,20 @@ import pwd
 import shlex
 from pathlib import Path
 
-from pgregent.adapters.postgres import installation
-from pgregent.adapters.postgres.layout import (
+from pgregent.adapters.postgres.conf_format import custom_conf
+from pgregent.adapters.postgres.process import installation
+from pgregent.adapters.postgres.server_config import (
     DecodingSlot,
     Followed,
     ServerConfig,
 )
-from pgregent.adapters.postgres.render import custom_conf
 from pgregent.adapters.postgres.sql import Credentials
 from pgregent.agent.reload import START_TIMEOUT_MIN
 from pgregent.config import schema
 from pgregent.config.dynamic import Dcs
-from pgregent.config.logins import initdb_hba
+from pgregent.config.initdb_hba import initdb_hba
 from pgregent.config.schema import AgentConfig
-from pgregent.config.slots import ignored_names, physical_slots
+from pgregent.config.sections.slots import ignored_names, physical_slots
 from pgregent.core.errors import Refused
 from pgregent.core.types import Settings
 

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 from aiohttp import web
 
-from pgregent.adapters import names
-from pgregent.api import origin
-from pgregent.config.rest import BasicAuth, RestSecurity
+from pgregent.adapters import dns
+from pgregent.api import cross_origin
+from pgregent.config.sections.rest import BasicAuth, RestSecurity
 
 SAFE = frozenset({"GET", "HEAD", "OPTIONS"})
 _LOOPBACK = ("127.0.0.0/8", "::1")
@@ -39,8 +39,8 @@ class Access:
         """The answer that refuses the request; None if the request may be carried out."""
         # Browsers let any page open a WebSocket, and send messages through it.
         changes = request.method not in SAFE or "Upgrade" in request.headers
-        if changes and origin.is_foreign(request, self.rest.extra_headers):
-            return web.Response(status=403, text=origin.REFUSAL)
+        if changes and cross_origin.is_foreign(request, self.rest.extra_headers):
+            return web.Response(status=403, text=cross_origin.REFUSAL)
         if request.path in self.unproven() and not await self._is_known(request):
             return web.Response(status=403, text=_STRANGER)
         if request.method in SAFE:
@@ -127,6 +127,6 @@ def _address(text: str | None) -> ipaddress.IPv4Address | ipaddress.IPv6Address 
 
 async def _has_address(name: str, address: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
     try:
-        return address in map(_address, await names.addresses(name, strict=True))
+        return address in map(_address, await dns.addresses(name, strict=True))
     except OSError:
         return False

@@ -3,18 +3,18 @@
 from aiohttp import web
 
 from pgregent.api import configuration, server, status
-from pgregent.api.actions import Actions
 from pgregent.api.cluster import Cluster
 from pgregent.api.configuration import Stored
-from pgregent.api.drill import Drill
-from pgregent.api.maintenance import Maintenance
 from pgregent.api.node import Node
-from pgregent.api.operate import Operate
-from pgregent.api.signed_config import SignedConfig
-from pgregent.api.signed_schedule import SignedSchedule
+from pgregent.api.restart import Maintenance
+from pgregent.api.signed.config import SignedConfig
+from pgregent.api.signed.drill import Drill
+from pgregent.api.signed.operations import Operate
+from pgregent.api.signed.schedule import SignedSchedule
+from pgregent.api.signed.wal import WalParts
 from pgregent.api.status import Processes
+from pgregent.api.switchover import Actions
 from pgregent.api.ui.site import Site
-from pgregent.api.wal import WalParts
 
 
 def routes(

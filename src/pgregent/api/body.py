@@ -5,9 +5,9 @@ from typing import Any, cast
 
 from aiohttp import web
 
-from pgregent.api.signed import HEADER, is_signed
+from pgregent.api.signing import HEADER, is_signed
 from pgregent.config.bounded_json import TooLarge, parse_json
-from pgregent.config.worker import off_loop
+from pgregent.config.parse_thread import off_loop
 from pgregent.ports.keyring import Key, learn
 
 BODY_S = 2.0

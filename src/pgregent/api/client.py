@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, cast
 
-from pgregent.adapters import names
+from pgregent.adapters import dns
 
 TIMEOUT_S = 1.0
 EVENTS_PATH = "/pgregent/events"
@@ -76,7 +76,7 @@ async def _document(
     host: str, port: int, path: str, tls: ssl.SSLContext | None
 ) -> Mapping[str, Any]:
     """The JSON object that an agent answers; an empty one if there is no such answer."""
-    await names.learn([host])
+    await dns.learn([host])
     try:
         async with asyncio.timeout(TIMEOUT_S):
             code, body = await request(host, port, "GET", path, tls=tls)
@@ -125,7 +125,7 @@ async def request(
 
     `headers`: lines that end in CR LF. Raises OSError, ValueError, IncompleteReadError.
     """
-    reader, writer = await names.open_connection(host, port, tls)
+    reader, writer = await dns.open_connection(host, port, tls)
     try:
         head = f"{verb} {path} HTTP/1.0\r\nHost: {host}:{port}\r\n{headers}"
         writer.write(f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body)

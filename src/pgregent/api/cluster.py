@@ -8,9 +8,9 @@ from typing import Any
 
 from aiohttp import web
 
-from pgregent.api import patroni
+from pgregent.api import patroni_documents
+from pgregent.api.ask_members import ask_others
 from pgregent.api.node import Node
-from pgregent.api.others import ask_others
 from pgregent.api.server import reads
 
 _KEYS = ("tags", "pending_restart", "pending_restart_reason", "scheduled_restart")
@@ -28,7 +28,7 @@ class Cluster:
         return reads("/cluster", self._answer)
 
     async def _answer(self, request: web.Request) -> web.Response:
-        return web.json_response(patroni.cluster(self.node, await self._told()))
+        return web.json_response(patroni_documents.cluster(self.node, await self._told()))
 
     async def _told(self) -> dict[str, Mapping[str, Any]]:
         """The _KEYS of the other members by name, from their agents; takes at most a second."""

@@ -5,9 +5,9 @@ from collections.abc import Callable, Sequence
 
 from aiohttp import web
 
+from pgregent.api.ask_members import ask_others
 from pgregent.api.client import EVENTS_PATH, Event, events_of
 from pgregent.api.node import Node
-from pgregent.api.others import ask_others
 from pgregent.api.server import reads
 
 VERSION = 1

@@ -9,8 +9,8 @@ from typing import Any, cast
 import aiohttp
 from yarl import URL
 
-from pgregent.adapters import http, names
-from pgregent.api.signed import HEADER, SWITCHOVER, sign
+from pgregent.adapters import dns, http
+from pgregent.api.signing import HEADER, SWITCHOVER, sign
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Switchover
 from pgregent.ports.keyring import Key, accepted
@@ -47,7 +47,7 @@ class Forward:
             raise Unavailable("peer", f"{url} answers {status}: {document}")
 
     async def _post(self, url: URL, body: bytes, headers: Mapping[str, str]) -> tuple[int, Any]:
-        await names.learn([url.raw_host or ""])
+        await dns.learn([url.raw_host or ""])
         try:
             async with (
                 http.session(self.tls, TIMEOUT_S) as session,

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from pgregent import __version__
 from pgregent.api.node import Node
-from pgregent.api.patroni import COMPATIBLE_VERSION
+from pgregent.api.patroni_documents import COMPATIBLE_VERSION
 from pgregent.core import types
 from pgregent.core.publish import record_of
 from pgregent.core.types import PgState

@@ -8,7 +8,7 @@ from typing import Any
 
 from aiohttp import web
 
-from pgregent.api import health, metrics, patroni
+from pgregent.api import health, metrics, patroni_documents
 from pgregent.api.access import Access
 from pgregent.api.node import Node
 from pgregent.config.bounded_json import BYTES_MAX
@@ -102,7 +102,7 @@ def routes(node: Node) -> list[web.RouteDef]:
     def check(path: str) -> Answer:
         def answer(request: web.Request) -> web.Response:
             passed = health.healthy(node, path, _parameters(request))
-            return _json(patroni.member(node), 200 if passed else 503)
+            return _json(patroni_documents.member(node), 200 if passed else 503)
 
         return answer
 
@@ -120,14 +120,14 @@ def routes(node: Node) -> list[web.RouteDef]:
         return web.Response(text=metrics.text(node), headers={"Content-Type": METRICS_TYPE})
 
     def own(request: web.Request) -> web.Response:
-        return _json(patroni.told_to(request.headers.get("User-Agent", ""), node))
+        return _json(patroni_documents.told_to(request.headers.get("User-Agent", ""), node))
 
     answers: dict[str, Answer] = {path: check(path) for path in sorted(health.PATHS)} | {
         "/liveness": liveness,
         "/readiness": readiness,
         "/patroni": own,
-        "/history": document(patroni.history),
-        "/failsafe": document(patroni.failsafe),
+        "/history": document(patroni_documents.history),
+        "/failsafe": document(patroni_documents.failsafe),
         "/metrics": measure,
     }
     return [route for path, answer in answers.items() for route in reads(path, answer)]

@@ -5,10 +5,10 @@ from typing import Any
 
 from aiohttp import web
 
-from pgregent.api.loss import loss
+from pgregent.api.loss_estimate import loss
 from pgregent.api.node import Node, is_silent, lsn_text
 from pgregent.api.server import reads
-from pgregent.core import reasons
+from pgregent.core import explain
 from pgregent.core.codec import plain
 from pgregent.core.effects import Clone
 from pgregent.core.publish import record_of, serving
@@ -24,7 +24,7 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
     """The cluster as this member sees it."""
     state = node.state
     own = record_of(state)
-    records = reasons.all_records(state, own)
+    records = explain.all_records(state, own)
     register = state.register
     primary = register.primary.name if register and register.term else None
     holder = records.get(register.primary.name) if register else None
@@ -40,10 +40,10 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "standby_leader": register.primary.name if register and register.follows else None,
         "serving": is_serving,
         "term": register.term if register else 0,
-        "why": reasons.cluster_why(state, own),
-        "succession": reasons.succession(state, own),
-        "if_dies": reasons.if_dies(state, own),
-        "forgotten": {n: reasons.missing(state, n) for n in sorted(records) if node.forgets(n)},
+        "why": explain.cluster_why(state, own),
+        "succession": explain.succession(state, own),
+        "if_dies": explain.if_dies(state, own),
+        "forgotten": {n: explain.missing(state, n) for n in sorted(records) if node.forgets(n)},
         "members": [_member(state, r, register, end) for _, r in sorted(records.items())],
         "dcs": {
             "ok": state.dcs_ok,

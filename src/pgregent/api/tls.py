@@ -4,8 +4,8 @@ import ssl
 from functools import partial
 from pathlib import Path
 
-from pgregent.adapters.renewing import RenewingContext, system_authorities
-from pgregent.config.rest import Ctl, RestSecurity
+from pgregent.adapters.tls_reload import RenewingContext, system_authorities
+from pgregent.config.sections.rest import Ctl, RestSecurity
 from pgregent.core.errors import Refused
 
 

@@ -66,7 +66,7 @@ def _what_it_has(member: Mapping[str, Any], candidate: str) -> str:
 
 
 def _make_primary(target: Target, candidate: str, asked: Mapping[str, object]) -> None:
-    from pgregent.api.signed import ACCEPT_LOSS
+    from pgregent.api.signing import ACCEPT_LOSS
     from pgregent.cli.operate import ask_agent
 
     ask_agent(target, candidate, ACCEPT_LOSS, asked)

@@ -39,7 +39,7 @@ def agent(config: str | None) -> None:
     path, environ = Path(config).absolute() if config else None, dict(os.environ)
     loaded = load(path, environ)
     forget_secrets(os.environ)
-    from pgregent.agent.wiring import run_agent
+    from pgregent.agent.main import run_agent
 
     gc.freeze()
     gc.enable()

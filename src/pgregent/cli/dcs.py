@@ -70,7 +70,7 @@ def _explain(chosen: str, status: Any, silent: list[str]) -> None:
 
 
 def _restore(target: Target, chosen: str, seq: int) -> None:
-    from pgregent.api.signed import RESTORE_DCS
+    from pgregent.api.signing import RESTORE_DCS
     from pgregent.cli.operate import ask_agent
 
     ask_agent(target, chosen, RESTORE_DCS, {"seq": seq})

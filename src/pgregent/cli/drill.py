@@ -17,10 +17,10 @@ from pgregent.drill.faults import FAULTS
 
 if TYPE_CHECKING:
     from pgregent.drill.local import LocalCluster
+    from pgregent.drill.remote import StagingCluster
     from pgregent.drill.report import Report
     from pgregent.drill.rounds import Round
     from pgregent.drill.run import Drill
-    from pgregent.drill.staging import StagingCluster
 
 _EXIT_NOT_WHOLE, _EXIT_LOST, _EXIT_INTERRUPTED = 1, 3, 130
 _COLUMNS = ("Fault", "Rounds", "Writes out", "95 %", "Worst", "Last time", "Whole again", "Errors")
@@ -89,10 +89,10 @@ def _possible(target: Target) -> list[str]:
 
 
 def _cluster(target: Target) -> "LocalCluster | StagingCluster":
-    from pgregent.api.signed import SWITCHOVER
+    from pgregent.api.signing import SWITCHOVER
     from pgregent.cli.operate import ask_agent
     from pgregent.drill.local import LocalCluster
-    from pgregent.drill.staging import StagingCluster
+    from pgregent.drill.remote import StagingCluster
 
     look = partial(ask, target)
 
@@ -144,7 +144,7 @@ def _finish(drill: "Drill", scope: str, folder: Path) -> int:
     """Show and save what was found; returns the exit code."""
     from pgregent.drill.report import count_rows, read_last, report
     from pgregent.drill.run import INTERRUPTED
-    from pgregent.drill.words import NOT_SYNCHRONOUS, account, headline
+    from pgregent.drill.summary import NOT_SYNCHRONOUS, account, headline
 
     rows = count_rows(drill)
     if drill.rounds:

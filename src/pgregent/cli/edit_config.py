@@ -37,7 +37,7 @@ class StoredConfig:
 
 def read_stored(target: Target) -> StoredConfig:
     """Ask an agent that reaches the DCS. Raises Refused, Unavailable."""
-    from pgregent.api.signed import SHOW_CONFIG
+    from pgregent.api.signing import SHOW_CONFIG
     from pgregent.cli.operate import ask_agent
 
     statuses = ask_or_fail(target)
@@ -96,7 +96,7 @@ def edit_config(
     --apply, --set, --pg. The value `null` removes a key. An agent checks the result before it
     stores it. If the stored configuration has changed in the meantime, the command changes nothing.
     """
-    from pgregent.agent.dynamic import merged
+    from pgregent.agent.dynamic_config import merged
 
     stored = read_stored(target)
     pairs = (*settings, *(f"postgresql.parameters.{pair.lstrip()}" for pair in parameters))
@@ -129,7 +129,7 @@ def _in_editor(config: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _store(target: Target, stored: StoredConfig, after: Mapping[str, Any]) -> None:
-    from pgregent.api.signed import EDIT_CONFIG
+    from pgregent.api.signing import EDIT_CONFIG
     from pgregent.cli.operate import ask_agent
 
     asked = {"config": after, "version": stored.version}
@@ -187,7 +187,7 @@ def read_mapping(file: str) -> dict[str, Any]:
 
 def parse_mapping(text: str, where: str) -> dict[str, Any]:
     """The YAML mapping in `text`. Raises Refused naming `where` it was found."""
-    from pgregent.config.document import parse_yaml
+    from pgregent.config.yaml_document import parse_yaml
 
     document = parse_yaml(text)
     if mistakes := (*document.mistakes, *document.doubles):

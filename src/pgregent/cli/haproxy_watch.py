@@ -12,9 +12,9 @@ from collections.abc import Iterable, Mapping
 
 import uvloop
 
-from pgregent.adapters.entry.feed import STALE_AFTER, RouteFeed, stop_signal
 from pgregent.adapters.entry.haproxy import Node
 from pgregent.adapters.entry.haproxy_runtime import HaproxyEntry
+from pgregent.adapters.entry.route_feed import STALE_AFTER, RouteFeed, stop_signal
 from pgregent.adapters.peers.auth import derive_key
 from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.core.routes import Routes

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, cast
 import click
 
 from pgregent.api.client import request
-from pgregent.api.signed import HEADER, sign
+from pgregent.api.signing import HEADER, sign
 from pgregent.cli.target import Target, ask
 from pgregent.core.errors import Refused, Unavailable
 

@@ -38,7 +38,7 @@ def resume(target: Target, wait: bool) -> None:
 def set_paused(target: Target, paused: bool, wait: bool) -> None:
     """Pause or resume the cluster; with `wait`, return only once all members that answer know.
     Raises Refused, Unavailable."""
-    from pgregent.api.signed import EDIT_CONFIG
+    from pgregent.api.signing import EDIT_CONFIG
     from pgregent.cli.operate import ask_agent
 
     stored = read_stored(target)

@@ -47,7 +47,7 @@ def command(
 def _reinitialize(
     target: Target, name: str, before: Mapping[str, Any] | None, from_leader: bool, wait: bool
 ) -> None:
-    from pgregent.api.signed import REINITIALIZE
+    from pgregent.api.signing import REINITIALIZE
     from pgregent.cli.operate import ask_agent
 
     if before is None:

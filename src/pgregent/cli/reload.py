@@ -31,7 +31,7 @@ def command(target: Target, names: tuple[str, ...], role: str, force: bool) -> N
 
 
 def _reload(target: Target, name: str) -> bool:
-    from pgregent.api.signed import RELOAD
+    from pgregent.api.signing import RELOAD
     from pgregent.cli.operate import ask_agent
 
     try:

@@ -46,7 +46,7 @@ def _member(status: Mapping[str, Any], name: str) -> Mapping[str, Any] | None:
 
 
 def _remove(target: Target, primary: str, asked: Mapping[str, object]) -> None:
-    from pgregent.api.signed import REMOVE
+    from pgregent.api.signing import REMOVE
     from pgregent.cli.operate import ask_agent
 
     name = str(asked["name"])

@@ -119,7 +119,7 @@ def _pending(target: Target, name: str, status: Mapping[str, Any] | None, needed
     """What waits for the member's restart. Its status may be older than the last change of the
     configuration, so it counts only if the agent cannot be asked, or is of an older release. Raises
     Refused and Unavailable if the answer is `needed`."""
-    from pgregent.api.signed import SHOW_CONFIG
+    from pgregent.api.signing import SHOW_CONFIG
     from pgregent.cli.operate import ask_agent
 
     known: Pending = (status or {}).get("pending_restart") or {}
@@ -162,7 +162,7 @@ def _after_replay(target: Target, name: str, primary: str, limit: float) -> Mapp
 
 
 def _restart(target: Target, name: str, before: Mapping[str, Any] | None, limit: float) -> None:
-    from pgregent.api.signed import RESTART
+    from pgregent.api.signing import RESTART
     from pgregent.cli.operate import ask_agent
 
     if before is None:

@@ -76,7 +76,7 @@ def schedule_switchover(
 def _schedule(
     target: Target, name: str, status: Told, action: str, asked: Mapping[str, object]
 ) -> None:
-    from pgregent.api.signed import SCHEDULE
+    from pgregent.api.signing import SCHEDULE
     from pgregent.cli.operate import ask_agent
 
     if status is None:

@@ -74,7 +74,7 @@ def _confirm(question: str, force: bool) -> None:
 
 
 def _change(target: Target, section: dict[str, Any]) -> None:
-    from pgregent.api.signed import EDIT_CONFIG
+    from pgregent.api.signing import EDIT_CONFIG
     from pgregent.cli.operate import ask_agent
 
     stored = read_stored(target)

@@ -122,7 +122,7 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
 def hand_over(target: Target, status: Any, candidate: str, done: str) -> None:
     """Have the primary of `status` hand over to `candidate` ("": the best standby),
     and wait; `done` is as in "switched over". Raises Refused and Unavailable with the reason."""
-    from pgregent.api.signed import SWITCHOVER
+    from pgregent.api.signing import SWITCHOVER
     from pgregent.cli.operate import ask_agent
 
     primary, term = str(status["primary"] or status["standby_leader"]), int(status["term"])

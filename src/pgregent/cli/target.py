@@ -126,7 +126,7 @@ def _of_file(path: Path) -> Target:
 
 async def _in_dcs(config: "AgentConfig") -> Agents:
     """The members that have a key in the DCS; none while it does not answer."""
-    from pgregent.agent.connect import keys, open_dcs
+    from pgregent.agent.open_dcs import keys, open_dcs
     from pgregent.core.codec import api_address, decode
     from pgregent.core.types import Record
 

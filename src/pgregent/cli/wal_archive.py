@@ -60,7 +60,7 @@ def push(archive: str, system_id: int | None, path: str) -> None:
     If the archive already has the same file, the command succeeds. Exit code 1: the file is not
     archived, and PostgreSQL tries again.
     """
-    from pgregent.adapters.postgres import archive as wal_archive
+    from pgregent.adapters.postgres.archive import directory as wal_archive
     from pgregent.core.errors import Refused
 
     try:
@@ -83,7 +83,7 @@ def fetch(archive: str, system_id: int | None, name: str, path: str) -> None:
     Exit code 1: the archive does not have the file, or a standby cannot get it now and tries again.
     Exit code 200: any other error; recovery stops, instead of ending too early.
     """
-    from pgregent.adapters.postgres import archive as wal_archive
+    from pgregent.adapters.postgres.archive import directory as wal_archive
 
     # Ctrl-C reaches all of a terminal's processes. click would end with 1: absent.
     signal.signal(signal.SIGINT, signal.SIG_DFL)

@@ -13,12 +13,12 @@ from typing import Any, cast, get_args, get_origin
 import yaml
 from pydantic import BaseModel, SecretStr
 
-from pgregent.config.document import Document, Finding, Keys
-from pgregent.config.in_vain import IN_VAIN
-from pgregent.config.later import DCS_LATER, LATER
+from pgregent.config.ignored_keys import IN_VAIN
 from pgregent.config.schema import ANY_OTHER, AgentConfig
-from pgregent.config.section import NO_EFFECT, plain_type, section_in, spellings
+from pgregent.config.sections.base import NO_EFFECT, plain_type, section_in, spellings
 from pgregent.config.suggest import nearest
+from pgregent.config.unsupported_keys import DCS_LATER, LATER
+from pgregent.config.yaml_document import Document, Finding, Keys
 
 PREFIXES = ("PGREGENT_", "PATRONI_")
 ETCD = "PATRONI_ETCD_"

@@ -4,7 +4,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast
 
-from pgregent.config.document import Document, parse_yaml
+from pgregent.config.yaml_document import Document, parse_yaml
 from pgregent.core.errors import Refused
 
 _FILE_BYTES_MAX = 1 << 20

@@ -10,18 +10,18 @@ from typing import cast
 from pydantic import ValidationError
 
 from pgregent.config.bounded_json import TooLarge, parse_json
-from pgregent.config.document import Document, Finding, dotted, parse_yaml
 from pgregent.config.dynamic import Dcs
 from pgregent.config.environment import WHOLE, overlay, whole_text
+from pgregent.config.error_messages import unknown_key, worded
 from pgregent.config.files import read_document
-from pgregent.config.in_vain import take_out
-from pgregent.config.later import DCS_LATER
-from pgregent.config.mistakes import unknown_key, worded
-from pgregent.config.remarks import dynamic_warnings, file_warnings
-from pgregent.config.replica_methods import leave_to_members
+from pgregent.config.ignored_keys import take_out
+from pgregent.config.legacy_keys import rename_etcd, respell, settle
 from pgregent.config.schema import AgentConfig
-from pgregent.config.section import unknown_keys
-from pgregent.config.spellings import rename_etcd, respell, settle
+from pgregent.config.sections.base import unknown_keys
+from pgregent.config.sections.replica_methods import leave_to_members
+from pgregent.config.unsupported_keys import DCS_LATER
+from pgregent.config.warnings import dynamic_warnings, file_warnings
+from pgregent.config.yaml_document import Document, Finding, dotted, parse_yaml
 from pgregent.core.errors import Refused
 
 _DYNAMIC = "bootstrap.dcs"

@@ -6,7 +6,7 @@ from typing import Annotated, Any, cast
 
 from pydantic import BeforeValidator
 
-from pgregent.config.section import mistake
+from pgregent.config.sections.base import mistake
 from pgregent.config.types import PARAMETER, parameter_text
 
 _NAME = re.compile(r"[a-z_][a-z0-9_$]*(\.[a-z_][a-z0-9_$]*)?")

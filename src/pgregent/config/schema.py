@@ -18,15 +18,9 @@ from pydantic import (
     model_validator,
 )
 
-from pgregent.config.basebackup import Options, arguments
-from pgregent.config.callbacks import Callbacks, Command
 from pgregent.config.dynamic import Dcs
-from pgregent.config.etcd import Etcd3
-from pgregent.config.log import Log
 from pgregent.config.parameters import Parameters, RecoveryConf, merge
-from pgregent.config.replica_methods import Methods
-from pgregent.config.rest import Ctl, RestSecurity
-from pgregent.config.section import (
+from pgregent.config.sections.base import (
     NO_EFFECT,
     RELOADED,
     AbsolutePath,
@@ -39,6 +33,13 @@ from pgregent.config.section import (
     Text,
     mistake,
 )
+from pgregent.config.sections.basebackup import Options, arguments
+from pgregent.config.sections.callbacks import Callbacks, Command
+from pgregent.config.sections.etcd import Etcd3
+from pgregent.config.sections.log import Log
+from pgregent.config.sections.replica_methods import Methods
+from pgregent.config.sections.rest import Ctl, RestSecurity
+from pgregent.config.sections.zookeeper import Zookeeper
 from pgregent.config.suggest import nearest
 from pgregent.config.types import (
     INITDB,
@@ -51,7 +52,6 @@ from pgregent.config.types import (
     seconds,
     size,
 )
-from pgregent.config.zookeeper import Zookeeper
 from pgregent.ports.postgres import ReplicaMethod, Restoration
 
 ANY_OTHER = "(any other)"

@@ -5,11 +5,11 @@ the cluster was given back to Patroni, the agents end instead."""
 from dataclasses import replace
 
 from pgregent.core.effects import Exit, Initdb, Start, Stop
+from pgregent.core.failover.standby_leader import following
 from pgregent.core.health import why_unfit
-from pgregent.core.standby_leader import following
+from pgregent.core.requests import do, write
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Register, Rule, Stage, Term
-from pgregent.core.work import do, write
 
 TAKEOVER_AFTER = 30.0
 """Seconds of silence after which another member creates the cluster instead: nothing was

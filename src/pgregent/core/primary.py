@@ -2,8 +2,27 @@
 
 from dataclasses import replace
 
-from pgregent.core.asynchronous import votes_from_disk
-from pgregent.core.durability import (
+from pgregent.core.cascading import is_proven
+from pgregent.core.effects import Admit, ApplyRule, Checkpoint, Promote, ReadLog, Start, Stop
+from pgregent.core.failover.asynchronous import votes_from_disk
+from pgregent.core.failover.election import cancel, cannot_be_promoted, elect, vote_is_eligible
+from pgregent.core.failover.slot_preference import sent_by_earlier_primaries
+from pgregent.core.failover.voting import WORD_PATIENCE, end_catching_up, seal_and_vote, try_appoint
+from pgregent.core.health import lasting_fault, standby_can_do_better
+from pgregent.core.lease import authority_until, has_authority
+from pgregent.core.rejoin import loss_accepted_after
+from pgregent.core.requests import (
+    commit_barrier,
+    do,
+    probe,
+    remake,
+    restart_if_sessions_fail,
+    write,
+)
+from pgregent.core.restored_backup import is_restored, why_not_served
+from pgregent.core.slots import look_after_slots
+from pgregent.core.state import Leaving, Restarting, State
+from pgregent.core.synchronous_standbys import (
     appended,
     can_elect,
     desired_rule,
@@ -12,20 +31,8 @@ from pgregent.core.durability import (
     streaming_members,
     synchronous_standby_names,
 )
-from pgregent.core.effects import Admit, ApplyRule, Checkpoint, Promote, ReadLog, Start, Stop
-from pgregent.core.election import cancel, cannot_be_promoted, elect, vote_is_eligible
-from pgregent.core.health import lasting_fault, standby_can_do_better
-from pgregent.core.history import loss_accepted_after
-from pgregent.core.lease import authority_until, has_authority
-from pgregent.core.logical_slots import sent_by_earlier_primaries
-from pgregent.core.proved import disown_if_short
-from pgregent.core.relay import is_proven
-from pgregent.core.restored_backup import is_restored, why_not_served
-from pgregent.core.slots import look_after_slots
-from pgregent.core.state import Leaving, Restarting, State
 from pgregent.core.types import Incarnation, PgState, Position, Register, Rule, Stage
-from pgregent.core.voting import WORD_PATIENCE, end_catching_up, seal_and_vote, try_appoint
-from pgregent.core.work import commit_barrier, do, probe, remake, restart_if_sessions_fail, write
+from pgregent.core.wal_high_water import disown_if_short
 
 SUCCESSION_WAIT = 3.0
 """Seconds that the standbys have to take over from a dead primary before it starts again."""

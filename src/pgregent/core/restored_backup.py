@@ -8,8 +8,8 @@ given up, and none of them can have become the primary.
 
 from dataclasses import replace
 
-from pgregent.core.durability import make_rule
 from pgregent.core.state import State
+from pgregent.core.synchronous_standbys import make_rule
 from pgregent.core.types import PgState, Register, Stage, Term
 
 

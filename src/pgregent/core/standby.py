@@ -1,12 +1,13 @@
 """What a member does that is not the primary: follow the primary, watch it, and elect another.
 
-The members of a standby cluster run their servers by the same code (`run_standby`); core/origin.py
-and core/relay.py tell whom each follows.
+The members of a standby cluster run their servers by the same code (`run_standby`);
+core/upstream.py and core/cascading.py tell whom each follows.
 """
 
 from dataclasses import replace
 
-from pgregent.core.copying import copied, copy_source
+from pgregent.core.cascading import avoid_relay, called, examine, is_proven, upstream
+from pgregent.core.clone import copied, copy_source
 from pgregent.core.effects import (
     Checkpoint,
     Clone,
@@ -15,27 +16,8 @@ from pgregent.core.effects import (
     Start,
     Stop,
 )
-from pgregent.core.election import (
-    elect,
-    pre_vote,
-    rank,
-    suspicion,
-    wants_probe,
-)
-from pgregent.core.history import Rejoin, fork, fork_is_final, rejoin
-from pgregent.core.origin import (
-    NOBODY_TO_FOLLOW,
-    REMOTE,
-    data_origin,
-    has_origin,
-    origin_is_away,
-)
-from pgregent.core.relay import avoid_relay, called, examine, is_proven, upstream
-from pgregent.core.slots import look_after_slots
-from pgregent.core.state import Leaving, State
-from pgregent.core.types import Incarnation, PgState, Register, Stage
-from pgregent.core.voting import (
-    TURN,
+from pgregent.core.failover.detection import watch_primary
+from pgregent.core.failover.voting import (
     end_catching_up,
     is_outgrown,
     is_silent,
@@ -43,7 +25,18 @@ from pgregent.core.voting import (
     stop_if_silent,
     try_appoint,
 )
-from pgregent.core.work import address, do, probe, remake, restart_if_sessions_fail, write
+from pgregent.core.rejoin import Rejoin, fork, fork_is_final, rejoin
+from pgregent.core.requests import address, do, remake, restart_if_sessions_fail
+from pgregent.core.slots import look_after_slots
+from pgregent.core.state import Leaving, State
+from pgregent.core.types import Incarnation, PgState, Register, Stage
+from pgregent.core.upstream import (
+    NOBODY_TO_FOLLOW,
+    REMOTE,
+    data_origin,
+    has_origin,
+    origin_is_away,
+)
 
 OPENING_PATIENCE = 2.0
 """Seconds that a stopped member waits for a new primary to open: if they share a machine or its
@@ -82,7 +75,7 @@ def plan_standby(state: State) -> None:
         try_appoint(state, register)
         return
     state.server.vote = None
-    _watch(state, register)
+    watch_primary(state, register)
     run_standby(state, register)
 
 
@@ -217,34 +210,6 @@ def _source_was_superseded(state: State, register: Register) -> bool:
     if state.postgres.state in (PgState.UNKNOWN, PgState.STANDBY):
         return False
     return register.term != state.durable.rewound
-
-
-def _watch(state: State, register: Register) -> None:
-    """Look for evidence that the primary is gone, and begin an election with those who agree."""
-    if state.leaving is not Leaving.NO or state.settings.paused:
-        state.suspicion = None
-        primary = state.peer(register.primary.name)
-        # After a pause, the primary has the full time to start again.
-        primary.not_primary_since = max(primary.not_primary_since, state.now)
-        return
-    if wants_probe(state):
-        probe(state, register.primary.name)
-    before = state.suspicion
-    found = suspicion(state)
-    if found is None:
-        state.suspicion = None
-        return
-    if before is None or before.term != found.term:
-        state.suspected_at = state.now
-        state.announce("suspect", found.why)
-    if before is None or (before.term, before.positive) != (found.term, found.positive):
-        state.suspicion = found
-    holders = pre_vote(state)
-    if holders is None:
-        return
-    turn = rank(state, holders - {register.primary})
-    if state.now - state.suspected_at >= TURN * turn:
-        write(state, elect(register, found.why))
 
 
 def primary_serves(state: State, register: Register) -> bool:

@@ -12,23 +12,23 @@ in good order, and leads from then on.
 
 from dataclasses import replace
 
-from pgregent.core.amnesia import BURNED_TERMS
-from pgregent.core.durability import make_rule
+from pgregent.core.dcs_restore import BURNED_TERMS
 from pgregent.core.effects import Checkpoint, Seal, Stop
-from pgregent.core.origin import REMOTE
-from pgregent.core.reinitialize import plan_reinitialize
-from pgregent.core.restart import plan_restart
-from pgregent.core.standby import disown_if_promoted_by_hand, run_standby
-from pgregent.core.standby_leader import following, logs_of, replace_leader
-from pgregent.core.state import Leaving, Restarting, State
-from pgregent.core.switchover import (
+from pgregent.core.failover.standby_leader import following, logs_of, replace_leader
+from pgregent.core.operations.reinitialize import plan_reinitialize
+from pgregent.core.operations.restart import plan_restart
+from pgregent.core.operations.switchover import (
     HANDOVER_LIMIT,
     dcs_is_away,
     end_switchover,
     stop_to_hand_over,
 )
+from pgregent.core.requests import do, write
+from pgregent.core.standby import disown_if_promoted_by_hand, run_standby
+from pgregent.core.state import Leaving, Restarting, State
+from pgregent.core.synchronous_standbys import make_rule
 from pgregent.core.types import NOBODY, PgState, Register, Stage, Term, Vote
-from pgregent.core.work import do, write
+from pgregent.core.upstream import REMOTE
 
 __all__ = ["REMOTE", "plan_demotion", "plan_standby_cluster"]
 

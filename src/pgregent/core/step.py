@@ -6,12 +6,17 @@ answer to an effect that is no longer in hand changes nothing.
 
 from dataclasses import replace
 
-from pgregent.core.accepted_loss import begin_accepted_loss, plan_accepted_loss
 from pgregent.core.agent_restart import plan_agent_restart
-from pgregent.core.amnesia import plan_restore, restore_by_operator
-from pgregent.core.answers import effect_done, effect_failed, server_exited
 from pgregent.core.bootstrap import plan_bootstrap
-from pgregent.core.durability import compare_names, note_walsenders
+from pgregent.core.cluster_view import (
+    cas_answered,
+    member_put,
+    peer_evidence,
+    peer_heard,
+    register_read,
+)
+from pgregent.core.dcs_restore import plan_restore, restore_by_operator
+from pgregent.core.effect_results import effect_done, effect_failed, server_exited
 from pgregent.core.effects import (
     CatchUp,
     Clone,
@@ -24,7 +29,6 @@ from pgregent.core.effects import (
     Start,
     Stop,
 )
-from pgregent.core.election import renew_eligibility
 from pgregent.core.events import (
     AcceptLoss,
     CasAnswer,
@@ -49,18 +53,20 @@ from pgregent.core.events import (
     Switchover,
     Tick,
 )
+from pgregent.core.failover.election import renew_eligibility
 from pgregent.core.lease import set_deadline
+from pgregent.core.operations.accepted_loss import begin_accepted_loss, plan_accepted_loss
+from pgregent.core.operations.reinitialize import begin_reinitialize, plan_reinitialize
+from pgregent.core.operations.removal import begin_removal, plan_removal
+from pgregent.core.operations.restart import begin_restart, plan_restart
+from pgregent.core.operations.switchover import begin_switchover, plan_leaving, plan_switchover
 from pgregent.core.primary import plan_primary
 from pgregent.core.problems import note_problems
 from pgregent.core.publish import publish
-from pgregent.core.reinitialize import begin_reinitialize, plan_reinitialize
-from pgregent.core.removal import begin_removal, plan_removal
-from pgregent.core.restart import begin_restart, plan_restart
-from pgregent.core.seen import cas_answered, member_put, peer_evidence, peer_heard, register_read
 from pgregent.core.standby import plan_standby
 from pgregent.core.standby_cluster import plan_demotion, plan_standby_cluster
 from pgregent.core.state import Leaving, Restarting, State
-from pgregent.core.switchover import begin_switchover, plan_leaving, plan_switchover
+from pgregent.core.synchronous_standbys import compare_names, note_walsenders
 from pgregent.core.types import PgState, Postgres, Register, Stage
 
 FROZEN_AFTER = 0.5

@@ -10,7 +10,7 @@ from pgregent.drill.faults import FAULTS
 from pgregent.drill.markup import Element, document, make
 from pgregent.drill.report import OfFault, Report
 from pgregent.drill.run import CLIENTS, Drill
-from pgregent.drill.words import NOT_SYNCHRONOUS, account, count, headline
+from pgregent.drill.summary import NOT_SYNCHRONOUS, account, count, headline
 
 _STYLES = (
     Path(ui.__file__).with_name("static") / "style.css",

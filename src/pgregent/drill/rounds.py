@@ -9,8 +9,8 @@ from typing import Protocol
 from pgregent.api.client import Statuses
 from pgregent.core.errors import Unavailable
 from pgregent.drill.faults import FAULTS
+from pgregent.drill.redundancy import why_not_whole
 from pgregent.drill.timing import outage
-from pgregent.drill.whole import why_not_whole
 from pgregent.drill.writers import ENTRY, Writers
 
 _WHOLE_WITHIN_S = 180.0

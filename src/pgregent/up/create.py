@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from pgregent.adapters.postgres.installation import reachable_bin_dir, service_owner
-from pgregent.adapters.postgres.render import Owner
+from pgregent.adapters.postgres.atomic_files import Owner
+from pgregent.adapters.postgres.process.installation import reachable_bin_dir, service_owner
 from pgregent.config.load import load_config
 from pgregent.core.errors import Refused
 from pgregent.up.agent_file import agent_yaml, set_bin_dir

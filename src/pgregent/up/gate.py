@@ -2,8 +2,8 @@
 
 import uvloop
 
-from pgregent.adapters.entry.feed import RouteFeed, stop_signal
 from pgregent.adapters.entry.gate import Gate
+from pgregent.adapters.entry.route_feed import RouteFeed, stop_signal
 from pgregent.adapters.peers.auth import derive_key
 from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.ports.keyring import Keyring

@@ -5,7 +5,7 @@ import time
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from pgregent.adapters.postgres.installation import WHEEL, find_bin_dir, postgres_version
+from pgregent.adapters.postgres.process.installation import WHEEL, find_bin_dir, postgres_version
 from pgregent.core.errors import Refused
 from pgregent.up import free_ports, processes
 from pgregent.up.cluster_dir import ClusterDir, Node, Server, cluster_file, open_cluster

@@ -6,6 +6,7 @@ from contextlib import suppress
 import psycopg
 
 from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.queries import roles as role_queries
 from pgregent.api.client import Statuses
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.up.cluster_dir import APP, HOST, SUPERUSER, ClusterDir
@@ -46,8 +47,8 @@ async def _make_app(cluster: ClusterDir, primary: str) -> None:
     superuser = sql.Credentials(SUPERUSER, cluster.secret("superuser"))
     conn = await sql.connect(server, superuser, timeout=_CONNECT_TIMEOUT_S)
     try:
-        await sql.ensure_role(conn, sql.Credentials(APP, cluster.secret(APP)))
-        await sql.ensure_database(conn, APP, APP)
+        await role_queries.ensure_role(conn, sql.Credentials(APP, cluster.secret(APP)))
+        await role_queries.ensure_database(conn, APP, APP)
     finally:
         await sql.close(conn)
 

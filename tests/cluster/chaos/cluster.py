@@ -15,7 +15,7 @@ from typing import Any
 from psycopg.conninfo import make_conninfo
 
 from pgregent.api.client import Statuses, fetch_statuses
-from pgregent.drill.whole import why_not_whole
+from pgregent.drill.redundancy import why_not_whole
 from pgregent.up.cluster_dir import ClusterDir, Node, Server, save_cluster, write_file
 from tests.cluster.chaos import net
 from tests.cluster.chaos.dcs import DCS

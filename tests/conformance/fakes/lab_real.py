@@ -11,14 +11,27 @@ from typing import TypeVar
 
 import psycopg
 
-from pgregent.adapters.postgres import installation, render, sql, tools, wal
+from pgregent.adapters.postgres import conf_format, sql
+from pgregent.adapters.postgres.atomic_files import write_file
+from pgregent.adapters.postgres.process import installation, tools
+from pgregent.adapters.postgres.queries import config as config_queries
+from pgregent.adapters.postgres.queries import promotion as promotion_queries
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
+from pgregent.adapters.postgres.wal.segments import parse_lsn
+from pgregent.adapters.postgres.wal.timelines import (
+    STUB,
+    history_name,
+    remove_late_stubs,
+    wal_timeline_at,
+)
 from pgregent.core.errors import Unavailable
 from tests.conformance import pg
 from tests.conformance.fakes.lab import Commit, Lab, Part, Rewind, Session, Stop
 from tests.conformance.pg import Pg, Servers
 
 T = TypeVar("T")
-SETTINGS: Mapping[str, render.Value] = {
+SETTINGS: Mapping[str, conf_format.Value] = {
     "fsync": False,
     # What is killed leaves nothing outside its folder then.
     "dynamic_shared_memory_type": "mmap",
@@ -86,7 +99,7 @@ class RealLab(Lab):
         self._servers = servers
         self.major = installation.postgres_version(servers.bin_dir).major
         self._pgs: dict[str, Pg] = {}
-        self._settings: dict[str, Mapping[str, render.Value]] = {}
+        self._settings: dict[str, Mapping[str, conf_format.Value]] = {}
         self._archives: Path | None = None
         self.numbers = count(1)
         self.clients: dict[int, tuple[Pg, int, asyncio.Task[None]]] = {}
@@ -123,7 +136,7 @@ class RealLab(Lab):
     # Making and ending servers
 
     async def primary(self, name: str, names: str = "", *, archives: bool = False) -> None:
-        settings: dict[str, render.Value] = {**SETTINGS}
+        settings: dict[str, conf_format.Value] = {**SETTINGS}
         if archives:
             self._archives = self._servers.root / "archive"
             self._archives.mkdir()
@@ -151,14 +164,14 @@ class RealLab(Lab):
         # A rewind leaves its source's, and one that failed empty files.
         server.configure(**self._settings[name])
         upstream = None if of is None else server.upstream(self._pgs[of])
-        server.set_role(render.Role(upstream=upstream, synchronous_standby_names=names))
-        render.set_standby_signal(server.data_dir, True, self._servers.owner)
+        server.set_role(conf_format.Role(upstream=upstream, synchronous_standby_names=names))
+        conf_format.set_standby_signal(server.data_dir, True, self._servers.owner)
 
     async def start_primary(self, name: str, names: str = "") -> None:
         server = self._pgs[name]
         server.configure(**self._settings[name])
-        server.set_role(render.Role(synchronous_standby_names=names))
-        render.set_standby_signal(server.data_dir, False, self._servers.owner)
+        server.set_role(conf_format.Role(synchronous_standby_names=names))
+        conf_format.set_standby_signal(server.data_dir, False, self._servers.owner)
         await server.start()
 
     async def begin_stop(self, name: str, how: Stop) -> None:
@@ -262,9 +275,9 @@ class RealLab(Lab):
 
     async def set_names(self, name: str, names: str) -> None:
         server = self._pgs[name]
-        server.set_role(render.Role(synchronous_standby_names=names))
+        server.set_role(conf_format.Role(synchronous_standby_names=names))
         async with server.session() as conn:
-            await sql.reload(conn)
+            await config_queries.reload(conn)
 
         async def shown() -> bool:
             return (await server.status()).synchronous_standby_names == names
@@ -273,20 +286,20 @@ class RealLab(Lab):
 
     async def checkpoint(self, name: str) -> None:
         async with self._pgs[name].session() as conn:
-            await sql.checkpoint(conn, timeout=10)
+            await promotion_queries.checkpoint(conn, timeout=10)
 
-    async def _set_role(self, name: str, role: render.Role) -> None:
+    async def _set_role(self, name: str, role: conf_format.Role) -> None:
         self._pgs[name].set_role(role)
         async with self._pgs[name].session() as conn:
-            await sql.reload(conn)
+            await config_queries.reload(conn)
 
     async def follow(self, name: str, of: str) -> None:
         upstream = self._pgs[name].upstream(self._pgs[of])
-        await self._set_role(name, render.Role(upstream=upstream))
+        await self._set_role(name, conf_format.Role(upstream=upstream))
 
     async def unfollow(self, name: str, *, restore: bool = False) -> None:
         command = f"cp {self._archives}/%f %p" if restore else ""
-        await self._set_role(name, render.Role(restore_command=command))
+        await self._set_role(name, conf_format.Role(restore_command=command))
 
     async def switch_wal(self, name: str) -> int:
         rows = await self._pgs[name].execute(
@@ -300,7 +313,7 @@ class RealLab(Lab):
             return (await self._pgs[name].execute(query, segment))[0] == (True,)
 
         await self.eventually(f"{segment} is archived", archived)
-        return wal.parse_lsn(lsn)
+        return parse_lsn(lsn)
 
     # Timelines
 
@@ -312,11 +325,11 @@ class RealLab(Lab):
         await self._pgs[name].execute("SELECT pg_promote(wait => false)")
 
     async def put_stub(self, name: str, timeline: int) -> None:
-        path = self._pgs[name].data_dir / "pg_wal" / wal.history_name(timeline)
-        render.write_file(path, wal.STUB, self._servers.owner)
+        path = self._pgs[name].data_dir / "pg_wal" / history_name(timeline)
+        write_file(path, STUB, self._servers.owner)
 
     async def remove_late_stubs(self, name: str) -> None:
-        wal.remove_late_stubs(self._pgs[name].data_dir)
+        remove_late_stubs(self._pgs[name].data_dir)
 
     async def fails_to_start(self, name: str) -> bool:
         self._set_standby(name, None)
@@ -394,14 +407,14 @@ class RealLab(Lab):
 
         async def read_all() -> tuple[int, int] | None:
             async with server.session() as conn:
-                status = await sql.observe(conn)
+                status = await status_queries.observe(conn)
                 if not status.in_recovery:
                     return status.timeline, status.flush_lsn
-                if status.receive_lsn == 0 and not await sql.startup_waits_for_wal(conn):
+                if status.receive_lsn == 0 and not await status_queries.startup_waits_for_wal(conn):
                     return None
-                status = await sql.observe(conn)
+                status = await status_queries.observe(conn)
             lsn = max(status.receive_lsn, status.replay_lsn)
-            timeline = wal.wal_timeline_at(server.data_dir, lsn)
+            timeline = wal_timeline_at(server.data_dir, lsn)
             return timeline or status.timeline, lsn
 
         found = await self.eventually(f"{name} has read its log", read_all)
@@ -413,7 +426,7 @@ class RealLab(Lab):
 
     async def has_receiver(self, name: str) -> bool:
         async with self._pgs[name].session() as conn:
-            return not await sql.walreceiver_gone(conn)
+            return not await status_queries.walreceiver_gone(conn)
 
     async def counts(self, name: str, standby: str) -> bool:
         senders = (await self._pgs[name].status()).walsenders
@@ -423,8 +436,8 @@ class RealLab(Lab):
         senders = (await self._pgs[name].status()).walsenders
         return max((s.flush_lsn for s in senders if s.application_name == standby), default=0)
 
-    def _control(self, name: str) -> wal.ControlData:
-        return wal.controldata(self._servers.bin_dir, self._pgs[name].data_dir)
+    def _control(self, name: str) -> ControlData:
+        return controldata(self._servers.bin_dir, self._pgs[name].data_dir)
 
     async def control_timeline(self, name: str) -> int:
         return self._control(name).timeline
@@ -448,7 +461,7 @@ class RealLab(Lab):
         server = self._pgs[name]
         async with server.session({"synchronous_commit": "local"}) as conn:
             await conn.execute("SELECT pg_logical_emit_message(true, 'test', 'mark')")
-            return (await sql.observe(conn)).flush_lsn
+            return (await status_queries.observe(conn)).flush_lsn
 
     async def eventually(self, what: str, check: Callable[[], Awaitable[T]]) -> T:
         return await pg.eventually(what, check)

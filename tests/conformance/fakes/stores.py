@@ -10,9 +10,9 @@ from enum import Enum
 from pathlib import Path
 from typing import Any
 
-from pgregent.adapters.dcs.etcd import EtcdDcs, EtcdOptions
+from pgregent.adapters.dcs.etcd.store import EtcdDcs, EtcdOptions
 from pgregent.adapters.dcs.local import LocalDcs
-from pgregent.adapters.dcs.zookeeper import ZookeeperDcs, ZookeeperOptions
+from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs, ZookeeperOptions
 from pgregent.core.effects import WriteRegister
 from pgregent.core.types import Incarnation, PgState, Record, Register
 from pgregent.ports.dcs import CasConflict, CasDone, Dcs

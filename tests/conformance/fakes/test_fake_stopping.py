@@ -2,8 +2,8 @@
 
 import pytest
 
-from pgregent.core.durability import standby_names
 from pgregent.core.errors import Unavailable
+from pgregent.core.synchronous_standbys import standby_names
 from tests.conformance.fakes.lab import Lab, Stop
 
 NOBODY = standby_names()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pgregent.core.durability import standby_names
+from pgregent.core.synchronous_standbys import standby_names
 from tests.conformance.fakes.lab import Lab, LabMaker, Part, Stop, any_of, can_happen
 
 NOBODY = standby_names()

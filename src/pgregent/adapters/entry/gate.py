@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Coroutine
 from dataclasses import dataclass
 
-from pgregent.adapters import names
+from pgregent.adapters import dns
 from pgregent.adapters.entry.hold import Client, HeldInVain, Holder, read_packet
 from pgregent.adapters.entry.protocol import Kind, Packet
 from pgregent.adapters.entry.route_table import Port, RouteTable
@@ -147,7 +147,7 @@ class Gate:
                 client.splice.abort()
         self._holder.routes_changed()
         primary = () if routes.primary is None else (routes.primary,)
-        names.prefetch(host for host, _ in (*primary, *routes.standbys))
+        dns.prefetch(host for host, _ in (*primary, *routes.standbys))
 
     def _spawn(self, work: Coroutine[None, None, None]) -> None:
         task = asyncio.get_running_loop().create_task(work)

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Iterable, Mapping
 from enum import Enum
 
-from pgregent.adapters import names
+from pgregent.adapters import dns
 from pgregent.adapters.entry.haproxy import PRIMARY, REPLICA, WATCH_TABLE, Node, socket_address
 from pgregent.adapters.entry.route_table import Port, RouteTable
 from pgregent.core.errors import Unavailable
@@ -60,7 +60,7 @@ class Runtime:
             case str(path):
                 reader, writer = await asyncio.open_unix_connection(path)
             case (host, port):
-                reader, writer = await names.open_connection(host, port)
+                reader, writer = await dns.open_connection(host, port)
         try:
             writer.write(f"{line}\n".encode())
             answer = await reader.read(-1)

@@ -7,7 +7,7 @@ import socket
 import sys
 from contextlib import suppress
 
-from pgregent.adapters import names
+from pgregent.adapters import dns
 from pgregent.core.errors import Refused
 from pgregent.core.routes import Address
 
@@ -71,7 +71,7 @@ async def dial(address: Address, timeout: float) -> socket.socket:
     """A connected, tuned, non-blocking socket; each of the host's addresses gets `timeout` seconds.
     Raises OSError."""
     host, port = address
-    *others, last = await names.addresses(host)
+    *others, last = await dns.addresses(host)
     for one in others:
         with suppress(OSError):
             return await _open((one, port), timeout)
@@ -79,7 +79,7 @@ async def dial(address: Address, timeout: float) -> socket.socket:
 
 
 async def _open(address: Address, timeout: float) -> socket.socket:
-    sock = socket.socket(names.family(address[0]), socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+    sock = socket.socket(dns.family(address[0]), socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     try:
         tune(sock)
         async with asyncio.timeout(timeout):

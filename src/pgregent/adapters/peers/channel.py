@@ -16,7 +16,7 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
-from pgregent.adapters import http, names
+from pgregent.adapters import dns, http
 from pgregent.adapters.peers import auth
 from pgregent.adapters.peers.auth import Role
 from pgregent.adapters.peers.websocket import GOODBYE_S, MAX_FRAME_BYTES, Ended, Wire
@@ -171,7 +171,7 @@ class PeerChannel:
 
     async def _dial(self, session: aiohttp.ClientSession, name: str, host: str, port: int) -> str:
         scheme = "http" if self._tls is None else "https"
-        await names.learn([host])
+        await dns.learn([host])
         try:
             async with asyncio.timeout(CONNECT_S):
                 ws = await session.ws_connect(

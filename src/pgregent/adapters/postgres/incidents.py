@@ -7,7 +7,7 @@ import threading
 import time
 from pathlib import Path
 
-from pgregent.adapters.postgres.render import write_file
+from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.core.errors import Refused
 from pgregent.core.types import Problem
 

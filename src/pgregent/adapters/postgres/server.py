@@ -12,31 +12,21 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import ParamSpec, TypeVar
 
-from pgregent.adapters.postgres import (
-    conf_files,
-    copies,
-    disks,
-    foreign,
-    incidents,
-    logical_slots,
-    lost_wal,
-    missing_wal,
-    post_bootstrap,
-    roles,
-    server_log,
-    slot_files,
-    slot_queries,
-    slots,
-    sql,
-    start_fault,
-    unopened,
-    wal,
-    wal_tail,
-)
-from pgregent.adapters.postgres.archiving import Archiving
-from pgregent.adapters.postgres.check import current_custom_conf
-from pgregent.adapters.postgres.environment import inherited
-from pgregent.adapters.postgres.guard_client import (
+from pgregent.adapters.postgres import incidents, slot_files, sql, start_failure
+from pgregent.adapters.postgres.adoption import unmanaged
+from pgregent.adapters.postgres.archive.completeness import Archiving
+from pgregent.adapters.postgres.background import SideWork
+from pgregent.adapters.postgres.conf import conf_files, post_bootstrap
+from pgregent.adapters.postgres.datadir import diverged_wal, rewind, roles
+from pgregent.adapters.postgres.datadir.replacement import Replacement
+from pgregent.adapters.postgres.monitor import disks, end_of_wal, server_log
+from pgregent.adapters.postgres.monitor.observer import Observer, now
+from pgregent.adapters.postgres.monitor.probe import probe
+from pgregent.adapters.postgres.monitor.safety_settings import SettingsWatch
+from pgregent.adapters.postgres.postmaster import remember_pid_file
+from pgregent.adapters.postgres.preflight import current_custom_conf
+from pgregent.adapters.postgres.process.environment import inherited
+from pgregent.adapters.postgres.process.guard_client import (
     DeadlinePassed,
     Emptied,
     Exited,
@@ -45,18 +35,31 @@ from pgregent.adapters.postgres.guard_client import (
     GuardLost,
     Started,
 )
-from pgregent.adapters.postgres.layout import ServerConfig
-from pgregent.adapters.postgres.member_slots import MemberSlots
-from pgregent.adapters.postgres.observe import Observer, now
-from pgregent.adapters.postgres.postmaster import remember_pid_file
-from pgregent.adapters.postgres.probe import probe
-from pgregent.adapters.postgres.progress import while_it_goes_on
-from pgregent.adapters.postgres.replacement import Replacement
-from pgregent.adapters.postgres.sealing import until_sealed
-from pgregent.adapters.postgres.settings_watch import SettingsWatch
-from pgregent.adapters.postgres.shutdown import CONSUMER_TIMEOUT, NO_LIMIT, stop_fast
-from pgregent.adapters.postgres.side_work import SideWork
-from pgregent.adapters.postgres.watchdog import Watchdog
+from pgregent.adapters.postgres.process.progress import while_it_goes_on
+from pgregent.adapters.postgres.process.shutdown import CONSUMER_TIMEOUT, NO_LIMIT, stop_fast
+from pgregent.adapters.postgres.process.watchdog import Watchdog
+from pgregent.adapters.postgres.queries import barrier as barrier_queries
+from pgregent.adapters.postgres.queries import config as config_queries
+from pgregent.adapters.postgres.queries import promotion as promotion_queries
+from pgregent.adapters.postgres.queries import slots as slot_queries
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.slots import logical, physical
+from pgregent.adapters.postgres.slots.manager import MemberSlots
+from pgregent.adapters.postgres.standby import catch_up_from_peer
+from pgregent.adapters.postgres.standby.seal import until_sealed
+from pgregent.adapters.postgres.wal import torn_record
+from pgregent.adapters.postgres.wal.first_segment import fill_holes
+from pgregent.adapters.postgres.wal.segments import format_lsn
+from pgregent.adapters.postgres.wal.timelines import (
+    correct_fork,
+    ensure_history,
+    fill_history,
+    forks,
+    history_files,
+    is_stub,
+    newest_history,
+)
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
 from pgregent.core.types import MEMBER_UNFIT, PgState, Postgres, Problem
@@ -104,10 +107,10 @@ async def _no_agent(api_url: str, number: int, start: int, end: int) -> tuple[in
 def _fill_history_below(config: ServerConfig, term: int) -> None:
     """Have the next promotion take the timeline `term`. An ancestor's file that a clone lacks is
     rebuilt: a stub in its place could reach the archive."""
-    files = wal.history_files(config.data_dir)
-    if newest := max((n for n, text in files.items() if not wal.is_stub(text)), default=0):
-        wal.fill_history(config.data_dir, newest, files[newest], config.owner)
-    wal.ensure_history(config.data_dir, {}, below=term, owner=config.owner)
+    files = history_files(config.data_dir)
+    if newest := max((n for n, text in files.items() if not is_stub(text)), default=0):
+        fill_history(config.data_dir, newest, files[newest], config.owner)
+    ensure_history(config.data_dir, {}, below=term, owner=config.owner)
 
 
 class LocalServer:
@@ -177,7 +180,7 @@ class LocalServer:
     async def open(self, on_exit: OnExit) -> None:
         """See the port."""
         self._on_exit = on_exit
-        await foreign.end(self.config)
+        await unmanaged.end(self.config)
         await self._connect_guard()
 
     async def _connect_guard(self) -> Guard:
@@ -227,7 +230,7 @@ class LocalServer:
                         # Replay may fail just after the start. A primary's end must not wait.
                         said = server_log.since(self.config, self._log_mark)
                         why = f"{why}: {said.last_fatal}" if said.last_fatal else why
-                        self._on_exit(why, data_at_fault=start_fault.blames_the_data(said))
+                        self._on_exit(why, data_at_fault=start_failure.blames_the_data(said))
                     else:
                         self._on_exit(why)
             case DeadlinePassed():
@@ -243,7 +246,7 @@ class LocalServer:
         """Report a failed start. Find out first whether the data is at fault: a new copy of it does
         not help against a wrong setting or a full disk."""
         said = await asyncio.to_thread(server_log.since, self.config, self._log_mark)
-        found, data_at_fault = await start_fault.examine(self.config, said)
+        found, data_at_fault = await start_failure.examine(self.config, said)
         why = f"PostgreSQL does not start: {found}" if found else why
         self._on_exit(why, data_at_fault=data_at_fault)
 
@@ -401,7 +404,7 @@ class LocalServer:
         about to change; returns the pid of its postmaster, None if there was none."""
         if (await guard.status()).descendants:
             return None
-        return await foreign.end_beside_guard(self.config)
+        return await unmanaged.end_beside_guard(self.config)
 
     async def stop(self, immediate: bool) -> None:
         """See the port."""
@@ -520,9 +523,12 @@ class LocalServer:
         until = time.monotonic() + RELOAD_TIMEOUT
         while True:
             async with self._observer.connection() as conn:
-                if await sql.loaded_at(conn) >= self._changed_at or time.monotonic() > until:
+                if (
+                    await config_queries.loaded_at(conn) >= self._changed_at
+                    or time.monotonic() > until
+                ):
                     self._changed_at = 0.0
-                    return await sql.pending_restart(conn)
+                    return await config_queries.pending_restart(conn)
             await asyncio.sleep(POLL)
 
     # --- a running standby ---------------------------------------------------------------------
@@ -561,7 +567,7 @@ class LocalServer:
             await self._reconfigure("", names, None)
             async with self._observer.connection() as conn:
                 await until_sealed(conn, self.config)
-                await self._cut((await sql.observe(conn)).replay_lsn)
+                await self._cut((await status_queries.observe(conn)).replay_lsn)
         if self._misled:
             await self.stop(immediate=True)
             await self.start(label, names, upstream, True, None)
@@ -572,16 +578,16 @@ class LocalServer:
         """Whether the server already streams from `upstream` (an earlier agent may have seen to
         that), and has replayed WAL of the timeline that it receives: then no WAL is missing."""
         async with self._observer.connection() as conn:
-            status = await sql.observe(conn)
+            status = await status_queries.observe(conn)
         receiver = status.walreceiver
         if receiver is None or receiver.status != "streaming":
             return False
-        began = (await self._files(wal.forks, self.config.data_dir)).get(receiver.received_timeline)
+        began = (await self._files(forks, self.config.data_dir)).get(receiver.received_timeline)
         there = (receiver.sender_host, receiver.sender_port) == (upstream.host, upstream.port)
         return there and (began is None or status.replay_lsn > began.switch_lsn)
 
     async def _cut(self, known: int) -> None:
-        found = await self._files(wal_tail.cut, self.config.data_dir, known)
+        found = await self._files(torn_record.cut, self.config.data_dir, known)
         self._misled, self._whole = found or self._misled, True
 
     async def seal(self, round_: int, names: str, read_archive: bool = False) -> Sealed:
@@ -598,9 +604,9 @@ class LocalServer:
             while time.monotonic() < until:
                 position = await self._observer.log_end(conn, most=MOST_RECORDS)
                 if position is not None:
-                    await self._files(wal.fill_holes, self.config.data_dir, position.lsn)
+                    await self._files(fill_holes, self.config.data_dir, position.lsn)
                     await self._cut(position.lsn)
-                    newest = max(archived, wal.newest_history(self.config.data_dir))
+                    newest = max(archived, newest_history(self.config.data_dir))
                     return Sealed(round_, position, newest)
                 await asyncio.sleep(POLL)
         raise Unavailable("postgres", f"it still reads its WAL after {SEAL_TIMEOUT:.0f} s")
@@ -621,14 +627,16 @@ class LocalServer:
     async def read_log(self, round_: int) -> Sealed:
         """See the port."""
         await self._end_foreign(await self._connect_guard())
-        end = await unopened.log_end(self.config, self._observer.flushed)
-        return Sealed(round_, end, wal.newest_history(self.config.data_dir))
+        end = await end_of_wal.log_end(self.config, self._observer.flushed)
+        return Sealed(round_, end, newest_history(self.config.data_dir))
 
     async def read_wal(self, number: int, start: int, end: int) -> tuple[int, bytes]:
         """The timeline of a segment of this stopped server, and a part of it. Raises Refused."""
         if self._observer.postmaster is not None:
             raise Refused("its PostgreSQL runs: stream from it")
-        return await asyncio.to_thread(missing_wal.read, self.config.data_dir, number, start, end)
+        return await asyncio.to_thread(
+            catch_up_from_peer.read, self.config.data_dir, number, start, end
+        )
 
     async def complete_log(self, round_: int, names: str, source: Upstream, until: int) -> Sealed:
         """See the port."""
@@ -639,7 +647,7 @@ class LocalServer:
         self._observer.forget()
         self._whole = False
         fetch = partial(self.fetch_wal, source.api_url)
-        await missing_wal.complete(self.config, self._files, fetch, end.lsn, until)
+        await catch_up_from_peer.complete(self.config, self._files, fetch, end.lsn, until)
         async with self._observer.connection() as conn:
             await self._wait_for_log(conn, until)
         return await self.seal(round_, names)
@@ -664,11 +672,11 @@ class LocalServer:
         """See the port."""
         config = self.config
         await self._watchdog.require(await self._connect_guard(), config.watchdog)
-        newest, self._is_standby = wal.newest_history(config.data_dir), False
+        newest, self._is_standby = newest_history(config.data_dir), False
         if newest >= term:
             raise Refused(f"a history file of timeline {newest} exists: term {term} is taken")
         await self._files(_fill_history_below, config, term)
-        has_consumers = await self._files(logical_slots.are_in_use, config)
+        has_consumers = await self._files(logical.are_in_use, config)
         if has_consumers:
             sent = max(sent, self._observer.sent)
             await self._files(slot_files.note_promotion, config, term, sent, accepts_loss)
@@ -676,12 +684,12 @@ class LocalServer:
         async with self._observer.connection() as conn:
             await self._finish_replay(conn)
             if has_consumers:
-                await logical_slots.drop_copies_beyond_wal(conn, config)
+                await logical.drop_copies_beyond_wal(conn, config)
             timeline = await self._end_recovery(conn)
-            fork = await self._files(wal.correct_fork, config.data_dir, timeline, config.owner)
+            fork = await self._files(correct_fork, config.data_dir, timeline, config.owner)
         self._observer.sent = 0
         await self.slots.logical.finish_promotion(config)
-        await slots.begin(self._observer.connection, config, standbys)
+        await physical.begin(self._observer.connection, config, standbys)
         self._observer.forget()
         # Every standby is open to clients, also one that an earlier agent started.
         self._open_to_clients = True
@@ -689,12 +697,12 @@ class LocalServer:
 
     async def _end_recovery(self, conn: sql.Connection) -> int:
         """Promote; returns the new timeline. With many files on a slow disk this takes long."""
-        work, observer = sql.promote(conn, timeout=NO_LIMIT), self._observer
+        work, observer = promotion_queries.promote(conn, timeout=NO_LIMIT), self._observer
         with contextlib.suppress(TimeoutError):
             done = await while_it_goes_on(
                 work, observer.postmaster, PROMOTE_TIMEOUT, observer.promotion_goes_on
             )
-            if isinstance(done, sql.Promoted):
+            if isinstance(done, promotion_queries.Promoted):
                 return done.timeline
         raise Unavailable("postgres", "promotion has not completed")
 
@@ -703,7 +711,7 @@ class LocalServer:
         lower max_standby_streaming_delay would not help: waiting replay does not read it again."""
         until, replayed = time.monotonic() + REPLAY_PATIENCE, 0
         while time.monotonic() < until:
-            status = await sql.observe(conn)
+            status = await status_queries.observe(conn)
             if not status.in_recovery or status.replay_lsn >= status.receive_lsn:
                 return
             if status.replay_lsn > replayed:
@@ -711,9 +719,9 @@ class LocalServer:
                 self._observer.replay_goes_on(status)
             if await self._observer.replay_is_idle(conn):
                 return
-            await sql.terminate_sessions_blocking_replay(conn)
+            await promotion_queries.terminate_sessions_blocking_replay(conn)
             await asyncio.sleep(POLL)
-        raise Unavailable("postgres", f"replay is stuck at {wal.format_lsn(replayed)}")
+        raise Unavailable("postgres", f"replay is stuck at {format_lsn(replayed)}")
 
     # --- a running primary ---------------------------------------------------------------------
 
@@ -731,12 +739,12 @@ class LocalServer:
         while True:
             conn = await self._log_in(2.0)
             try:
-                status = await sql.observe(conn)
+                status = await status_queries.observe(conn)
                 if status.synchronous_standby_names == names:
                     if checkpoint:
                         await self._checkpoint(conn)
                     if all_walsenders:
-                        await sql.walsenders_have_reloaded(conn)
+                        await config_queries.walsenders_have_reloaded(conn)
                     return
             finally:
                 await sql.close(conn)
@@ -759,21 +767,21 @@ class LocalServer:
     async def _loaded_at(self) -> float:
         conn = await self._log_in(2.0)
         try:
-            return await sql.loaded_at(conn)
+            return await config_queries.loaded_at(conn)
         finally:
             await sql.close(conn)
 
     async def barrier(self, names: str) -> None:
         """See the port."""
-        result = await sql.barrier(
+        result = await barrier_queries.barrier(
             self.config.local, self.config.superuser, names=names, timeout=BARRIER_TIMEOUT
         )
         match result:
-            case sql.BarrierDone():
+            case barrier_queries.BarrierDone():
                 return
-            case sql.BarrierWaiting():
+            case barrier_queries.BarrierWaiting():
                 raise Unavailable("postgres", "no standby has acknowledged the barrier")
-            case sql.BarrierOtherRule(found):
+            case barrier_queries.BarrierOtherRule(found):
                 raise Unavailable("postgres", f"a new session works under {found!r}")
 
     async def checkpoint(self) -> None:
@@ -785,7 +793,7 @@ class LocalServer:
             await sql.close(conn)
 
     async def _checkpoint(self, conn: sql.Connection) -> None:
-        work = sql.checkpoint(conn, timeout=NO_LIMIT)
+        work = promotion_queries.checkpoint(conn, timeout=NO_LIMIT)
         try:
             await while_it_goes_on(work, self._observer.postmaster, CHECKPOINT_PATIENCE)
         except TimeoutError:
@@ -813,7 +821,7 @@ class LocalServer:
         self._primary = primary
         if primary is not None and self.config.followed is None:
             await self._files(self.slots.logical_copies.report_unlisted, self.config)
-        of_members = slots.OfMembers(members, fed, relayed)
+        of_members = physical.OfMembers(members, fed, relayed)
         await self.slots.keep_for_members(self.config, of_members, self._role[2] is not None)
         if (origin := self._origin()) is None:
             await self.slots.logical.keep(self.config)
@@ -838,10 +846,10 @@ class LocalServer:
     async def rewind(self, source: Upstream, lost_from: int = 0) -> None:
         """See the port."""
         await self._end_foreign(await self._connect_guard())
-        if lost_from and (kept := await self._files(lost_wal.keep, self.config, lost_from)):
+        if lost_from and (kept := await self._files(diverged_wal.keep, self.config, lost_from)):
             size = sum(segment.stat().st_size for segment in kept.iterdir())
             self._on_set_aside(kept, size)
-        await copies.rewind(self.config, self._files, source)
+        await rewind.rewind(self.config, self._files, source)
 
     async def copy(
         self, source: Upstream, of: Original | None = None, basebackup: bool = False

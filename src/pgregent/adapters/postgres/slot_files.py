@@ -8,8 +8,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres.layout import ServerConfig
-from pgregent.adapters.postgres.render import write_file
+from pgregent.adapters.postgres.atomic_files import write_file
+from pgregent.adapters.postgres.server_config import ServerConfig
 
 MADE = "slots"
 """The file in the state directory that names the slots that agents created for the operator."""

@@ -11,9 +11,9 @@ from pgregent.api.forward import Forward
 from pgregent.api.node import Node
 from pgregent.api.server import reads
 from pgregent.api.ui.files import Files
-from pgregent.api.ui.hour import Hour
+from pgregent.api.ui.last_hour import Hour
+from pgregent.api.ui.member_actions import Upkeep
 from pgregent.api.ui.streams import Streams
-from pgregent.api.ui.upkeep import Upkeep
 from pgregent.api.ui.view import ui_address, view
 
 TICK_S = 0.1

@@ -8,7 +8,7 @@ from yarl import URL
 from pgregent.api.client import Event
 from pgregent.api.node import Node
 from pgregent.api.status import status
-from pgregent.api.ui.outages import outages
+from pgregent.api.ui.downtime import outages
 from pgregent.core.types import Register
 
 EVENTS = 60

@@ -8,7 +8,7 @@ import click
 from pgregent.core.errors import Refused
 
 if TYPE_CHECKING:
-    from pgregent.cli.config.examine import Examined
+    from pgregent.cli.config.check import Examined
     from pgregent.config.schema import AgentConfig
 
 
@@ -33,7 +33,7 @@ def check(files: tuple[str, ...], explain: bool) -> None:
     FILE may be a directory, and environment variables count, as for `pgregent agent`. Exit code 2
     if a file has mistakes, or two members have the same address.
     """
-    from pgregent.cli.config.examine import examine
+    from pgregent.cli.config.check import examine
     from pgregent.config.addresses import refuse_shared_addresses
     from pgregent.config.load import all_of
 
@@ -64,7 +64,7 @@ def check(files: tuple[str, ...], explain: bool) -> None:
 
 
 def _print_summary(file: str, examined: "Examined", config: "AgentConfig") -> None:
-    from pgregent.adapters.postgres import volumes
+    from pgregent.adapters.postgres import tablespaces
 
     click.echo(f"{file}: member {config.name} of {config.scope}")
     click.echo(f"  DCS         {_dcs(config)}, keys under {config.namespace}/{config.scope}")
@@ -77,7 +77,7 @@ def _print_summary(file: str, examined: "Examined", config: "AgentConfig") -> No
         click.echo(f"  environment {', '.join(sorted(variables))}")
     for warning in examined.remarks:
         click.echo(f"  warning: {warning.worded(file)}")
-    if found := volumes.irreplaceable(postgresql.data_dir):
+    if found := tablespaces.irreplaceable(postgresql.data_dir):
         click.echo(f"  warning: {file}: {found}")
 
 
@@ -90,7 +90,7 @@ def _print_settings(examined: "Examined", config: "AgentConfig") -> None:
 
 
 def _print_outages(config: "AgentConfig") -> None:
-    from pgregent.config.outage import SEED_HAPROXY, TAKEOVER, UNUSED, outages
+    from pgregent.config.downtime import SEED_HAPROXY, TAKEOVER, UNUSED, outages
 
     click.echo("  typical write outage with these settings, one fault at a time:")
     for outage in outages(config.pgregent, config.bootstrap.dcs):

@@ -6,18 +6,18 @@ from typing import Any, cast
 
 from pydantic import BaseModel, SecretStr
 
-from pgregent.adapters.postgres.layout import (
+from pgregent.adapters.postgres.server_config import (
     CLUSTER_PARAMETERS,
     DEFAULT_PARAMETERS,
     FIXED_PARAMETERS,
 )
 from pgregent.agent.settings import dcs_of_new_cluster, server_of
-from pgregent.config.document import Document, Keys, dotted
 from pgregent.config.load import Read
-from pgregent.config.masked import HIDDEN, is_secret_name, masked
 from pgregent.config.parameters import CLUSTER_WIDE
+from pgregent.config.redact import HIDDEN, is_secret_name, masked
 from pgregent.config.schema import ANY_OTHER, AgentConfig
-from pgregent.config.section import NO_EFFECT, spellings
+from pgregent.config.sections.base import NO_EFFECT, spellings
+from pgregent.config.yaml_document import Document, Keys, dotted
 from pgregent.ports.postgres import ReplicaMethod, Restoration
 
 _OURS = "pgregent's default"

@@ -51,11 +51,11 @@ def command(file: str, check: bool, standalone: bool) -> None:
 
 
 async def _adopt(config: "AgentConfig") -> None:
-    from pgregent.adapters.postgres import roles
+    from pgregent.adapters.postgres.datadir import roles
     from pgregent.cli.patroni.plan import planned
     from pgregent.cli.patroni.scope import named, open_scope
     from pgregent.cli.patroni.write import forget, introduce, keep_files, take_register
-    from pgregent.core.adoption import Nothing, TakeOver
+    from pgregent.core.migration.adoption import Nothing, TakeOver
 
     async with open_scope(config) as scope:
         with named(scope):

@@ -6,11 +6,12 @@ from pathlib import Path
 
 import click
 
-from pgregent.adapters.postgres import parameter_changes, patroni_files, render, standby_lag
+from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.adoption import parameter_changes, patroni_files, standby_lag
 from pgregent.cli.patroni.plan import Planned, planned
 from pgregent.cli.patroni.scope import named, open_scope, patronis_config
 from pgregent.config.load import read
-from pgregent.core.adoption import Nothing
+from pgregent.core.migration.adoption import Nothing
 
 _SAME = "nothing"
 
@@ -52,7 +53,7 @@ def _lost(plan: Planned) -> Iterator[str]:
     if not server.pg_hba:
         return  # The file stays as it is.
     kept = {" ".join(line.split()) for line in server.pg_hba}
-    for line in patroni_files.records(server.conf_dir / render.HBA_CONF):
+    for line in patroni_files.records(server.conf_dir / conf_format.HBA_CONF):
         if " ".join(line.split()) not in kept:
             yield line
 

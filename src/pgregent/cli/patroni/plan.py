@@ -6,17 +6,17 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from pgregent.adapters.postgres import foreign
-from pgregent.adapters.postgres.check import check_data_dir, check_files, check_parameters
-from pgregent.adapters.postgres.layout import ServerConfig
-from pgregent.agent.patroni_word import word
-from pgregent.cli.patroni.ended import ended
+from pgregent.adapters.postgres.adoption import unmanaged
+from pgregent.adapters.postgres.preflight import check_data_dir, check_files, check_parameters
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.agent.patroni_keys.reader import word
 from pgregent.cli.patroni.scope import Scope
+from pgregent.cli.patroni.stale_keys import ended
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.parameters import is_weak_commit
-from pgregent.core.adoption import DataDir, Join, Nothing, PatronisWord, TakeOver, adopt
 from pgregent.core.errors import Refused
-from pgregent.core.standby_adoption import adopt_standby
+from pgregent.core.migration.adoption import DataDir, Join, Nothing, PatronisWord, TakeOver, adopt
+from pgregent.core.migration.standby_adoption import adopt_standby
 from pgregent.core.types import Durable
 
 UNLIMITED = {"max_slot_wal_keep_size": -1}
@@ -59,7 +59,7 @@ async def planned(scope: Scope, *, patroni_runs: bool = False) -> Planned:
     changed = changes(before)
     dynamic = await scope.dynamic.with_changes(_as_here(scope, changed))
     server = await examined(scope, dynamic.dcs)
-    seen, own = await foreign.look(server), scope.store.load(name)
+    seen, own = await unmanaged.look(server), scope.store.load(name)
     if seen.data.is_standby and own.register is None:
         await _refuse_namesake(name, server)
     if _follows(scope, dynamic.dcs):
@@ -103,7 +103,7 @@ def _plan(
 
 async def _refuse_namesake(name: str, server: ServerConfig) -> None:
     """Raise Refused if Patroni has this standby under another member's name."""
-    found = await foreign.streams_as(server)
+    found = await unmanaged.streams_as(server)
     if found not in ("", name):
         raise Refused(
             f"the data directory is that of {found}, by its primary_conninfo: correct `name`, or "

@@ -11,11 +11,11 @@ import click
 from pgregent.core.errors import Refused
 
 if TYPE_CHECKING:
-    from pgregent.adapters.postgres.layout import ServerConfig
-    from pgregent.adapters.postgres.wal import ControlData
+    from pgregent.adapters.postgres.server_config import ServerConfig
+    from pgregent.adapters.postgres.wal.control_file import ControlData
     from pgregent.cli.patroni.scope import Scope
     from pgregent.config.schema import AgentConfig
-    from pgregent.core.release import GiveBack, Stopped
+    from pgregent.core.migration.release import GiveBack, Stopped
 
 
 @click.command("release")
@@ -36,12 +36,12 @@ def command(file: str) -> None:
 
 
 async def _release(config: "AgentConfig") -> None:
-    from pgregent.adapters.postgres import patroni_files
-    from pgregent.adapters.postgres.guard_client import guard_runs
+    from pgregent.adapters.postgres.adoption import patroni_files
     from pgregent.adapters.postgres.postmaster import postmaster_of
-    from pgregent.agent.patroni_word import agents, word
+    from pgregent.adapters.postgres.process.guard_client import guard_runs
+    from pgregent.agent.patroni_keys.reader import agents, word
     from pgregent.cli.patroni.scope import named, open_scope
-    from pgregent.core.release import release
+    from pgregent.core.migration.release import release
 
     async with open_scope(config) as scope:
         with named(scope):
@@ -77,7 +77,7 @@ async def _release(config: "AgentConfig") -> None:
 
 
 def _stopped(scope: "Scope", control: "ControlData | None") -> "Stopped":
-    from pgregent.core.release import Stopped
+    from pgregent.core.migration.release import Stopped
 
     if control is None:
         return Stopped(0, clean=False, was_primary=False)
@@ -86,11 +86,11 @@ def _stopped(scope: "Scope", control: "ControlData | None") -> "Stopped":
 
 
 def _control(scope: "Scope") -> "ControlData | None":
-    from pgregent.adapters.postgres import wal
+    from pgregent.adapters.postgres.wal.control_file import controldata
 
     if not (scope.data_dir / "PG_VERSION").exists():
         return None
-    return wal.controldata(scope.bin_dir, scope.data_dir)
+    return controldata(scope.bin_dir, scope.data_dir)
 
 
 async def _give_back(scope: "Scope", plan: "GiveBack", control: "ControlData | None") -> None:
@@ -111,7 +111,7 @@ async def _give_back(scope: "Scope", plan: "GiveBack", control: "ControlData | N
 def _clear(scope: "Scope", server: "ServerConfig") -> None:
     """Give back the files, and set the state directory aside last: until then, an interrupted
     command can be run again."""
-    from pgregent.adapters.postgres import patroni_files
+    from pgregent.adapters.postgres.adoption import patroni_files
     from pgregent.core.types import Stage
 
     name, stage = scope.config.name, scope.store.load(scope.config.name).stage
@@ -131,7 +131,7 @@ def _clear(scope: "Scope", server: "ServerConfig") -> None:
 
 
 def _set_aside(path: Path, word: str) -> Path:
-    from pgregent.adapters.postgres.render import fsync_dir
+    from pgregent.adapters.postgres.atomic_files import fsync_dir
 
     aside = path.with_name(f"{path.name}.{word}-{time.strftime('%Y%m%dT%H%M%S')}")
     path.rename(aside)

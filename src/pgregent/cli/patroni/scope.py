@@ -6,14 +6,14 @@ from contextlib import ExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pgregent.adapters.postgres import installation
-from pgregent.adapters.postgres.check import check_configuration
-from pgregent.adapters.postgres.layout import ServerConfig
-from pgregent.agent.connect import keys, open_dcs
-from pgregent.agent.dynamic import DynamicConfig
-from pgregent.agent.patroni_word import Entries
+from pgregent.adapters.postgres.preflight import check_configuration
+from pgregent.adapters.postgres.process import installation
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.agent.dynamic_config import DynamicConfig
+from pgregent.agent.open_dcs import keys, open_dcs
+from pgregent.agent.patroni_keys.reader import Entries
 from pgregent.agent.settings import custom_conf_of, make_dir, server_of
-from pgregent.agent.store import Store
+from pgregent.agent.state_file import Store
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.lockfile import hold_lock, lock_holder
 from pgregent.config.schema import AgentConfig

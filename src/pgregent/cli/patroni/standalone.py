@@ -5,16 +5,19 @@ from dataclasses import replace
 
 import click
 
-from pgregent.adapters.postgres import foreign, render, roles, wal
-from pgregent.adapters.postgres.layout import ServerConfig, cluster_wide
-from pgregent.agent.dynamic import merged
-from pgregent.agent.patroni_word import word
+from pgregent.adapters.postgres.adoption import unmanaged
+from pgregent.adapters.postgres.conf_format import POSTGRESQL_CONF
+from pgregent.adapters.postgres.datadir import roles
+from pgregent.adapters.postgres.server_config import ServerConfig, cluster_wide
+from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.agent.dynamic_config import merged
+from pgregent.agent.patroni_keys.reader import word
 from pgregent.cli.patroni.plan import changes, examined
 from pgregent.cli.patroni.scope import named, open_scope
 from pgregent.cli.patroni.write import introduce, keep_files
 from pgregent.config.schema import AgentConfig
-from pgregent.core.adoption import DataDir, Nothing, first_member
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.migration.adoption import DataDir, Nothing, first_member
 
 
 async def adopt_standalone(config: AgentConfig) -> None:
@@ -48,7 +51,7 @@ async def adopt_standalone(config: AgentConfig) -> None:
 
 async def _look(server: ServerConfig) -> DataDir:
     try:
-        return (await foreign.look(server)).data
+        return (await unmanaged.look(server)).data
     except Unavailable as error:
         raise Refused(
             f"{error}; the agent needs to log in as postgresql.authentication.superuser: correct "
@@ -60,7 +63,7 @@ def _find_settings(server: ServerConfig) -> None:
     """Raise Refused if the server's own settings are elsewhere, and would have no effect."""
     if server.custom_conf is None and not server.conf_file.exists():
         raise Refused(
-            f"found no {render.POSTGRESQL_CONF} in {server.conf_dir}, expected this server's: name "
+            f"found no {POSTGRESQL_CONF} in {server.conf_dir}, expected this server's: name "
             "its directory as postgresql.config_dir, for instance /etc/postgresql/15/main"
         )
 
@@ -68,5 +71,5 @@ def _find_settings(server: ServerConfig) -> None:
 def _as_it_runs(server: ServerConfig) -> dict[str, object]:
     """The dynamic configuration with which the server goes on as before in what has to be the same
     on all members: there, its own files have no effect."""
-    control = wal.controldata(server.bin_dir, server.data_dir)
+    control = controldata(server.bin_dir, server.data_dir)
     return {"postgresql": {"parameters": cluster_wide(control)}}

@@ -6,13 +6,15 @@ from typing import Any
 
 import click
 
-from pgregent.adapters.postgres import patroni_files, render, volumes
-from pgregent.adapters.postgres.layout import ServerConfig
-from pgregent.agent.patroni_word import word
+from pgregent.adapters.postgres import conf_format, tablespaces
+from pgregent.adapters.postgres.adoption import patroni_files
+from pgregent.adapters.postgres.conf.auto_conf import in_auto_conf
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.agent.patroni_keys.reader import word
 from pgregent.cli.patroni.scope import Scope
-from pgregent.core.adoption import TakeOver
 from pgregent.core.codec import encode
 from pgregent.core.errors import Refused
+from pgregent.core.migration.adoption import TakeOver
 from pgregent.core.types import Incarnation, PgState, Record
 from pgregent.ports.patroni_keys import HasPatroniKeys
 
@@ -26,11 +28,11 @@ def keep_files(scope: Scope, server: ServerConfig) -> None:
         scope.lock()
         if scope.store.is_there():
             raise Refused("another `adopt`, or an agent, was here meanwhile: run this again")
-    if found := volumes.irreplaceable(server.data_dir):
+    if found := tablespaces.irreplaceable(server.data_dir):
         click.echo(f"warning: {found}")
     kept = patroni_files.keep(server)
     click.echo(f"PostgreSQL's configuration files: copies are in {kept}")
-    for name, value in render.in_auto_conf(server.data_dir, render.CLUSTER_WIDE):
+    for name, value in in_auto_conf(server.data_dir, conf_format.CLUSTER_WIDE):
         click.echo(
             f"ALTER SYSTEM has set {name} = {value}, which has no effect: the dynamic "
             f"configuration sets {name} for all members"

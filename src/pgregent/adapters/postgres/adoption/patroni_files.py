@@ -1,0 +1,93 @@
+"""Keeps the configuration files that Patroni wrote in a data directory, and gives them back."""
+
+import contextlib
+from pathlib import Path
+
+from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.atomic_files import refusal, remove_file, write_file
+from pgregent.adapters.postgres.conf import access_files
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.timelines import remove_late_stubs
+
+KEPT = "patroni"
+"""The directory in the state directory that has the copies of Patroni's files."""
+ACCESS = (conf_format.HBA_CONF, conf_format.IDENT_CONF)
+RECORDED = "# Written when pgregent gave this data directory back to Patroni.\n"
+
+
+def keep(config: ServerConfig) -> Path:
+    """Copy the files that pgregent will write over, each once; returns the directory of the copies.
+    Raises Refused."""
+    to = config.state_dir / KEPT
+    with _refusing(to):
+        to.mkdir(mode=0o700, exist_ok=True)
+    found = [config.conf_dir / name for name in (conf_format.POSTGRESQL_CONF, *ACCESS)]
+    for file in (*found, config.data_dir / conf_format.AUTO_CONF):
+        copy = to / file.name
+        if copy.exists() or not file.exists():
+            continue
+        with _refusing(file):
+            content = file.read_bytes()
+        if not _is_ours(content):
+            write_file(copy, content)
+    return to
+
+
+def records(file: Path) -> list[str]:
+    """The lines of a pg_hba.conf or pg_ident.conf, without comments. Raises Refused."""
+    with _refusing(file):
+        text = file.read_text("utf-8", "replace") if file.exists() else ""
+    lines = (line.strip() for line in text.splitlines())
+    return [line for line in lines if line and not line.startswith("#")]
+
+
+def give_back(config: ServerConfig, custom_conf: Path | None) -> None:
+    """Replace pgregent's configuration files, so that Patroni or anybody else can start the server.
+    Does nothing if pgregent's are not `in_force`; if they are, no server may run.
+
+    Patroni writes postgresql.conf at every start. If the configuration has lines for pg_hba.conf or
+    pg_ident.conf, the file gets back what it had before pgregent, or, if pgregent made the
+    directory, those lines. Raises Refused.
+    """
+    if not in_force(config):
+        return
+    kept, folder, owner = config.state_dir / KEPT, config.conf_dir, config.owner
+    if not config.pg_hba:
+        access_files.write_hba(config, open_to_clients=True)
+    lines = {conf_format.HBA_CONF: config.pg_hba, conf_format.IDENT_CONF: config.pg_ident}
+    for name in ACCESS:
+        if not lines[name] or not _ours_is_at(folder / name):
+            continue
+        copy = kept / name
+        own = RECORDED + conf_format.lines_conf(lines[name]).removeprefix(conf_format.HEADER)
+        content = copy.read_bytes() if copy.exists() else own
+        write_file(folder / name, content, owner)
+    # With a stub above its newest real timeline a standby would not start.
+    remove_late_stubs(config.data_dir)
+    include = custom_conf if custom_conf is not None else conf_format.BASE_CONF
+    text = f"{RECORDED}include {conf_format.conf_value(str(include))}\n"
+    write_file(config.conf_file, text, owner)
+    for name in (conf_format.ROLE_CONF, conf_format.CUSTOM_CONF):
+        remove_file(folder / name)
+
+
+def in_force(config: ServerConfig) -> bool:
+    """Whether pgregent wrote the server's configuration files. Raises Refused."""
+    return _ours_is_at(config.conf_file)
+
+
+def _ours_is_at(file: Path) -> bool:
+    with _refusing(file):
+        return file.exists() and _is_ours(file.read_bytes())
+
+
+def _is_ours(content: bytes) -> bool:
+    return content.startswith(conf_format.HEADER.encode())
+
+
+@contextlib.contextmanager
+def _refusing(path: Path):
+    try:
+        yield
+    except OSError as error:
+        raise refusal(error, f"cannot read or write {path}") from error

@@ -1,0 +1,22 @@
+"""Measures how far the standbys lag behind a primary that is not adopted yet."""
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.adoption import unmanaged
+from pgregent.adapters.postgres.server_config import ServerConfig
+
+_LEAST = (
+    "SELECT min(pg_current_wal_flush_lsn() - flush_lsn)::bigint AS lag FROM pg_stat_replication s"
+    " WHERE NOT pg_is_in_recovery() AND replay_lsn IS NOT NULL AND NOT EXISTS"
+    " (SELECT FROM pg_replication_slots WHERE active_pid = s.pid AND slot_type = 'logical')"
+)
+"""pg_receivewal replays nothing, and logical consumers cannot take over."""
+
+
+async def least(config: ServerConfig) -> int | None:
+    """The bytes of WAL that the most advanced standby has not received. None if no primary runs
+    here, or no standby is connected. Raises Refused, Unavailable."""
+    if unmanaged.foreign_postmaster(config.data_dir, config.state_dir) is None:
+        return None
+    async with unmanaged.session(config) as conn:
+        (row,) = await sql.fetch(conn, _LEAST, timeout=5.0)
+    return row["lag"]

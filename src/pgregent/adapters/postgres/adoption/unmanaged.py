@@ -1,0 +1,184 @@
+"""Examines and ends a server in the data directory that no guard started, for example Patroni's."""
+
+import asyncio
+import contextlib
+import logging
+import os
+import signal
+import time
+from collections.abc import AsyncGenerator
+from dataclasses import dataclass
+from pathlib import Path
+
+from psycopg import ProgrammingError
+from psycopg.conninfo import conninfo_to_dict
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.postmaster import (
+    PID_FILE_COPY,
+    empty_data_directory,
+    pid_file_head,
+    postmaster_of,
+)
+from pgregent.adapters.postgres.process import archiver, tools
+from pgregent.adapters.postgres.process.guard_client import guard_runs
+from pgregent.adapters.postgres.process.progress import Progress
+from pgregent.adapters.postgres.queries import promotion as promotion_queries
+from pgregent.adapters.postgres.queries import slots as slot_queries
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.adapters.postgres.wal.timelines import history_files, parse_history
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.migration.adoption import DataDir, Ended
+
+_STANDBYS = (
+    "SELECT pid FROM pg_stat_replication WHERE state = 'streaming' AND replay_lsn IS NOT NULL"
+)
+"""pg_receivewal replays nothing."""
+POLL_S = 0.01
+ARCHIVER_PATIENCE_S = 0.5
+CHECKPOINT_S = 3600.0
+POSTGRES_S = 10.0
+
+log = logging.getLogger("pgregent")
+
+
+@dataclass(frozen=True, slots=True)
+class Look:
+    """A data directory, and the standbys that stream from its server through slots which pgregent
+    would keep for them."""
+
+    data: DataDir
+    standbys: tuple[str, ...] = ()
+
+
+async def look(config: ServerConfig) -> Look:
+    """What the data directory holds: asked from its server if one runs, else read from the files.
+    Raises Refused, and Unavailable for a server that the agent could not log in to."""
+    if foreign_postmaster(config.data_dir, config.state_dir) is None:
+        return Look(_from_disk(config))
+    async with session(config) as conn:
+        status = await status_queries.observe(conn)
+        users = await slot_queries.slot_users(conn)
+        followed = bool(await sql.fetch(conn, _STANDBYS, timeout=1.0))
+    data = DataDir(
+        str(status.system_identifier),
+        status.timeline,
+        status.in_recovery,
+        status.flush_lsn,
+        _lineage(config, status.timeline),
+        followed,
+    )
+    return Look(data, tuple(name for slot, name in users.items() if slot == config.slot_of(name)))
+
+
+@contextlib.asynccontextmanager
+async def session(config: ServerConfig) -> AsyncGenerator[sql.Connection]:
+    """Log in as the agent will. Raises Unavailable."""
+    conn = await sql.connect(_address(config), config.superuser, timeout=5.0)
+    try:
+        yield conn
+    finally:
+        await sql.close(conn)
+
+
+async def streams_as(config: ServerConfig) -> str:
+    """The application_name with which this standby streams: Patroni uses the member's name. Empty
+    if its configuration does not tell."""
+    arguments = ("-C", "primary_conninfo", *config.places)
+    code, said = await tools.run_postgres(
+        config.bin_dir, arguments, config.owner, timeout=POSTGRES_S
+    )
+    with contextlib.suppress(IndexError, ProgrammingError):
+        return str(conninfo_to_dict(said[-1] if code == 0 else "").get("application_name", ""))
+    return ""
+
+
+def _address(config: ServerConfig) -> sql.Server:
+    """Where the server can be reached. If the agent uses Unix sockets, postmaster.pid tells the
+    directory: this server has no socket in the agent's own directory yet."""
+    if config.use_unix_socket:
+        with contextlib.suppress(OSError, IndexError):
+            lines = (config.data_dir / "postmaster.pid").read_text().splitlines()
+            if folder := lines[4].strip():
+                return sql.Server(str(config.data_dir / folder), config.port)
+    return config.local
+
+
+def _from_disk(config: ServerConfig) -> DataDir:
+    control = controldata(config.bin_dir, config.data_dir)
+    signals = ("standby.signal", "recovery.signal")
+    standby = "recovery" in control.state or any((config.data_dir / s).exists() for s in signals)
+    timeline = max(control.timeline, control.min_recovery_end_timeline)
+    return DataDir(
+        str(control.system_identifier),
+        timeline,
+        standby,
+        control.checkpoint_lsn if control.state == "shut down" else 0,
+        _lineage(config, timeline),
+    )
+
+
+def _lineage(config: ServerConfig, timeline: int) -> tuple[Ended, ...]:
+    history = history_files(config.data_dir).get(timeline, b"")
+    return tuple(Ended(e.timeline, e.switch_lsn) for e in parse_history(history))
+
+
+async def end(config: ServerConfig) -> None:
+    """Shut down a server that no guard started, so that the guard can start it. A checkpoint comes
+    first, because clients have to wait for the one of the shutdown. A shutdown that makes no
+    progress is killed before the guard starts. Raises Unavailable."""
+    postmaster = foreign_postmaster(config.data_dir, config.state_dir)
+    if postmaster is None:
+        return
+    log.info("PostgreSQL (process %d) runs without a guard: it is shut down first", postmaster)
+    with contextlib.suppress(Unavailable, Refused):
+        conn = await sql.connect(_address(config), config.superuser, timeout=2.0)
+        try:
+            await promotion_queries.checkpoint(conn, timeout=CHECKPOINT_S)
+        finally:
+            await sql.close(conn)
+    await _shut_down(config, postmaster)
+
+
+async def end_beside_guard(config: ServerConfig) -> int | None:
+    """Shut down a server that somebody has started by hand, not through the running guard. Returns
+    the pid of its postmaster; None if there was no such server.
+
+    This does not wait, not even for the clients of a primary: no guard would stop that primary when
+    its authority runs out, and the standbys may follow another one by now. Raises Unavailable.
+    """
+    postmaster = await asyncio.to_thread(postmaster_of, config.data_dir)
+    if postmaster is None:
+        return None
+    log.warning("somebody has started PostgreSQL (process %d): shutting it down", postmaster)
+    await _shut_down(config, postmaster)
+    await empty_data_directory(config.data_dir)
+    return postmaster
+
+
+async def _shut_down(config: ServerConfig, postmaster: int) -> None:
+    """Do a fast shutdown, and wait for its end while it makes progress."""
+    began, progress = time.monotonic(), Progress(postmaster)
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(postmaster, signal.SIGINT)
+    while postmaster_of(config.data_dir) == postmaster:
+        waited = time.monotonic() - began
+        if 0 < config.stop_limit < waited or await progress.idle_for() > config.stop_timeout:
+            return
+        if waited > ARCHIVER_PATIENCE_S:
+            await asyncio.to_thread(archiver.end, config, postmaster)
+        await asyncio.sleep(POLL_S)
+
+
+def foreign_postmaster(data_dir: Path, state_dir: Path) -> int | None:
+    """The postmaster that works in `data_dir` and that no guard of `state_dir` has started; None
+    where there is none, or a guard is there. Raises Unavailable."""
+    if guard_runs(state_dir) or (pid := postmaster_of(data_dir)) is None:
+        return None
+    try:
+        ours = (state_dir / PID_FILE_COPY).read_bytes() == pid_file_head(data_dir)
+    except OSError:
+        return pid if postmaster_of(data_dir) == pid else None
+    return None if ours else pid

@@ -1,0 +1,52 @@
+"""Reads and changes pg_wal/archive_status. All functions block, and raise OSError or Refused."""
+
+import os
+from pathlib import Path
+
+from pgregent.adapters.postgres.atomic_files import write_file
+from pgregent.adapters.postgres.server_config import ServerConfig
+
+
+def _mark(config: ServerConfig, name: str, state: str) -> Path:
+    return config.data_dir / "pg_wal" / "archive_status" / f"{name}.{state}"
+
+
+def is_segment(name: str) -> bool:
+    """Whether a file for the archive is a whole segment."""
+    return "." not in name
+
+
+def waiting(config: ServerConfig) -> list[str]:
+    """The files that wait for the archive and still exist, in the order of PostgreSQL's archiver:
+    history files first, then the oldest segment."""
+    directory = config.data_dir / "pg_wal"
+    marks = os.listdir(directory / "archive_status")
+    names = [name.removesuffix(".ready") for name in marks if name.endswith(".ready")]
+    there = [name for name in names if (directory / name).exists()]
+    return sorted(there, key=lambda name: (not name.endswith(".history"), name))
+
+
+def is_done(config: ServerConfig, name: str) -> bool:
+    """Whether a file is marked as archived, or removed."""
+    return _mark(config, name, "done").exists() or not (config.data_dir / "pg_wal" / name).exists()
+
+
+def offer(config: ServerConfig, *names: str) -> None:
+    """Mark files as waiting for the archive."""
+    for name in names:
+        try:
+            _mark(config, name, "done").replace(_mark(config, name, "ready"))
+        except FileNotFoundError:
+            write_file(_mark(config, name, "ready"), b"", config.owner, durably=False)
+
+
+def withdraw(config: ServerConfig, name: str) -> None:
+    """Have the archiver pass over a file. Unlike one marked .done, a segment without a mark is not
+    removed: a checkpoint marks it .ready instead (XLogArchiveCheckDone)."""
+    _mark(config, name, "ready").unlink(missing_ok=True)
+
+
+def finish(config: ServerConfig, name: str) -> None:
+    """Mark a file as archived."""
+    write_file(_mark(config, name, "done"), b"", config.owner, durably=False)
+    withdraw(config, name)

@@ -1,0 +1,263 @@
+"""Keeps the WAL archive complete across changes of the primary, and reports when it is not."""
+
+import asyncio
+import logging
+import time
+from dataclasses import replace
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.archive import archive_status, backlog, saved_state, standby_slot
+from pgregent.adapters.postgres.archive.old_timelines import Inherited
+from pgregent.adapters.postgres.archive.saved_state import Notes
+from pgregent.adapters.postgres.atomic_files import Files
+from pgregent.adapters.postgres.monitor.observer import Observer
+from pgregent.adapters.postgres.process import archiver
+from pgregent.adapters.postgres.queries import archive as archive_queries
+from pgregent.adapters.postgres.queries.archive import Status
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.adapters.postgres.wal.segment_files import extra_time
+from pgregent.adapters.postgres.wal.segments import segment_name, segment_number
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types import ARCHIVE_FAILING, PgState, Postgres, Problem
+from pgregent.ports.postgres import FOLLOWED, Upstream
+
+PASS_EVERY = 1.0
+BUSY_PASS_EVERY = 0.05
+"""Seconds between passes, and between those of a new primary whose archiver makes progress."""
+FAILING_AFTER = 5.0
+STALLED_AFTER = 60.0
+"""Seconds for which files wait without progress before that is reported: if the archiver counts
+failures, and if it does not (its command hangs, or is not found)."""
+RETRY_EVERY = 10.0
+"""Seconds after which an archiver that fails is woken. By itself it waits for a minute."""
+SWITCH_EVERY = 2.0
+_ANSWERING = (PgState.PRIMARY, PgState.STANDBY)
+
+FAILING = Problem(
+    ARCHIVE_FAILING,
+    "archiving WAL fails, so pg_wal grows and backups lack the newest changes; PostgreSQL's log "
+    "says why",
+)
+STALLED = Problem(
+    ARCHIVE_FAILING,
+    "WAL waits for the archive, and none has been archived for over a minute: archive_command "
+    "hangs, is not found or is not set; see PostgreSQL's log",
+)
+UNKNOWN = Problem(
+    ARCHIVE_FAILING,
+    "cannot ask the upstream server what it has archived, so a failover to this member could leave "
+    "a gap in the archive: let this member's agent log in there (pg_hba.conf, password)",
+)
+
+log = logging.getLogger("pgregent")
+
+
+class Archiving:
+    """The work on the archive beside one member's server."""
+
+    def __init__(self, observer: Observer, files: Files) -> None:
+        self._observer, self._files = observer, files
+        self._passes: _Passes | None = None
+        self._task: asyncio.Task[None] | None = None
+        self._pushing: asyncio.Task[None] | None = None
+        self._standby = False
+
+    @property
+    def problems(self) -> tuple[Problem, ...]:
+        """What is wrong with archiving now."""
+        return () if self._passes is None else self._passes.problems
+
+    def before_start(self, config: ServerConfig, upstream: Upstream | None) -> None:
+        """Prepare the files of a stopped server that is about to start. Blocks."""
+        notes = saved_state.read(config.state_dir)
+        if not notes.watermark:
+            return
+        try:
+            if (config.data_dir / "backup_label").exists():
+                # The watermark is of the WAL before a clone or a rewind.
+                saved_state.write(config.state_dir, replace(notes, watermark=0))
+            elif upstream is not None and upstream.name == FOLLOWED:
+                _offer_shutdown_checkpoint(config, notes)
+        except (Refused, Unavailable, OSError) as error:
+            log.warning("cannot prepare archiving: %s", error)
+
+    def begin(
+        self, config: ServerConfig, seen: Postgres, upstream: Upstream | None, in_lineage: bool
+    ) -> None:
+        """Begin the work that is due; called after each observation. `upstream` is the primary, in
+        a standby cluster the server that this one streams from. `in_lineage`: this standby's WAL is
+        known to be a beginning of the upstream's."""
+        promoted = self._standby and seen.state is PgState.PRIMARY
+        # Passes that know of the promotion go on: new ones would offer its files a second time.
+        unaware = promoted and not (self._passes is not None and self._passes.as_primary)
+        if unaware or self._observer.postmaster is None:
+            self.end()  # A standby's pass may be waiting for its dead upstream.
+        if self._observer.postmaster is None or seen.state not in _ANSWERING:
+            return
+        if self._passes is None:
+            self._passes = _Passes(self._observer, self._files, config)
+            self._task = asyncio.create_task(self._passes.run())
+        self._passes.config, self._passes.upstream = config, upstream
+        self._standby = seen.state is PgState.STANDBY
+        leads = upstream is not None and upstream.name == FOLLOWED
+        # The other site may need these files before it can be promoted and followed.
+        swaps = leads and bool(config.restore_command) and not seen.left_at
+        if self._standby and (in_lineage or swaps) and self._pushing is None:
+            work = backlog.archive(config, self._observer.connection)
+            self._pushing = asyncio.create_task(work)
+        elif self._pushing is not None and seen.left_at:
+            self._pushing.cancel()
+            self._pushing = None
+
+    def end(self) -> None:
+        """End all work: the server stops or starts, or its agent ends."""
+        for task in (self._task, self._pushing):
+            if task is not None:
+                task.cancel()
+        self._passes = self._task = self._pushing = None
+
+
+def _offer_shutdown_checkpoint(config: ServerConfig, notes: Notes) -> None:
+    """Have the last segment of a demoted site's primary archived. PostgreSQL never does, and a site
+    that reads only the archive would fork before this server's WAL ends."""
+    control = controldata(config.bin_dir, config.data_dir)
+    # A cold copy of another cluster is shut down too, but its timeline goes on.
+    if control.state == "shut down" and control.system_identifier == notes.system_id:
+        size = control.wal_segment_size
+        name = segment_name(control.timeline, control.checkpoint_lsn // size, size)
+        archive_status.offer(config, name)
+
+
+class _Passes:
+    """Looks after the archive again and again while one postmaster runs, in its own session."""
+
+    def __init__(self, observer: Observer, files: Files, config: ServerConfig) -> None:
+        self._observer, self._files = observer, files
+        self.config = config
+        self.upstream: Upstream | None = None
+        self._conn: sql.Connection | None = None
+        self._watermark = standby_slot.Watermark()
+        self._inherited: Inherited | None = None
+        self._archived_count = -1
+        self._progress_at = self._retried_at = time.monotonic()
+        self._switched_at = float("-inf")
+        self._told = ""
+        self._stuck: tuple[Problem, ...] = ()
+        self._guessed = False
+
+    @property
+    def problems(self) -> tuple[Problem, ...]:
+        """What is wrong with archiving now."""
+        inherited = () if self._inherited is None else self._inherited.problems
+        return (*self._stuck, *inherited, *([UNKNOWN] if self._guessed else []))
+
+    @property
+    def as_primary(self) -> bool:
+        """Whether a pass has found the server to be a primary."""
+        return self._inherited is not None
+
+    async def run(self) -> None:
+        """Go on until cancelled, or until archive_mode is seen to be off: only a restart changes
+        that."""
+        try:
+            while await self._try_pass():
+                busy = self._inherited is not None and self._inherited.busy
+                soon = busy and time.monotonic() - self._progress_at < FAILING_AFTER
+                await asyncio.sleep(BUSY_PASS_EVERY if soon else PASS_EVERY)
+        finally:
+            await self._hang_up()
+            await self._watermark.close()
+
+    async def _try_pass(self) -> bool:
+        config = self.config
+        try:
+            if self._conn is None:
+                self._conn = await sql.connect(
+                    config.local, config.superuser, timeout=2.0, superuser=True
+                )
+            archives = await self._pass(config, self._conn)
+            if self._conn.info.dbname == sql.SPARE_DATABASE:
+                await self._hang_up()  # Nobody can copy template1 while a session is in it.
+        except Unavailable:
+            await self._hang_up()
+            return True
+        except Exception as error:  # Without passes, the slot would keep WAL for ever.
+            if str(error) != self._told:
+                self._told = str(error)
+                bug = not isinstance(error, Refused | OSError)
+                log.warning("cannot look after the WAL archive: %s", error, exc_info=bug)
+            return True
+        return archives
+
+    async def _hang_up(self) -> None:
+        conn, self._conn = self._conn, None
+        if conn is not None:
+            await sql.close(conn)
+
+    async def _pass(self, config: ServerConfig, conn: sql.Connection) -> bool:
+        """Returns whether archive_mode is on or always."""
+        status = await archive_queries.status(conn)
+        self._stuck = await self._judge(config, status)
+        stored = await asyncio.to_thread(saved_state.read, config.state_dir)
+        notes = stored if stored.system_id == status.system_id else Notes(status.system_id)
+        if status.timeline and status.mode != "off":
+            notes, keep_from = await self._as_primary(config, conn, status, notes)
+        elif status.mode == "on" and config.nostream and (not self.upstream or self.upstream.host):
+            # The archive has what came from it. In an election, more may come from a member.
+            watermark = notes.watermark or status.lsn // status.segment_size
+            if name := self._observer.restored:
+                watermark = segment_number(name, status.segment_size) + 1
+            notes, keep_from = replace(notes, watermark=watermark, guessed=False), 0
+        elif status.mode == "on":
+            notes = await self._watermark.learn(config, status, self.upstream, notes)
+            keep_from = notes.watermark
+        else:
+            notes, keep_from = replace(notes, watermark=0, guessed=False), 0
+        self._guessed = notes.guessed and self._watermark.refused
+        try:
+            if notes != stored and (notes.watermark or stored.watermark):
+                await asyncio.to_thread(saved_state.write, config.state_dir, notes)
+        except Refused:
+            # The disk may be full, and only the slot's advance frees it.
+            await standby_slot.keep(conn, config, status, keep_from)
+            raise
+        await standby_slot.keep(conn, config, status, keep_from)
+        return status.mode != "off"
+
+    async def _as_primary(
+        self, config: ServerConfig, conn: sql.Connection, status: Status, notes: Notes
+    ) -> tuple[Notes, int]:
+        """Returns the new notes, and from which segment on the slot is to keep WAL."""
+        await self._watermark.close()
+        if self._inherited is None or self._inherited.timeline != status.timeline:
+            self._inherited = Inherited(status.timeline, self._files, self._wake_archiver)
+        notes = await self._inherited.work(config, status, notes)
+        if self._inherited.needs_success and time.monotonic() - self._switched_at > SWITCH_EVERY:
+            idle = not await asyncio.to_thread(archive_status.waiting, config)
+            # PostgreSQL 14 counts a success up to half a second late.
+            if idle and time.monotonic() - self._progress_at > PASS_EVERY:
+                self._switched_at = time.monotonic()
+                await archive_queries.switch_segment(conn, status.segment_size)
+        # A primary keeps .ready segments anyway. The slot tells standbys of withdrawn ones.
+        return notes, notes.watermark if self._inherited.holds_segments else 0
+
+    async def _judge(self, config: ServerConfig, status: Status) -> tuple[Problem, ...]:
+        """What to report if the archiver makes no progress."""
+        runs = status.mode == "always" or (status.mode == "on" and status.timeline > 0)
+        waits = runs and bool(await asyncio.to_thread(archive_status.waiting, config))
+        busy = self._inherited is not None and self._inherited.needs_success
+        now = time.monotonic()
+        if status.archived_count != self._archived_count or not (waits or busy):
+            self._archived_count, self._progress_at = status.archived_count, now
+        stuck_for = now - self._progress_at
+        if status.failing_on and stuck_for > FAILING_AFTER:
+            if now - self._retried_at > RETRY_EVERY:
+                self._retried_at = now
+                self._wake_archiver()
+            return (FAILING,)
+        return (STALLED,) if stuck_for > STALLED_AFTER + extra_time(status.segment_size) else ()
+
+    def _wake_archiver(self) -> None:
+        if (postmaster := self._observer.postmaster) is not None:
+            archiver.wake(postmaster)

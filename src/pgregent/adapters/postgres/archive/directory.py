@@ -1,0 +1,526 @@
+"""A WAL archive in a directory: what archive_command and restore_command do with one file.
+
+The archive has each file as `ARCHIVE/<system identifier>/<file name>`. PostgreSQL starts a process
+with this module for every segment, and many times a second while a standby waits for WAL. So the
+module imports next to nothing.
+"""
+
+import errno
+import os
+import re
+import struct
+import time
+from contextlib import suppress
+from typing import TYPE_CHECKING, NamedTuple
+
+from pgregent.core.errors import Refused
+
+if TYPE_CHECKING:
+    from io import FileIO
+
+INCOMING = "incoming"
+"""The directory in which files are written before they get their names. Leftovers of killed runs
+are found there without listing the whole archive."""
+LEFTOVER_AGE_S = 3600.0
+CHUNK = 1 << 20
+
+_NAME = re.compile(
+    r"([0-9A-F]{8})([0-9A-F]{8})([0-9A-F]{8})(?P<partial>\.partial)?(?P<backup>\.[0-9A-F]{8}\.backup)?"
+    r"|(?P<history>[0-9A-F]{8})\.history"
+)
+_TEMPORARY = re.compile(r"[0-9A-F]{8}.*\.[0-9a-f]{16}")
+# XLogLongPageHeaderData in the server's own byte order: magic, info, timeline, address, length of
+# a continued record, padding, system identifier, segment size, page size.
+_HEADER = struct.Struct("=HHIQIxxxxQII")
+_LONG_HEADER_FLAG = 2
+# The start of ControlFileData: system identifier, version of the file, version of the catalog.
+_CONTROL = struct.Struct("=QII")
+_LINK_TRIES = 5
+
+
+class _Name(NamedTuple):  # dataclasses would cost milliseconds of each run
+    text: str
+    timeline: int
+    segment: tuple[int, int] | None
+    history: bool
+
+
+class _Segment(NamedTuple):
+    system_id: int
+    size: int
+    start_lsn: int
+
+
+def push(archive: str, path: str, system_id: int | None = None) -> str:
+    """Archive `path`, a file of pg_wal, durably; returns a line for the server's log, or "".
+
+    This succeeds as well if the archive has an identical file already, from another server or a
+    killed run. `system_id` is needed for a history or backup file outside a data directory. Raises
+    Refused, and then no archived file has been changed.
+    """
+    name = _parse_name(os.path.basename(path))
+    try:
+        return _push(archive, path, name, system_id)
+    except OSError as error:
+        raise _refusal(error, f"cannot archive {path} in {archive}") from error
+
+
+def fetch(archive: str, name: str, path: str, system_id: int | None = None) -> bool:
+    """Copy `name` from the archive to `path`, all of it or nothing; False if the archive lacks it.
+
+    Raises Refused if the file cannot be read, is cut off, or is another cluster's. The caller must
+    not take such a file for the end of the archive.
+    """
+    parsed = _parse_name(name)
+    try:
+        return _fetch(archive, parsed, path, system_id)
+    except OSError as error:
+        raise _refusal(error, f"cannot fetch {name} from {archive} to {path}") from error
+
+
+def check_segment(path: str, name: str, system_id: int) -> None:
+    """Raise Refused unless the file `path` is the whole segment `name` of the cluster `system_id`.
+    Raises OSError if it cannot be read."""
+    with open(path, "rb", buffering=0) as file:
+        _check_segment(file, path, _parse_name(name), system_id)
+
+
+def is_standby(path: str) -> bool:
+    """Whether the server that asks for `path` is a standby, which tries again after a failure."""
+    data_dir = _data_dir(path)
+    return data_dir is not None and os.path.exists(os.path.join(data_dir, "standby.signal"))
+
+
+def _push(archive: str, path: str, name: _Name, system_id: int | None) -> str:
+    expected = _system_id(path, system_id)
+    with open(path, "rb", buffering=0) as source:
+        if name.segment is not None:
+            system_id = _check_segment(source, path, name, expected).system_id
+        else:
+            _check_text(source, path)
+            system_id = _known(expected, path)
+        folder = _make_folder(archive, system_id)
+        if name.history:
+            return _push_history(folder, path, name, source)
+        return _place(folder, path, name, source)
+
+
+def _push_history(folder: str, path: str, name: _Name, source: "FileIO") -> str:
+    if _names_nobody(source):
+        # A stub above the newest real history would keep standbys from starting. The push of a
+        # later real history archives the stub, too.
+        later = (n for n in _histories(folder) if n.timeline > name.timeline)
+        if not any(_is_real(os.path.join(folder, n.text)) for n in later):
+            return ""
+        return _place(folder, path, name, source)
+    notes = [_place(folder, path, name, source)]
+    here = os.path.dirname(path)
+    for earlier in _histories(here or "."):
+        # Recovery looks for the history of one timeline after the other, and stops at a gap.
+        target = os.path.join(folder, earlier.text)
+        if earlier.timeline < name.timeline and not os.path.exists(target):
+            found = os.path.join(here, earlier.text)
+            with open(found, "rb", buffering=0) as file:
+                _check_text(file, found)
+                notes.append(_place(folder, found, earlier, file))
+    return "; ".join(filter(None, notes))
+
+
+def _histories(directory: str) -> list[_Name]:
+    found = (_NAME.fullmatch(text) for text in os.listdir(directory))
+    return [_parse_name(match[0]) for match in found if match and match["history"]]
+
+
+def _is_real(path: str) -> bool:
+    with open(path, "rb", buffering=0) as file:
+        return not _names_nobody(file)
+
+
+def _names_nobody(file: "FileIO") -> bool:
+    from pgregent.adapters.postgres.wal.timelines import is_stub
+
+    file.seek(0)
+    try:
+        return is_stub(file.readall())
+    except Refused:
+        return False  # an entry that is cut off: the history has ancestors, so it is no stub
+
+
+def _place(folder: str, path: str, name: _Name, source: "FileIO") -> str:
+    """Copy `source` into `folder`, unless the same file is there; returns a note for the log."""
+    target, temporary, note = os.path.join(folder, name.text), "", ""
+    try:
+        for _ in range(_LINK_TRIES):
+            settled = _settle(target, path, name, source)
+            if settled is None:
+                temporary = temporary or _write_temporary(folder, name, source)
+                if _link(temporary, target):
+                    break
+            elif settled.replace:
+                temporary = temporary or _write_temporary(folder, name, source)
+                os.replace(temporary, target)
+                break
+            elif settled.done:
+                note = note or settled.note
+                break
+            else:
+                note = settled.note
+        else:
+            raise Refused(f"{target} keeps changing: find the other program that writes there")
+    finally:
+        if temporary:
+            with suppress(OSError):
+                os.unlink(temporary)
+    # Also for a file that was there: the process that made it may have been killed before its sync.
+    _sync_dir(folder)
+    return note
+
+
+def _link(temporary: str, target: str) -> bool:
+    """Give the file `temporary` the name `target`; False if that exists. Raises Refused."""
+    try:
+        os.link(temporary, target)
+    except FileExistsError:
+        return False
+    except OSError as error:
+        if error.errno not in (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS):
+            raise
+        raise Refused(
+            f"{target} cannot be created without the risk of replacing another server's file: the "
+            "file system has no hard links; put the archive on one that has"
+        ) from error
+    return True
+
+
+class _Settled(NamedTuple):
+    """What to do if the archive has a file of that name: nothing (`done`), `replace` it, or try
+    again."""
+
+    done: bool = False
+    replace: bool = False
+    note: str = ""
+
+
+def _settle(target: str, path: str, name: _Name, source: "FileIO") -> _Settled | None:
+    """Compare `source` with `target`, its name in the archive; None if that does not exist. Raises
+    Refused if they differ and neither may give way."""
+    existing = _open_if_there(target)
+    if existing is None:
+        return None
+    with existing:
+        ours, theirs = os.fstat(source.fileno()).st_size, os.fstat(existing.fileno()).st_size
+        common = _common(source, existing)
+        if common == ours == theirs:
+            os.fsync(existing.fileno())
+            return _Settled(done=True)
+        if name.history and (stubs := _settle_stubs(source, existing)):
+            return stubs
+        if common == theirs < ours and (name.segment is not None or _is_cut(existing)):
+            return _set_aside(target, os.fstat(existing.fileno()), ours)
+    if ours == theirs and name.segment and (lsn := _left_at(path, name, source, common)):
+        return _Settled(
+            done=True,
+            note=f"{path} and {target} differ after {lsn} only, where timeline {name.timeline} was "
+            "left for another: the archived one stays",
+        )
+    raise Refused(
+        f"{path} ({ours} bytes) differs from {target} ({theirs} bytes) at byte {common}; expected "
+        "the same: two servers wrote one timeline, or the archive's copy is damaged. Find out "
+        "which file is right; if it is the server's, move the archive's away"
+    )
+
+
+def _settle_stubs(source: "FileIO", existing: "FileIO") -> _Settled | None:
+    ours, theirs = _names_nobody(source), _names_nobody(existing)
+    if ours:
+        return _Settled(done=True)
+    return _Settled(replace=True) if theirs else None
+
+
+def _is_cut(file: "FileIO") -> bool:
+    file.seek(0)
+    return not file.readall().endswith(b"\n")
+
+
+def _set_aside(target: str, short: os.stat_result, expected: int) -> _Settled:
+    """Rename `target`, an interrupted copy. A process that still writes it goes on under the new
+    name."""
+    when = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+    aside = f"{target}.short-{when}-{os.urandom(4).hex()}"
+    try:
+        os.rename(target, aside)
+    except FileNotFoundError:
+        return _Settled()
+    moved = os.stat(aside)
+    if (moved.st_dev, moved.st_ino) != (short.st_dev, short.st_ino):
+        # Another server has replaced the interrupted copy meanwhile: put its file back.
+        _give_back(aside, target)
+        return _Settled()
+    return _Settled(
+        note=f"{target} held the first {short.st_size} of {expected} bytes, an interrupted copy: "
+        f"the file is archived again, and the interrupted copy is now {aside}"
+    )
+
+
+def _give_back(aside: str, target: str) -> None:
+    """Rename `aside` back to `target`. If another server has archived the same file there by now,
+    remove `aside`."""
+    for _ in range(_LINK_TRIES):
+        with suppress(FileExistsError):
+            os.link(aside, target)
+            break
+        placed = _open_if_there(target)
+        if placed is None:
+            continue
+        with placed, open(aside, "rb", buffering=0) as ours:
+            common = _common(ours, placed)
+            if not common == os.fstat(ours.fileno()).st_size == os.fstat(placed.fileno()).st_size:
+                return
+        break
+    else:
+        return
+    _sync_dir(os.path.dirname(target))
+    os.unlink(aside)
+
+
+def _left_at(path: str, name: _Name, source: "FileIO", common: int) -> str:
+    """The LSN where a later timeline forked from the segment's, if its first `common` bytes reach
+    that far; else ""."""
+    from pathlib import Path
+
+    from pgregent.adapters.postgres.wal.segments import format_lsn
+    from pgregent.adapters.postgres.wal.timelines import fork_point
+
+    here = Path(os.path.dirname(path))
+    contents = (here.joinpath(history.text).read_bytes() for history in _histories(str(here)))
+    forks = (fork_point(content, name.timeline) for content in contents)
+    last = max((lsn for lsn in forks if lsn is not None), default=0)
+    start = _read_segment(source, path).start_lsn
+    return format_lsn(last) if start < last <= start + common else ""
+
+
+def _common(one: "FileIO", other: "FileIO") -> int:
+    """How many bytes at the beginning of both files are the same."""
+    one.seek(0)
+    other.seek(0)
+    same = 0
+    while True:
+        a, b = one.read(CHUNK), other.read(CHUNK)
+        if a != b or not a:
+            break
+        same += len(a)
+    pairs = enumerate(zip(a, b, strict=False))
+    return same + next((i for i, (x, y) in pairs if x != y), min(len(a), len(b)))
+
+
+def _open_if_there(path: str) -> "FileIO | None":
+    try:
+        return open(path, "rb", buffering=0)
+    except FileNotFoundError:
+        return None
+
+
+def _write_temporary(folder: str, name: _Name, source: "FileIO") -> str:
+    """Copy `source` durably to a name that no other process uses; returns the path."""
+    incoming = os.path.join(folder, INCOMING)
+    with suppress(FileExistsError):
+        os.mkdir(incoming, 0o750)
+    _remove_leftovers(incoming)
+    path = os.path.join(incoming, f"{name.text}.{os.urandom(8).hex()}")
+    _copy(source, path, os.O_EXCL)
+    return path
+
+
+def _remove_leftovers(incoming: str) -> None:
+    """Remove what killed runs left, once it is so old that nobody writes it any more."""
+    oldest = time.time() - LEFTOVER_AGE_S
+    with suppress(OSError), os.scandir(incoming) as entries:
+        for entry in entries:
+            # Another server may be removing the same.
+            with suppress(OSError):
+                if _TEMPORARY.fullmatch(entry.name) and entry.stat().st_mtime < oldest:
+                    os.unlink(entry.path)
+
+
+def _copy(source: "FileIO", path: str, flag: int) -> None:
+    # PostgreSQL's umask decides whether the group may read, as it does for the data directory.
+    fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW | flag, 0o640)
+    try:
+        with open(fd, "wb", buffering=0) as file:
+            source.seek(0)
+            while chunk := source.read(CHUNK):
+                left = memoryview(chunk)
+                while left:
+                    left = left[file.write(left) :]
+            os.fsync(fd)
+            if file.tell() != os.fstat(source.fileno()).st_size:
+                raise Refused(f"the file changed while it was copied to {path}; try again")
+    except BaseException:
+        with suppress(OSError):
+            os.unlink(path)
+        raise
+
+
+def _make_folder(archive: str, system_id: int) -> str:
+    # Only below an archive that is there: a mount that is missing must not fill the root disk.
+    if not os.path.isdir(archive):
+        raise Refused(_no_archive(archive))
+    folder = os.path.join(archive, str(system_id))
+    try:
+        os.mkdir(folder, 0o750)
+    except FileExistsError:
+        return folder
+    _sync_dir(archive)
+    return folder
+
+
+def _no_archive(archive: str) -> str:
+    return (
+        f"{archive} is not a directory; expected the archive: mount it, or create it for the user "
+        "that PostgreSQL runs as"
+    )
+
+
+def _fetch(archive: str, name: _Name, path: str, system_id: int | None) -> bool:
+    system_id = _known(_system_id(path, system_id), path)
+    folder = os.path.join(archive, str(system_id))
+    wanted = os.path.join(folder, name.text)
+    source = _open_if_there(wanted)
+    if source is None:
+        if os.path.isdir(folder):
+            return False
+        if not os.path.isdir(archive):
+            raise Refused(_no_archive(archive))
+        raise Refused(
+            f"{folder} is not there: nothing of this cluster (system identifier {system_id}) was "
+            f"archived in {archive}; is it the right archive?"
+        )
+    with source:
+        if name.segment is not None:
+            _check_segment(source, wanted, name, system_id)
+        else:
+            _check_text(source, wanted)
+        # The server asks for one file at a time, so no two processes use this name at once.
+        temporary = f"{path}.pgregent"
+        _copy(source, temporary, os.O_TRUNC)
+    os.replace(temporary, path)
+    _sync_dir(os.path.dirname(path) or ".")
+    return True
+
+
+def _parse_name(text: str) -> _Name:
+    match = _NAME.fullmatch(text)
+    if match is None or (match["partial"] and match["backup"]):
+        raise Refused(
+            f"{text!r} is not a file of pg_wal; expected a segment, .partial, .history or .backup"
+        )
+    if match["history"]:
+        return _Name(text, int(match["history"], 16), None, True)
+    segment = None if match["backup"] else (int(match[2], 16), int(match[3], 16))
+    return _Name(text, int(match[1], 16), segment, False)
+
+
+def _check_segment(file: "FileIO", path: str, name: _Name, system_id: int | None) -> _Segment:
+    """What the segment's header says. Raises Refused unless the file is the whole segment `name` of
+    the cluster `system_id` (None: any)."""
+    found = _read_segment(file, path)
+    if system_id is not None and found.system_id != system_id:
+        raise Refused(
+            f"{path} is of the cluster with system identifier {found.system_id}, expected "
+            f"{system_id}: it does not belong here; find out who put it there"
+        )
+    size = os.fstat(file.fileno()).st_size
+    if size != found.size:
+        raise Refused(
+            f"{path} has {size} bytes, expected {found.size}: an interrupted copy; move it away, "
+            "and archive it again from a server that has all of it"
+        )
+    assert name.segment is not None
+    start = (name.segment[0] << 32) + name.segment[1] * found.size
+    if found.start_lsn != start:
+        raise Refused(
+            f"{path} holds the WAL from byte {found.start_lsn} on, expected {start}, which its "
+            "name says: it was renamed or recycled; move it away"
+        )
+    return found
+
+
+def _read_segment(file: "FileIO", path: str) -> _Segment:
+    file.seek(0)
+    data = file.read(_HEADER.size)
+    if len(data) < _HEADER.size:
+        raise Refused(
+            f"{path} has {len(data)} bytes, expected a WAL segment: an interrupted copy; move it "
+            "away, and archive it again from a server that has all of it"
+        )
+    _, info, _, address, _, system_id, size, _ = _HEADER.unpack(data)
+    megabytes, rest = divmod(size, 1 << 20)
+    power_of_two = megabytes.bit_count() == 1 and megabytes <= 1024
+    if not info & _LONG_HEADER_FLAG or rest or not power_of_two or not system_id:
+        raise Refused(
+            f"{path} does not begin with the header of a WAL segment; was it made by a machine of "
+            "another byte order, compressed, or overwritten?"
+        )
+    return _Segment(system_id, size, address)
+
+
+def _check_text(file: "FileIO", path: str) -> None:
+    if _is_cut(file):
+        raise Refused(
+            f"{path} does not end with a full line: an interrupted copy; move it away, and archive "
+            "it again from a server that has all of it"
+        )
+
+
+def _data_dir(path: str) -> str | None:
+    """The data directory whose pg_wal has `path`. pg_rewind gives the full path; a server gives a
+    relative one, and runs in its data directory."""
+    above = os.path.dirname(os.path.dirname(path)) or "."
+    for data_dir in (above, "."):
+        if os.path.exists(os.path.join(data_dir, "global", "pg_control")):
+            return data_dir
+    return None
+
+
+def _system_id(path: str, given: int | None) -> int | None:
+    """The cluster's identifier: from the control file, or else `given` by the caller."""
+    data_dir = _data_dir(path)
+    if data_dir is None:
+        return given
+    control = os.path.join(data_dir, "global", "pg_control")
+    with open(control, "rb", buffering=0) as file:
+        data = file.read(_CONTROL.size)
+    system_id, version, catalog = _CONTROL.unpack(data) if len(data) == _CONTROL.size else (0, 0, 0)
+    if not system_id or not 1000 <= version < 10000 or not 2 * 10**8 <= catalog < 3 * 10**8:
+        raise Refused(
+            f"{control} is not a control file that a PostgreSQL on this machine wrote; expected a "
+            "data directory"
+        )
+    if given not in (None, system_id):
+        raise Refused(f"{control} says system identifier {system_id}, --system-id says {given}")
+    return system_id
+
+
+def _known(system_id: int | None, path: str) -> int:
+    if system_id is None:
+        raise Refused(
+            f"{path} is in no data directory, and the current directory is none; name the cluster "
+            "with --system-id (pg_controldata shows its system identifier)"
+        )
+    return system_id
+
+
+def _refusal(error: OSError, doing: str) -> Refused:
+    from pgregent.adapters.postgres.atomic_files import refusal
+
+    # An error of a link or rename has two names: from where, and to where.
+    names = (str(name) for name in (error.filename, error.filename2) if name is not None)
+    return refusal(error, ": ".join((doing, *names)))
+
+
+def _sync_dir(path: str) -> None:
+    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        os.fsync(fd)
+    finally:
+        os.close(fd)

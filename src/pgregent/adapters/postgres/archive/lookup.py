@@ -1,0 +1,102 @@
+"""Finds out whether the archive has a file already."""
+
+import asyncio
+import contextlib
+import os
+import re
+import struct
+from collections.abc import AsyncGenerator
+from pathlib import Path
+
+from pgregent.adapters.postgres.archive.restore_command import NOTHING_REPLACED, extra_time_for
+from pgregent.adapters.postgres.process import tools
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.segment_files import CHUNK, written_until
+from pgregent.core.errors import Refused, Unavailable
+
+COMMAND_S = 30.0
+_HEADER = struct.Struct("=I12xBB6x")
+"""Of a WAL record: its length, xl_info and resource manager."""
+_SWITCH = (_HEADER.size, 0x40, 0)
+_PATH = r"""["']?(?:[^\s"']*/)?%p["']?"""
+_COPY = re.compile(rf"(?:^|&&)\s*(?:/usr)?(?:/bin/)?cp\s+{_PATH}\s+([^\s;&|]*%f[^\s;&|]*)\s*$")
+_TOOLS = (
+    (re.compile(rf"\barchive-push((?:\s+--\S+)*)\s+{_PATH}"), r"archive-get\1 %f %p"),
+    (re.compile(rf"\bwal-push((?:\s+--\S+)*)\s+{_PATH}"), r"wal-fetch\1 %f %p"),
+)
+
+
+def reverse(archive_command: str) -> str:
+    """The restore_command that belongs to an archive_command of cp, pgBackRest or WAL-G; empty for
+    any other."""
+    if copy := _COPY.search(archive_command):
+        return f"cp {copy[1]} %p"
+    # A script that does more with the file might archive what was fetched.
+    if archive_command.count("%p") == 1 and "%f" not in archive_command:
+        for push, get in _TOOLS:
+            if push.search(archive_command):
+                return push.sub(get, archive_command)
+    return ""
+
+
+async def fetch(config: ServerConfig, restore_command: str, name: str) -> bytes | None:
+    """The content of an archived history file; None if the command does not get it. Raises
+    Unavailable if the command hangs."""
+    with contextlib.suppress(Refused, OSError):
+        async with _fetched(config, restore_command, name) as path:
+            return await asyncio.to_thread(path.read_bytes)
+    return None
+
+
+@contextlib.asynccontextmanager
+async def _fetched(config: ServerConfig, restore_command: str, name: str) -> AsyncGenerator[Path]:
+    """A temporary copy of an archived file. Raises Refused, Unavailable, OSError."""
+    if not restore_command:
+        raise Refused("there is no restore_command")
+    path = config.data_dir.absolute() / "pg_wal" / f"probe.{name}"
+    given = {"f": name, "p": f"pg_wal/{path.name}", "r": NOTHING_REPLACED}
+    try:
+        path.unlink(missing_ok=True)
+        await tools.run_command(
+            tools.in_data_dir(config.data_dir, restore_command, given),
+            tools.places(config.data_dir),
+            config.owner,
+            last_words=config.state_dir / "archive_probe.out",
+            timeout=COMMAND_S + extra_time_for(config.data_dir, name),
+        )
+        yield path
+    finally:
+        with contextlib.suppress(OSError):
+            path.unlink()
+
+
+async def is_copied(config: ServerConfig, archive_command: str, name: str) -> bool:
+    """Whether archive_command is a cp, and its directory has this file of pg_wal with the same
+    content. Backup tools need no such check: they accept a file that they have."""
+    return bool(_COPY.search(archive_command)) and await has_same(config, archive_command, name)
+
+
+async def has_same(config: ServerConfig, archive_command: str, name: str) -> bool:
+    """Whether the archive can be read, and has this file of pg_wal with the same content."""
+    command = reverse(archive_command) or config.restore_command
+    with contextlib.suppress(Refused, Unavailable, OSError):
+        async with _fetched(config, command, name) as path:
+            return await asyncio.to_thread(is_same_wal, path, config.data_dir / "pg_wal" / name)
+    return False
+
+
+def is_same_wal(archived: Path, own: Path) -> bool:
+    """Whether two files are equal and not empty, except after a switch record: a standby may go on
+    in the next segment without having received the zeros that follow it. Raises OSError."""
+    with archived.open("rb") as theirs, own.open("rb") as ours:
+        length = os.fstat(theirs.fileno()).st_size
+        if not length or length != os.fstat(ours.fileno()).st_size:
+            return False
+        end = -(-written_until(theirs, length) // 8) * 8
+        theirs.seek(max(0, end - _HEADER.size))
+        last = theirs.read(_HEADER.size)
+        if _HEADER.size <= end <= length and _HEADER.unpack(last) == _SWITCH:
+            length = end
+        theirs.seek(0)
+        chunks = (min(CHUNK, length - start) for start in range(0, length, CHUNK))
+        return all(theirs.read(chunk) == ours.read(chunk) for chunk in chunks)

@@ -1,0 +1,266 @@
+"""Has a primary's archiver push the files of earlier timelines that the archive may lack.
+
+A standby marks the segments that it receives as archived, so the backlog of a primary that dies
+would never be archived. And recovery stops looking for newer timelines at the first history file
+that is missing, so the archive needs one for each skipped number, too.
+"""
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from itertools import compress
+
+from pgregent.adapters.postgres import incidents
+from pgregent.adapters.postgres.archive import archive_status, directory, lookup
+from pgregent.adapters.postgres.archive.saved_state import Notes
+from pgregent.adapters.postgres.atomic_files import Files
+from pgregent.adapters.postgres.queries.archive import Status
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.segments import segment_number
+from pgregent.adapters.postgres.wal.timelines import (
+    STUB,
+    file_of,
+    fill_history,
+    history_files,
+    history_name,
+    is_stub,
+    parse_history,
+)
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types import ARCHIVE_FAILING, ARCHIVE_GAP, Problem
+
+REFUSALS = 2
+"""A file counts as archived after so many failures, each followed by a success with another."""
+PROBES = 4
+"""History files that are looked for in the archive at the same time."""
+HISTORY_RETRY_S = 10.0
+"""Seconds after which a failed attempt to offer the history files is repeated."""
+
+log = logging.getLogger("pgregent")
+
+
+@dataclass(slots=True)
+class _Offer:
+    """A file that is not archived yet."""
+
+    refusals: int = 0
+    withdrawn_at: int | None = None
+    """While the archiver passes over the file: its count of archived files when that began."""
+
+
+class Inherited:
+    """The inherited files of a primary on one timeline. Methods raise OSError, Refused,
+    Unavailable, and may then be called again."""
+
+    def __init__(self, timeline: int, files: Files, wake_archiver: Callable[[], None]) -> None:
+        self.timeline, self._files, self._wake = timeline, files, wake_archiver
+        self._offers: dict[str, _Offer] = {}
+        self._segments_offered = self._history_offered = False
+        self._history_due_at = float("-inf")
+        self.problems: tuple[Problem, ...] = ()
+        self.needs_success = False
+        """Whether the work goes on only after the archiver has archived another file."""
+
+    @property
+    def busy(self) -> bool:
+        """Whether work is due."""
+        return bool(self._offers) or self._history_due
+
+    @property
+    def _history_due(self) -> bool:
+        return not self._history_offered and time.monotonic() >= self._history_due_at
+
+    @property
+    def holds_segments(self) -> bool:
+        """Whether an inherited segment is not archived yet."""
+        return any(map(archive_status.is_segment, self._offers))
+
+    async def work(self, config: ServerConfig, status: Status, notes: Notes) -> Notes:
+        """Do what is due; returns the notes as they are then."""
+        self.needs_success = False
+        if not self._segments_offered:
+            await self._offer_segments(config, status, notes)
+            self._segments_offered = True
+        await self._withdraw_refused(config, status)
+        await self._follow_offers(config, status)
+        if self._history_due:
+            try:
+                self._history_offered = await self._offer_history(config, status, notes.history)
+            except (Refused, Unavailable, OSError) as error:
+                # The watermark must move on: the slots of all members follow it.
+                self._history_due_at = time.monotonic() + HISTORY_RETRY_S
+                text = (
+                    "cannot archive the history files of earlier timelines, so a restore may end "
+                    f"before timeline {self.timeline}: {error}"
+                )
+                self.problems = (Problem(ARCHIVE_FAILING, text),)
+        if self._history_offered and all(map(archive_status.is_segment, self._offers)):
+            notes, self.problems = replace(notes, history=self.timeline), ()
+        left = [*self._offers, *await asyncio.to_thread(archive_status.waiting, config)]
+        size = status.segment_size
+        numbers = (segment_number(name, size) for name in left if archive_status.is_segment(name))
+        return replace(notes, watermark=min([status.lsn // size, *numbers]), guessed=False)
+
+    async def _offer(self, config: ServerConfig, names: Sequence[str]) -> None:
+        if names:
+            await self._files(archive_status.offer, config, *names)
+            for name in names:
+                self._offers.setdefault(name, _Offer()).withdrawn_at = None
+            self._wake()
+
+    async def _offer_segments(self, config: ServerConfig, status: Status, notes: Notes) -> None:
+        if not (watermark := notes.watermark) or self.timeline == 1:
+            return
+        if notes.guessed:
+            text = (
+                f"WAL from before timeline {self.timeline} may be missing from the archive: this "
+                "member could not ask the former primary what it had archived; check the archive, "
+                "or take a new base backup"
+            )
+            await self._files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
+        here, gone = await asyncio.to_thread(self._segments, config, status, watermark)
+        if gone:
+            text = (
+                f"WAL segments {gone[0]} to {gone[-1]} may be missing from the archive: the former "
+                "primary had not archived them, and this one does not have them; take a new base "
+                "backup"
+            )
+            await self._files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
+        # The former primary archived in order, perhaps some more than this member has learned.
+        while here and await lookup.is_copied(config, status.command, here[0]):
+            await self._files(archive_status.finish, config, here.pop(0))
+        await self._offer(config, here)
+
+    def _history(self, config: ServerConfig) -> bytes:
+        return (config.data_dir / "pg_wal" / history_name(self.timeline)).read_bytes()
+
+    def _segments(
+        self, config: ServerConfig, status: Status, watermark: int
+    ) -> tuple[list[str], list[str]]:
+        """The lineage's segments from `watermark` to the fork: those in pg_wal, and the others."""
+        history, size, system_id = self._history(config), status.segment_size, status.system_id
+        ends = [entry.switch_lsn // size for entry in parse_history(history)]
+        here, gone = list[str](), list[str]()
+        for number in range(watermark, ends[-1] if ends else 0):
+            name = file_of(history, self.timeline, number, size)
+            try:
+                directory.check_segment(str(config.data_dir / "pg_wal" / name), name, system_id)
+                here.append(name)
+            except (Refused, OSError):
+                gone.append(name)
+        return here, gone
+
+    async def _offer_history(self, config: ServerConfig, status: Status, done: int) -> bool:
+        """Offer the history files above timeline `done`; returns False if it is too early."""
+        if self.timeline in (1, done):
+            return True
+        # Recovery must not find a stub before it can find the real file above.
+        own = history_name(self.timeline)
+        if not await asyncio.to_thread(archive_status.is_done, config, own):
+            if own not in await asyncio.to_thread(archive_status.waiting, config):
+                await self._files(_offer_unless_done, config, own)  # It did not archive then.
+                self._wake()
+            return False
+        numbers = range(max(2, done + 1) if done < self.timeline else 2, self.timeline)
+        if numbers and (status.failing_on or not status.archived_lately):
+            # A probe cannot tell a missing file from an archive that is down.
+            self.needs_success = True
+            return False
+        history = await asyncio.to_thread(self._history, config)
+        await self._files(fill_history, config.data_dir, self.timeline, history, config.owner)
+        have = await asyncio.to_thread(history_files, config.data_dir)
+        # Downwards, so that recovery finds no stub below a gap; and each batch at once, so that
+        # the archiver takes it before this timeline's first segment.
+        for top in numbers[::-PROBES]:
+            batch = {history_name(n): have[n] for n in numbers if top - PROBES < n <= top}
+            probes = (_lacks(config, status.command, name, own) for name, own in batch.items())
+            lacking = [*compress(batch, await asyncio.gather(*probes))]
+            if not self.problems and any(is_stub(batch[name]) for name in lacking):
+                await _check_probe(config, status.command, own)
+            await self._offer(config, lacking)
+        return True
+
+    async def _withdraw_refused(self, config: ServerConfig, status: Status) -> None:
+        """Keep an inherited file from blocking all others: a command like `test ! -f … && cp …`
+        fails for ever on one that the archive has."""
+        name = status.failing_on
+        if not name or int(name[:8], 16) >= self.timeline:
+            return
+        if name not in await asyncio.to_thread(archive_status.waiting, config):
+            return
+        offer = self._offers.setdefault(name, _Offer())
+        if await lookup.is_copied(config, status.command, name):
+            await self._files(archive_status.finish, config, name)
+        else:
+            await self._files(archive_status.withdraw, config, name)
+            offer.withdrawn_at = status.archived_count
+        self._wake()
+
+    async def _follow_offers(self, config: ServerConfig, status: Status) -> None:
+        """Forget what is archived, and offer again what was withdrawn before a success."""
+        names, again = list(self._offers), list[str]()
+        for name in await asyncio.to_thread(_done, config, names):
+            del self._offers[name]
+        for name, offer in list(self._offers.items()):
+            if offer.withdrawn_at is None:
+                continue
+            if status.archived_count == offer.withdrawn_at or not status.archived_count:
+                self.needs_success = True
+                continue
+            offer.refusals += 1
+            if status.last_archived != name:  # The archiver tries a file three times.
+                if offer.refusals < REFUSALS:
+                    again.append(name)
+                    continue
+                await self._give_up(config, status, name)
+            await self._files(archive_status.finish, config, name)
+            del self._offers[name]
+        await self._offer(config, again)
+
+    async def _give_up(self, config: ServerConfig, status: Status, name: str) -> None:
+        """Report a file that the archive refuses while it accepts others."""
+        segment = archive_status.is_segment(name)
+        if segment and not await lookup.has_same(config, status.command, name):
+            text = (
+                f"WAL segment {name} may be missing from the archive, or incomplete there: "
+                "archiving fails for it but works for other files; take a new base backup"
+            )
+            if not (lookup.reverse(status.command) or config.restore_command):
+                text += ", or check that file; with a restore_command, the agent checks it itself"
+            await self._files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
+        else:
+            log.warning(
+                "archiving fails for %s but works for other files: the archive is taken to have "
+                "it from an earlier primary",
+                name,
+            )
+
+
+def _done(config: ServerConfig, names: Sequence[str]) -> list[str]:
+    return [name for name in names if archive_status.is_done(config, name)]
+
+
+def _offer_unless_done(config: ServerConfig, name: str) -> None:
+    if not archive_status.is_done(config, name):
+        archive_status.offer(config, name)
+
+
+async def _check_probe(config: ServerConfig, archive_command: str, archived: str) -> None:
+    """Raises Unavailable if the archive cannot be read just now. Only the first attempt checks: a
+    command that never reads must not keep restores from finding the new timeline."""
+    command = lookup.reverse(archive_command)
+    if command and not await lookup.fetch(config, command, archived):
+        raise Unavailable("archive", f"{archived} is archived, but cannot be read back")
+
+
+async def _lacks(config: ServerConfig, archive_command: str, name: str, own: bytes) -> bool:
+    """Whether to offer a history file. Backup tools would overwrite a real one with a stub."""
+    if command := lookup.reverse(archive_command):
+        found = await lookup.fetch(config, command, name)
+        return not found or (found == STUB and not is_stub(own))
+    if not is_stub(own):
+        return True
+    # restore_command may read another site's archive: a stub there says nothing of this one.
+    return await lookup.fetch(config, config.restore_command, name) in (None, b"", STUB)

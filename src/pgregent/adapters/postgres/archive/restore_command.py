@@ -1,0 +1,211 @@
+"""Gets WAL from the operator's archive by restore_command, and completes a restored backup with it.
+
+PostgreSQL itself is never told of restore_command. It would also replay what an old primary
+archived past the fork of the present one's timeline, and its log would go on growing while the
+member votes. The agent runs the command instead, and only for files of the present primary's
+lineage: of each segment, that of the newest timeline. It has the earlier ones' WAL up to the fork.
+"""
+
+import asyncio
+import contextlib
+import os
+import re
+import shutil
+from collections.abc import AsyncGenerator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.archive import directory
+from pgregent.adapters.postgres.atomic_files import fsync_dir, refusal, write_file
+from pgregent.adapters.postgres.process import tools
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.queries import wal as wal_queries
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal import segments
+from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.adapters.postgres.wal.segment_files import PART, NewSegment, extra_time
+from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
+from pgregent.adapters.postgres.wal.timelines import file_of, fill_history, fork_point, is_stub
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.postgres import Upstream
+
+COMMAND_S = 300.0
+NOTHING_REPLACED = "0" * 24
+"""What %r stands for. PostgreSQL, too, names this file if none may be removed from the archive."""
+_BEGUN = re.compile(r"START WAL LOCATION: (\S+) \(file ([0-9A-F]{8})")
+NOT_FOUND_CODES = (1, 74)
+"""The exit codes by which cp, pgBackRest and Barman, and WAL-G, say that a file is not there."""
+
+
+class NotArchived(Refused):
+    """restore_command says that the archive lacks the file."""
+
+
+@dataclass(frozen=True, slots=True)
+class Lineage:
+    """A timeline of the cluster `system_id`, and its history file."""
+
+    system_id: int
+    timeline: int
+    history: bytes
+    segment_size: int
+
+    def file_of(self, number: int) -> str:
+        """The name of the file that has all WAL of this lineage in the segment `number`."""
+        return file_of(self.history, self.timeline, number, self.segment_size)
+
+
+@dataclass(frozen=True, slots=True)
+class Primary(Lineage):
+    """A session at the primary, and its lineage."""
+
+    name: str
+    conn: sql.Connection
+
+
+@asynccontextmanager
+async def visit(config: ServerConfig, source: Upstream) -> AsyncGenerator[Primary]:
+    """Log in at `source`. Raises Unavailable, also if it is not a primary."""
+    conn = await sql.connect(sql.Server(source.host, source.port), config.visitor, timeout=5.0)
+    try:
+        status = await status_queries.observe(conn)
+        if status.in_recovery:
+            raise Unavailable("postgres", f"{source.name} is not the primary yet")
+        history = await wal_queries.history(conn, status.timeline)
+        size = status.wal_segment_size
+        yield Primary(status.system_identifier, status.timeline, history, size, source.name, conn)
+    finally:
+        await sql.close(conn)
+
+
+async def complete(config: ServerConfig, data_dir: Path, source: Upstream) -> None:
+    """Give the backup in `data_dir` all WAL since it was begun, from the archive, or else from
+    `source`. Raises Refused, Unavailable."""
+    async with visit(config, source) as primary:
+        number = await asyncio.to_thread(_first_segment, config, data_dir, primary)
+        size = primary.segment_size
+        while (end := (await status_queries.observe(primary.conn)).flush_lsn) > number * size:
+            name = primary.file_of(number)
+            try:
+                path = await fetch(config, data_dir, name)
+                await asyncio.to_thread(place, config, path, name, primary)
+            except Refused as error:
+                # What is not flushed yet, the primary may still lose.
+                path, flushed = data_dir / "pg_wal" / name, min(end - number * size, size)
+                if not await download(config, primary, name, path, flushed):
+                    raise Refused(f"{source.name} has removed {name}, and {error}") from error
+            number += 1
+
+
+async def download(
+    config: ServerConfig, primary: Primary, name: str, path: Path, length: int
+) -> bool:
+    """Make `path` a segment that has the first `length` bytes of the primary's file `name`. False
+    if the primary has removed that. Raises Refused, Unavailable."""
+    with await asyncio.to_thread(NewSegment, path, config.owner) as segment:
+        for start in range(0, length, PART):
+            part = await wal_queries.read_wal(primary.conn, name, start, min(PART, length - start))
+            if not part:
+                return False
+            await asyncio.to_thread(segment.write, start, part)
+        await asyncio.to_thread(segment.finish, primary.segment_size)
+    return True
+
+
+def beginning(config: ServerConfig, data_dir: Path, system_id: int) -> tuple[int, int]:
+    """The LSN and timeline at which the backup was begun. Raises Refused if it is another
+    cluster's."""
+    try:
+        begun = _BEGUN.search((data_dir / "backup_label").read_text())
+    except OSError as error:
+        raise refusal(error, "no backup was restored") from error
+    if begun is None:
+        raise Refused(f"{data_dir}/backup_label does not say where the backup was begun")
+    found = controldata(config.bin_dir, data_dir).system_identifier
+    if found != system_id:
+        raise Refused(
+            f"the backup has system identifier {found}, expected {system_id}: it is "
+            "another cluster's"
+        )
+    return parse_lsn(begun[1]), int(begun[2], 16)
+
+
+def _first_segment(config: ServerConfig, data_dir: Path, primary: Primary) -> int:
+    """The segment in which the backup was begun. Raises Refused if the backup is not of the
+    primary's past."""
+    start, timeline = beginning(config, data_dir, primary.system_id)
+    fork = fork_point(primary.history, timeline)
+    if timeline != primary.timeline and (fork is None or start > fork):
+        raise Refused(
+            f"the backup was begun at {format_lsn(start)} on timeline {timeline}, which "
+            f"{primary.name} does not descend from: take a new backup"
+        )
+    keep_history(config, data_dir, primary)
+    return start // primary.segment_size
+
+
+def keep_history(config: ServerConfig, data_dir: Path, lineage: Lineage) -> None:
+    """Write the history files by which recovery finds the lineage's timeline. Raises Refused."""
+    if not is_stub(lineage.history):
+        fill_history(data_dir, lineage.timeline, lineage.history, config.owner)
+
+
+async def fetch(
+    config: ServerConfig, data_dir: Path, name: str, *, timeout: float = COMMAND_S
+) -> Path:
+    """Run restore_command for one file; returns where that is now. Raises Refused, Unavailable."""
+    if not config.restore_command:
+        raise Refused("postgresql.recovery_conf.restore_command is not set")
+    path = data_dir.absolute() / "pg_wal" / "RECOVERYXLOG"
+    path.unlink(missing_ok=True)
+    given = {"f": name, "p": str(path), "r": NOTHING_REPLACED}
+    try:
+        await tools.run_command(
+            tools.in_data_dir(data_dir, config.restore_command, given),
+            tools.places(data_dir),
+            config.owner,
+            last_words=config.state_dir / "restore_command.out",
+            timeout=timeout + extra_time_for(data_dir, name),
+        )
+    except Refused as error:
+        absent = isinstance(error, tools.CommandFailed) and error.code in NOT_FOUND_CODES
+        kind = NotArchived if absent else Refused
+        raise kind(f"restore_command does not get {name}: {error}") from error
+    return path
+
+
+def extra_time_for(data_dir: Path, name: str) -> float:
+    """Seconds by which a command may take longer for the file `name` because segments are large.
+    Raises Refused."""
+    return 0.0 if name.endswith(".history") else extra_time(segments.segment_size(data_dir))
+
+
+def place(config: ServerConfig, path: Path, name: str, lineage: Lineage) -> None:
+    """Give the file that was fetched its name, durably, and have PostgreSQL not archive it again.
+    Raises Refused."""
+    done = path.parent / "archive_status" / f"{name}.done"
+    try:
+        directory.check_segment(str(path), name, lineage.system_id)
+        if done.parent.is_dir():
+            write_file(done, b"", config.owner, durably=False)
+        _overwrite_open_file(path, path.with_name(name))
+        with open(path, "rb") as file:
+            os.fsync(file.fileno())
+        path.replace(path.with_name(name))
+        fsync_dir(path.parent)
+    except OSError as error:
+        raise refusal(error, f"cannot put {name} from the archive into {path.parent}") from error
+
+
+def _overwrite_open_file(source: Path, segment: Path) -> None:
+    """Give an existing segment the content that is about to replace it. A walsender keeps reading
+    the file that it has open, and would send a cascading standby what follows the old end of WAL.
+    Raises OSError."""
+    with (
+        contextlib.suppress(FileNotFoundError),
+        segment.open("r+b") as file,
+        source.open("rb") as new,
+    ):
+        shutil.copyfileobj(new, file)

@@ -1,0 +1,38 @@
+"""Remembers how complete the archive is, across restarts of the agent."""
+
+import json
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from pgregent.adapters.postgres.atomic_files import write_file
+
+FILE = "archiving.json"
+"""In the state directory."""
+
+
+@dataclass(frozen=True, slots=True)
+class Notes:
+    """What is known of the archive of the cluster `system_id`; 0: nothing."""
+
+    system_id: int = 0
+    watermark: int = 0
+    """All segments with a lower number are archived."""
+    history: int = 0
+    """The history files of this timeline and all lower ones are archived."""
+    guessed: bool = False
+    """Whether the upstream could not be asked, so that lower segments may not be archived."""
+
+
+def read(state_dir: Path) -> Notes:
+    """The notes; empty ones if the file is missing or damaged."""
+    try:
+        found = json.loads((state_dir / FILE).read_bytes())
+        numbers = int(found["system_id"]), int(found["watermark"]), int(found["history"])
+        return Notes(*numbers, guessed=bool(found.get("guessed")))
+    except (OSError, ValueError, KeyError, TypeError):
+        return Notes()
+
+
+def write(state_dir: Path, notes: Notes) -> None:
+    """Replace the notes durably. Raises Refused."""
+    write_file(state_dir / FILE, json.dumps(asdict(notes)) + "\n")

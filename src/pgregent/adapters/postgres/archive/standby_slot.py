@@ -1,0 +1,86 @@
+"""Keeps on a standby the WAL that its upstream has not archived, for the case of a promotion."""
+
+import contextlib
+import time
+from dataclasses import replace
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.archive.saved_state import Notes
+from pgregent.adapters.postgres.queries import archive as archive_queries
+from pgregent.adapters.postgres.queries import slots as slot_queries
+from pgregent.adapters.postgres.queries.archive import Status
+from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, ServerConfig
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.postgres import Upstream
+
+FREE_SLOTS = 4
+"""The slot is created only if so many are free: members and consumers need theirs more."""
+STREAMED_PATIENCE = 60.0
+RESTORED_PATIENCE = 3.0
+"""Seconds without an answer of the upstream after which WAL that still arrives, by streaming or
+from the archive, moves the watermark."""
+
+
+class Watermark:
+    """Learns from the upstream below which segment all WAL is archived."""
+
+    def __init__(self) -> None:
+        self._conn: sql.Connection | None = None
+        self._server: sql.Server | None = None
+        self._answered_at = time.monotonic()
+        self._end = 0
+        """The segment in which this standby's WAL ended at the last call."""
+        self.refused = False
+        """Whether the upstream did not answer at the last call."""
+
+    async def learn(
+        self, config: ServerConfig, status: Status, upstream: Upstream | None, notes: Notes
+    ) -> Notes:
+        """The notes with the present watermark."""
+        before, self._end = self._end, max(status.lsn, status.receive_lsn) // status.segment_size
+        if upstream is not None and not upstream.host:
+            return replace(notes, watermark=self._end, guessed=False)  # It reads the archive.
+        self.refused = True
+        if upstream is not None:
+            with contextlib.suppress(Refused, Unavailable):
+                if found := await self._ask(config, sql.Server(upstream.host, upstream.port)):
+                    self._answered_at = time.monotonic()
+                    return replace(notes, watermark=found, guessed=False)
+                self.refused = False  # It is a standby that keeps no WAL for the archive itself.
+            await self.close()
+        # A dead upstream sends no WAL. One that does must not make the slot fill the disk.
+        restored = config.restore_command and status.lsn > status.receive_lsn
+        patience = RESTORED_PATIENCE if restored else STREAMED_PATIENCE
+        if 0 < before < self._end and time.monotonic() - self._answered_at > patience:
+            return replace(notes, watermark=self._end, guessed=not restored)
+        return replace(notes, watermark=notes.watermark or self._end)
+
+    async def _ask(self, config: ServerConfig, server: sql.Server) -> int:
+        if self._conn is None or server != self._server:
+            await self.close()
+            self._conn = await sql.connect(
+                server, config.visitor, timeout=2.0, superuser=config.visitor is config.superuser
+            )
+            self._server = server
+        found = await archive_queries.watermark(self._conn)
+        if self._conn.info.dbname == sql.SPARE_DATABASE:
+            await self.close()  # Nobody can copy template1 while a session is in it.
+        return found
+
+    async def close(self) -> None:
+        """End the session at the upstream."""
+        conn, self._conn = self._conn, None
+        if conn is not None:
+            await sql.close(conn)
+
+
+async def keep(conn: sql.Connection, config: ServerConfig, status: Status, watermark: int) -> None:
+    """Keep WAL from the segment `watermark` on; none if that is 0. Raises Refused, Unavailable."""
+    wanted = watermark > 0 and config.use_slots
+    if status.slot_lsn is None:
+        if wanted and status.free_slots >= FREE_SLOTS:
+            await slot_queries.create_slot(conn, ARCHIVE_SLOT)
+    elif not wanted or not status.slot_lsn or not status.free_slots:
+        await slot_queries.drop_slot(conn, ARCHIVE_SLOT)
+    elif status.slot_lsn < (target := min(watermark * status.segment_size, status.lsn)):
+        await slot_queries.advance(conn, ARCHIVE_SLOT, target)

@@ -1,0 +1,193 @@
+"""Work that goes on beside the effects on a member's server, and ends with that server."""
+
+import asyncio
+import contextlib
+import logging
+
+from pgregent.adapters.postgres.atomic_files import Files
+from pgregent.adapters.postgres.monitor import end_of_wal
+from pgregent.adapters.postgres.monitor.observer import Observer, now
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.standby import catch_up_from_archive, divergence, upstream_archive
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types import PgState, Position, Postgres, Problem
+from pgregent.ports.postgres import Upstream
+
+COMPARE_AFTER = 1.0
+COMPARE_EVERY = 5.0
+"""Seconds after which a member is compared with the cluster that it follows: if it does not stream
+or never was compared, and if it streams."""
+
+log = logging.getLogger("pgregent")
+
+
+class SideWork:
+    """Gets WAL from the archive that the upstream cannot send, compares a standby cluster's member
+    with the other cluster, and finds the end of the log of a server that lets nobody in."""
+
+    def __init__(self, observer: Observer, files: Files) -> None:
+        self._observer = observer
+        self._files = files
+        self._feeding: asyncio.Task[None] | None = None
+        self._finding: asyncio.Task[None] | None = None
+        self._comparing: asyncio.Task[None] | None = None
+        self._remembering: asyncio.Task[None] | None = None
+        self._remembered: str | None = None
+        """The restore_command that was last kept for a promotion."""
+        self._feeder: catch_up_from_archive.Feeder | None = None
+        self._last = divergence.Finding()
+        self._told = ""
+        self._found: int | None = None
+        """What the last comparison found; see `left_at`."""
+        self._awaited: int | None = None
+        """The removed segment for which a starting server waits, since `_awaited_since`."""
+        self._awaited_since = 0.0
+        self.problems: tuple[Problem, ...] = ()
+        self.left_at = 0
+        """See core.types.Postgres."""
+        self.no_primary = False
+        """Whether none of the hosts that a standby cluster follows is a primary now."""
+
+    def in_lineage(self, config: ServerConfig, seen: Postgres) -> bool:
+        """Whether this standby's WAL is known to be a beginning of its upstream's."""
+        return seen.streaming and (config.followed is None or self._found == 0)
+
+    async def read_archive(self, config: ServerConfig) -> int:
+        """Give a sealed standby all WAL that the other cluster has archived; returns the newest
+        timeline in the archive, 0 if that is unknown."""
+        return await catch_up_from_archive.read_to_end(config, self._files, self._observer)
+
+    def begin(self, config: ServerConfig, seen: Postgres, source: Upstream | None) -> None:
+        """Begin what a server that looks like this, and streams from `source`, needs."""
+        self._remember_command(config, seen)
+        if source is not None and seen.state is PgState.STANDBY:
+            if source.host:
+                self.problems = ()
+                self._support_standby(config, source, seen)
+            elif seen.position is not None and _has_ended(self._comparing):
+                end = Position(seen.position.timeline, seen.replay_lsn)
+                self._comparing = asyncio.create_task(self._compare_with_archive(config, end))
+        if seen.state is PgState.STARTING and seen.position is None:
+            self.find_end(config)
+            self.check_for_removed_wal(config, source)
+
+    def _remember_command(self, config: ServerConfig, seen: Postgres) -> None:
+        """Keep a standby cluster's restore_command on disk until this member has been promoted."""
+        if config.followed is None and seen.state is not PgState.PRIMARY:
+            return
+        command = config.restore_command if config.followed is not None else ""
+
+        async def write() -> None:
+            with contextlib.suppress(Refused):
+                await self._files(upstream_archive.remember_command, config)
+                self._remembered = command
+
+        if command != self._remembered and _has_ended(self._remembering):
+            self._remembering = asyncio.create_task(write())
+
+    def _support_standby(self, config: ServerConfig, source: Upstream, seen: Postgres) -> None:
+        """Begin what a standby needs that may not be able to stream from `source`."""
+        stalled = not seen.streaming or self._last.removed
+        if config.restore_command and stalled and _has_ended(self._feeding):
+            self._feeder = catch_up_from_archive.Feeder(config, self._files, self._observer)
+            self._feeding = asyncio.create_task(self._feeder.run(source))
+        if config.followed is not None and _has_ended(self._comparing):
+            wait = COMPARE_EVERY if seen.streaming and self._found == 0 else COMPARE_AFTER
+            self._comparing = asyncio.create_task(self._compare(config, source, wait))
+
+    async def _compare(self, config: ServerConfig, source: Upstream, wait: float) -> None:
+        """Find out whether a member of a standby cluster can stream."""
+        followed = config.followed
+        await asyncio.sleep(wait)
+        if followed is None or not followed.host:
+            return
+        there = Upstream("", followed.host, followed.port)
+        try:
+            found = await divergence.compare(config, self._observer, there, source, self._last)
+        except (Refused, Unavailable) as error:
+            self._warn(f"cannot compare this standby with the other cluster: {error}")
+            return
+        self._last, self.no_primary = found, found.no_primary
+        archive_lacks = self._feeder is not None and self._feeder.archive_lacks
+        if found.removed and (archive_lacks or not config.restore_command):
+            self._note(divergence.GONE)
+        elif found.left_at is not None:
+            self._note(found.left_at)
+
+    async def _compare_with_archive(self, config: ServerConfig, end: Position) -> None:
+        with contextlib.suppress(Refused):
+            self.problems = await asyncio.to_thread(upstream_archive.divergence, config, end)
+        await asyncio.sleep(COMPARE_EVERY)
+
+    def _note(self, found: int) -> None:
+        """Note what a comparison found. A data directory is replaced only if two in succession say
+        the same: the other cluster may just have changed its primary."""
+        self.left_at = found if found == self._found else 0
+        self._found = found
+
+    def check_for_removed_wal(self, config: ServerConfig, source: Upstream | None) -> None:
+        """If a member of a standby cluster, which lets nobody in yet, waits for WAL that `source`
+        no longer has: get that WAL from the archive, or note that it is gone."""
+        if config.followed is None or source is None or not source.host:
+            return
+        if _has_ended(self._feeding):
+            self._feeding = asyncio.create_task(self._support_starting(config, source))
+
+    async def _support_starting(self, config: ServerConfig, source: Upstream) -> None:
+        await asyncio.sleep(COMPARE_AFTER)
+        try:
+            number = await divergence.awaited_removed_segment(config, self._observer, source)
+        except (Refused, Unavailable):
+            return
+        if number != self._awaited and self._found == divergence.GONE:
+            self.left_at, self._found = 0, None
+        if number is None:
+            return
+        if number != self._awaited:
+            self._awaited, self._awaited_since = number, now()
+        if (
+            not config.restore_command
+            or now() - self._awaited_since >= catch_up_from_archive.MISSING_AFTER
+        ):
+            self._note(divergence.GONE)
+        try:
+            if config.restore_command:
+                await catch_up_from_archive.feed_starting(
+                    config, self._files, self._observer, source, number
+                )
+        except (Refused, Unavailable) as error:
+            self._warn(f"{source.name} has removed WAL that this standby needs: {error}")
+
+    def _warn(self, text: str) -> None:
+        if text != self._told:
+            self._told = text
+            log.warning("%s", text)
+
+    def find_end(self, config: ServerConfig) -> None:
+        """Find where the log ends, and tell the observer."""
+        if _has_ended(self._finding):
+            self._finding = asyncio.create_task(end_of_wal.note_end(config, self._observer))
+
+    def end_feeding(self) -> None:
+        """Get no more WAL from the archive: the server is to stream from another member, or from
+        nobody."""
+        self.left_at, self._found = 0, None
+        self._feeder, self._last = None, divergence.Finding()
+        self._awaited, self.problems = None, ()
+        if self._comparing is not None:
+            self._comparing.cancel()
+            self._comparing = None
+        if self._feeding is not None:
+            self._feeding.cancel()
+            self._feeding = None
+
+    def end(self) -> None:
+        """End all work: the server stops, or its agent does."""
+        self.end_feeding()
+        if self._finding is not None:
+            self._finding.cancel()
+        self._finding = None
+
+
+def _has_ended(task: asyncio.Task[None] | None) -> bool:
+    return task is None or task.done()

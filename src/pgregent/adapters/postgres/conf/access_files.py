@@ -1,0 +1,259 @@
+"""Writes pg_hba.conf and pg_ident.conf. A file for which the configuration has no lines is the
+operator's: only a new cluster gets one, and it is never written anew.
+
+A server is closed to clients by a marked block of records in front of the file's own. So a single
+rename closes or opens the file, whoever finds it closed can open it (the next agent, a clone, a
+rewound member), and edits behind the block survive.
+"""
+
+import itertools
+import logging
+import os
+import re
+import stat
+from collections.abc import Sequence
+from pathlib import Path
+
+from pgregent.adapters.dns import is_address
+from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.atomic_files import fsync_dir, group_reads, refusal, write_file
+from pgregent.adapters.postgres.conf import hba
+from pgregent.adapters.postgres.conf_format import HBA_CONF, HEADER, IDENT_CONF
+from pgregent.adapters.postgres.server_config import DEFAULT_HBA, ServerConfig
+
+log = logging.getLogger("pgregent")
+
+_BEGIN = "# pgregent: closed to clients until this primary serves. Edit only behind this block.\n"
+_LINK = "# pgregent: this file is a link to "
+_END = "# pgregent: end of the block.\n"
+_BLOCK = re.compile(
+    rf"^{re.escape(_BEGIN)}(?:{re.escape(_LINK)}([^\n]*)\n)?.*?^{re.escape(_END)}",
+    re.DOTALL | re.MULTILINE,
+)
+
+
+def write_hba(config: ServerConfig, *, open_to_clients: bool) -> None:
+    """Open pg_hba.conf to clients, or close it; it gets the configuration's lines, if there are
+    any. Raises Refused."""
+    file = config.conf_dir / HBA_CONF
+    if config.pg_hba:
+        block = "" if open_to_clients else _block(config, config.pg_hba, "")
+        text = conf_format.lines_conf(config.pg_hba).replace(HEADER, HEADER + block, 1)
+        _keep_operators(config, file)
+        _write(config, file, text, durably=False)
+        return
+    try:
+        _write_operators(config, file, open_to_clients)
+    except OSError as error:
+        raise refusal(error, f"cannot read or write {file}") from error
+
+
+def _keep_operators(config: ServerConfig, file: Path) -> None:
+    """Copy a file that no agent wrote to *.base.conf, or *.base.2.conf and so on, if it has any
+    records. Raises Refused."""
+    try:
+        if not file.exists() or conf_format.is_agents(file):
+            return
+        text = _opened(config, _read(file))
+        if not any(line.partition("#")[0].strip() for line in text.splitlines()):
+            return
+        suffixes = (f".base.{n}.conf" if n > 1 else ".base.conf" for n in itertools.count(1))
+        kept = next(
+            p for p in map(file.with_suffix, suffixes) if not p.exists() or _read(p) == text
+        )
+    except OSError as error:
+        raise refusal(error, f"cannot read {error.filename}") from error
+    _write(config, kept, text)
+    log.warning("%s gets the configuration's lines; its content is kept in %s", file, kept.name)
+
+
+def _write_operators(config: ServerConfig, file: Path, open_to_clients: bool) -> None:
+    if not file.exists():
+        _write(config, file, _in_place_of_missing(config))
+    found = _read(file)
+    link = _link(file, found)
+    text = _opened(config, _read(file.parent / link) if link else found)
+    _copy_for_clones(config, file, text, linked=bool(link))
+    if link and open_to_clients:
+        if not file.is_symlink():
+            temporary = _temporary(file)
+            temporary.symlink_to(link)
+            _rename(temporary, file)
+        return
+    if not open_to_clients:
+        text = _block(config, text.splitlines(), link) + text
+    if text != found:
+        _replace(file, text)
+
+
+def _block(config: ServerConfig, lines: Sequence[str], link: str) -> str:
+    records = hba.closing(lines, _roles(config), major=config.major, folder=config.conf_dir)
+    return _BEGIN + (f"{_LINK}{link}\n" if link else "") + _text(records) + _END
+
+
+def _roles(config: ServerConfig) -> tuple[str, str]:
+    return config.superuser.user, config.rewinder.user
+
+
+def _opened(config: ServerConfig, text: str) -> str:
+    """The file's own content: without the block, and without the header that says that edits are
+    overwritten."""
+    own = _BLOCK.sub("", text)
+    if own.startswith(HEADER) and hba.is_closed_whole(own.splitlines(), _roles(config)):
+        return _text(config.bootstrap_hba or DEFAULT_HBA)  # What that release would have written.
+    return own.removeprefix(HEADER)
+
+
+def _link(file: Path, text: str) -> str:
+    """What the file is a symbolic link to, or was before it was closed; empty if there is no such
+    file on this host. That file is never written: it may be shared, or read-only."""
+    if file.is_symlink():
+        return os.readlink(file)
+    link = block[1] if (block := _BLOCK.search(text)) else None
+    return link if link and (file.parent / link).exists() else ""
+
+
+def _in_place_of_missing(config: ServerConfig) -> str:
+    """The content for a pg_hba.conf that is not there: a new config_dir is empty, and some backups
+    leave the file out."""
+    if (found := _inherited(config, HBA_CONF)) is not None:
+        return _opened(config, found)
+    log.warning("there is no %s in %s: it gets a new cluster's lines", HBA_CONF, config.conf_dir)
+    if config.superuser.password and config.initdb_hba:
+        # The operator may have removed initdb's `trust` long ago.
+        asking = [re.sub(" trust$", " scram-sha-256", line) for line in config.initdb_hba]
+        return _text((*asking, *config.first_hba[len(asking) :]))
+    return _text(config.first_hba)
+
+
+def write_ident(config: ServerConfig) -> None:
+    """Write the configuration's lines into pg_ident.conf, if there are any. Raises Refused."""
+    file = config.conf_dir / IDENT_CONF
+    if config.pg_ident:
+        _keep_operators(config, file)
+        _write(config, file, conf_format.lines_conf(config.pg_ident))
+        return
+    try:
+        if not file.exists():
+            _write(config, file, _inherited(config, IDENT_CONF) or "")
+        if (found := _read(file)).startswith(HEADER):
+            _replace(file, found.removeprefix(HEADER))
+        _copy_for_clones(config, file, found, linked=file.is_symlink())
+    except OSError as error:
+        raise refusal(error, f"cannot read or write {file}") from error
+
+
+def begin(config: ServerConfig, fresh: Path) -> None:
+    """Write the first pg_hba.conf of a new cluster, whose data directory is still at `fresh`. As in
+    Patroni, the file of a backup stays, and gets the lines of bootstrap.pg_hba. Raises Refused."""
+    own = fresh / HBA_CONF
+    if config.pg_hba:
+        if config.restoration is None:
+            _write(config, own, conf_format.lines_conf(config.pg_hba), fresh)
+        return
+    try:
+        if config.restoration is None or not own.exists():
+            _write(config, own, _text(config.first_hba), fresh)
+        elif _lets_agent_in(config, _opened(config, _read(own))):
+            _append(config, own)
+        else:
+            kept = own.rename(own.with_suffix(".base.conf"))
+            log.warning("the backup's %s keeps the agent out: renamed to %s", HBA_CONF, kept.name)
+            _write(config, own, _text(config.first_hba), fresh)
+    except OSError as error:
+        raise refusal(error, f"cannot read or write {error.filename}") from error
+
+
+def join(config: ServerConfig) -> None:
+    """Add the lines of bootstrap.pg_hba to the file in config_dir of a member whose server has
+    never started. Raises Refused."""
+    if config.pg_hba or config.config_dir is None:
+        return
+    try:
+        has_run = (config.config_dir / conf_format.BASE_CONF).exists()
+        if not has_run and (file := config.config_dir / HBA_CONF).exists():
+            _append(config, file)
+    except OSError as error:
+        raise refusal(error, f"cannot read or write {error.filename}") from error
+
+
+def _lets_agent_in(config: ServerConfig, text: str) -> bool:
+    host = "127.0.0.1" if config.tcp_host == "localhost" else config.tcp_host
+    address = "" if config.use_unix_socket else host if is_address(host) else None
+    superuser = config.superuser
+    login = hba.Login(superuser.user, "postgres", address, superuser.proves_itself)
+    return hba.may_log_in(text.splitlines(), login)
+
+
+def _append(config: ServerConfig, file: Path) -> None:
+    """Add the lines of bootstrap.pg_hba that the file lacks."""
+    text = _opened(config, _read(file))
+    added = [line for line in config.bootstrap_hba if line not in text.splitlines()]
+    if added and not file.is_symlink():
+        _replace(file, text.removesuffix("\n") + "\n" + _text(added))
+
+
+def _copy_for_clones(config: ServerConfig, file: Path, text: str, *, linked: bool) -> None:
+    """Keep a copy in the data directory of an operator's file that pg_basebackup would not copy:
+    one in config_dir, or a link."""
+    copy = _copy_of(config, file.name)
+    if config.config_dir is None and not linked:
+        copy.unlink(missing_ok=True)
+    elif not copy.exists() or _read(copy) != text:
+        _write(config, copy, text)
+
+
+def _copy_of(config: ServerConfig, name: str) -> Path:
+    return (config.data_dir / name).with_suffix(".copy.conf")
+
+
+def _inherited(config: ServerConfig, name: str) -> str | None:
+    """What the data directory has in place of a file that is missing."""
+    files = (_copy_of(config, name), config.data_dir / name)
+    return next((_read(file) for file in files if file.exists()), None)
+
+
+def _text(lines: Sequence[str]) -> str:
+    return "".join(f"{line}\n" for line in lines)
+
+
+def _read(file: Path) -> str:
+    return file.read_bytes().decode("utf-8", "surrogateescape")
+
+
+def _write(
+    config: ServerConfig,
+    file: Path,
+    text: str,
+    data_dir: Path | None = None,
+    *,
+    durably: bool = True,
+) -> None:
+    content = text.encode("utf-8", "surrogateescape")
+    group = group_reads(data_dir or config.data_dir)
+    write_file(file, content, config.owner, durably=durably, group_reads=group)
+
+
+def _replace(file: Path, text: str) -> None:
+    """Replace the operator's file atomically and durably; its mode and owner stay."""
+    found, temporary = file.stat(), _temporary(file)
+    fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+    with open(fd, "wb") as new:
+        if os.geteuid() == 0:
+            os.fchown(fd, found.st_uid, found.st_gid)
+        os.fchmod(fd, stat.S_IMODE(found.st_mode))
+        new.write(text.encode("utf-8", "surrogateescape"))
+        new.flush()
+        os.fsync(fd)
+    _rename(temporary, file)
+
+
+def _temporary(file: Path) -> Path:
+    path = file.with_name(f".{file.name}.pgregent")
+    path.unlink(missing_ok=True)
+    return path
+
+
+def _rename(temporary: Path, file: Path) -> None:
+    temporary.replace(file)
+    fsync_dir(file.parent)

@@ -1,0 +1,63 @@
+"""Reads postgresql.auto.conf (ALTER SYSTEM), and removes the parameters that pgregent manages."""
+
+import re
+from collections.abc import Collection
+from pathlib import Path
+
+from pgregent.adapters.postgres.atomic_files import Owner, group_reads, refusal, write_file
+from pgregent.adapters.postgres.conf_format import AUTO_CONF, OWNED_PARAMETERS, REMOVED
+
+_SETTING = re.compile(r"\s*([A-Za-z_][\w$.]*)\s*(?:=\s*|\s)(.*)")
+_VALUE = re.compile(r"'((?:[^']|'')*)'|([^\s#]+)")
+
+
+def in_auto_conf(
+    data_dir: Path, owned: Collection[str] = OWNED_PARAMETERS
+) -> tuple[tuple[str, str], ...]:
+    """The `owned` parameters that ALTER SYSTEM has set: (name, raw value) of each. Raises Refused
+    when postgresql.auto.conf cannot be read."""
+    return tuple(found for _, found in _auto_conf(data_dir) if found and found[0] in owned)
+
+
+def values_in(text: str) -> dict[str, str]:
+    """What the text of a configuration file sets, without the files that it includes."""
+    found = (_SETTING.fullmatch(line) for line in text.splitlines())
+    values = ((f[1].lower(), _VALUE.match(f[2])) for f in found if f)
+    return {name: (v[2] or v[1]).replace("''", "'") for name, v in values if v}
+
+
+def _auto_conf(data_dir: Path) -> list[tuple[str, tuple[str, str] | None]]:
+    """The lines of postgresql.auto.conf, each with the name and raw value that it sets, if any."""
+    path = data_dir / AUTO_CONF
+    try:
+        lines = path.read_text(encoding="utf-8", errors="surrogateescape").splitlines(keepends=True)
+    except FileNotFoundError:
+        return []
+    except OSError as error:
+        raise refusal(error, f"cannot read {path}") from error
+    found = ((line, _SETTING.fullmatch(line.rstrip("\r\n"))) for line in lines)
+    return [(line, (f[1].lower(), f[2].strip()) if f else None) for line, f in found]
+
+
+def strip_auto_conf(
+    data_dir: Path,
+    owner: Owner | None = None,
+    kept_in: Path | None = None,
+    also: Collection[str] = (),
+) -> tuple[tuple[str, str], ...]:
+    """Remove OWNED_PARAMETERS, and `also` these, from postgresql.auto.conf; returns (name, raw
+    value) of each. Their lines are added to the file `kept_in`, where an operator finds them.
+
+    Raises Refused when one of the files cannot be read or written.
+    """
+    stripped = in_auto_conf(data_dir, OWNED_PARAMETERS.union(also))
+    if not stripped:
+        return ()
+    removed = "".join(f"{name} = {value}\n" for name, value in stripped)
+    if kept_in is not None:
+        before = kept_in.read_text("utf-8", "surrogateescape") if kept_in.exists() else REMOVED
+        write_file(kept_in, (before + removed).encode("utf-8", "surrogateescape"))
+    lines = [line for line, found in _auto_conf(data_dir) if not found or found not in stripped]
+    text = "".join(lines).encode("utf-8", "surrogateescape")
+    write_file(data_dir / AUTO_CONF, text, owner, group_reads=group_reads(data_dir))
+    return stripped

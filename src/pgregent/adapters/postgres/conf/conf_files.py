@@ -1,0 +1,255 @@
+"""Writes the configuration files of a member's server, and prepares its directory for a start."""
+
+import logging
+import os
+from collections.abc import Mapping
+
+from pgregent.adapters.postgres import conf_format, slot_files, sql
+from pgregent.adapters.postgres.atomic_files import (
+    group_reads,
+    overwrite,
+    refusal,
+    remove_file,
+    write_file,
+)
+from pgregent.adapters.postgres.conf import (
+    access_files,
+    auto_conf,
+    local_files,
+    log_files,
+    operator_pgpass,
+    post_bootstrap,
+    socket_dirs,
+    wal_sizes,
+)
+from pgregent.adapters.postgres.conf.access_files import write_hba
+from pgregent.adapters.postgres.conf.passfile import pass_entries
+from pgregent.adapters.postgres.postmaster import remove_stale_pid_file
+from pgregent.adapters.postgres.server_config import (
+    DECODING_PARAMETERS,
+    DEFAULT_PARAMETERS,
+    ServerConfig,
+    raise_to_primarys,
+)
+from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
+from pgregent.adapters.postgres.wal import torn_record
+from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
+from pgregent.adapters.postgres.wal.first_segment import fill_holes
+from pgregent.adapters.postgres.wal.timelines import remove_late_stubs
+from pgregent.core.errors import Refused
+from pgregent.ports.postgres import Upstream
+
+log = logging.getLogger("pgregent")
+
+REMOVED_CONF = "alter-system.removed.conf"
+"""The file in the state directory that keeps what was taken out of postgresql.auto.conf."""
+NO_TRIGGER_FILE = 16
+"""The first major version of PostgreSQL without the parameter promote_trigger_file."""
+_NOT_FROM_ENVIRONMENT = {
+    "password": "",
+    "hostaddr": "",
+    "options": "",
+    "target_session_attrs": "any",
+}
+"""The server inherits the agent's environment. These keep variables such as PGPASSWORD from its
+walreceiver, which must not get in without its password file."""
+
+
+def prepare_start(
+    config: ServerConfig,
+    label: str,
+    names: str,
+    upstream: Upstream | None,
+    standby: bool,
+    *,
+    standbys: tuple[str, ...] = (),
+) -> bool:
+    """Make the data directory ready for a start, as a standby or as a primary that is closed to
+    clients. Returns whether a standby's parameters were raised to those of its primary."""
+    owner, data = config.owner, config.data_dir
+    post_bootstrap.refuse_begun(data)
+    remove_stale_pid_file(data, config.state_dir)
+    local_files.put_back(config)
+    _make_socket_dir(config)
+    if not config.conf_dir.exists():
+        _make_config_dir(config)
+    conf_format.keep_base(config.conf_dir, data, owner)
+    strip_auto_conf(config)
+    control = controldata(config.bin_dir, data) if standby else None
+    raised = write_static(config, control)
+    if why := log_files.unusable(config):
+        log.warning("%s", why)
+    socket_dirs.prepare(config, _socket_directories(config))
+    write_hba(config, open_to_clients=standby)
+    write_role(config, label, names, upstream, standbys=standbys)
+    slot_files.set_flags(config)
+    remove_late_stubs(data)
+    if control is not None:
+        fill_holes(data)
+        torn_record.cut(data, control.redo_lsn)
+    for signal_file in ("promote", "promote.signal", "fallback_promote"):
+        remove_file(data / signal_file)
+    conf_format.set_standby_signal(data, standby, owner)
+    return raised
+
+
+def write_static(
+    config: ServerConfig, control: ControlData | None = None, *, segment_size: int = 0
+) -> bool:
+    """Write the files that depend on the configuration alone, not on the member's role. `control`
+    is given for a standby that is to start: its parameters are raised to its primary's where they
+    have to be. Returns whether any was raised. `segment_size`: in place of the data directory's."""
+    include = _included(config)
+    if config.custom_conf is not None:
+        # The server includes a copy of the operator's file, which PostgreSQL's parser has accepted.
+        # A mistake that somebody makes in the original later would keep the server from reloading
+        # whom it streams from and who confirms its commits.
+        _write(config, include, config.custom_conf)
+    parameters = config.all_parameters(config.name)
+    raised = control is not None and raise_to_primarys(parameters, control)
+    if config.major < NO_TRIGGER_FILE:
+        parameters["promote_trigger_file"] = ""
+    if log_files.unusable(config):
+        parameters["logging_collector"] = "off"
+    there = slot_files.logical(config.data_dir)
+    if config.decoding_slots or there & (
+        slot_files.made(config) | slot_files.tracked(config).names
+    ):
+        parameters |= DECODING_PARAMETERS
+        if config.major >= FAILOVER_SINCE:
+            parameters["sync_replication_slots"] = "off"  # It fails at the agent's copies.
+    elif there:
+        # PostgreSQL does not start with a logical slot, and less than this.
+        parameters["wal_level"] = "logical"
+    if config.config_dir is not None:
+        # pg_rewind starts a server to finish recovery, which finds its data by this parameter.
+        parameters["data_directory"] = str(config.data_dir)
+    parameters["unix_socket_directories"] = _socket_directories(config)
+    sizes = wal_sizes.defaults(segment_size or wal_sizes.segment_size(config))
+    defaults = {**DEFAULT_PARAMETERS, **sizes}
+    text = conf_format.postgresql_conf(parameters, defaults=defaults, include=include)
+    _write(config, conf_format.POSTGRESQL_CONF, text)
+    access_files.write_ident(config)
+    return raised
+
+
+def _write(config: ServerConfig, name: str, text: str | bytes, *, durably: bool = True) -> None:
+    group = group_reads(config.data_dir)
+    file = config.conf_dir / name
+    write_file(file, text, config.owner, durably=durably, group_reads=group)
+
+
+def _included(config: ServerConfig) -> str:
+    return conf_format.BASE_CONF if config.custom_conf is None else conf_format.CUSTOM_CONF
+
+
+def _socket_directories(config: ServerConfig) -> str:
+    given = config.socket_directories
+    if "unix_socket_directories" in config.parameters:
+        return given
+    own = socket_dirs.default(config, config.conf_dir / _included(config))
+    return ", ".join(filter(None, (config.outside_data_dir(own), given)))
+
+
+def strip_auto_conf(config: ServerConfig, *also: str) -> None:
+    """Undo what ALTER SYSTEM has set of the agent's own parameters, and of these."""
+    kept_in = config.state_dir / REMOVED_CONF
+    stripped = auto_conf.strip_auto_conf(config.data_dir, config.owner, kept_in, also)
+    if stripped:
+        names = ", ".join(dict.fromkeys(name for name, _ in stripped))
+        log.warning(
+            "ALTER SYSTEM cannot set %s here: the lines were moved from %s to %s; parameters that "
+            "are the same on all members are set in the dynamic configuration",
+            *(names, conf_format.AUTO_CONF, kept_in),
+        )
+
+
+def _make_config_dir(config: ServerConfig) -> None:
+    """Make the config_dir that was left to the operator's command, which has not made it."""
+    try:
+        config.conf_dir.mkdir(mode=0o700)
+        if config.owner is not None:
+            os.chown(config.conf_dir, config.owner.uid, config.owner.gid)
+    except OSError as error:
+        raise refusal(error, f"cannot create config_dir {config.conf_dir}") from error
+
+
+def _make_socket_dir(config: ServerConfig) -> None:
+    directory = config.socket_dir
+    if config.own_sockets in config.socket_directories:
+        directory.mkdir(mode=0o755, exist_ok=True)
+        # No server runs, so a killed one has left these files. If the pid in a lock file is another
+        # process's by now, PostgreSQL refuses to start.
+        for left in directory.glob(".s.PGSQL.*"):
+            remove_file(left)
+        if config.owner is not None:
+            os.chown(directory, config.owner.uid, config.owner.gid)
+
+
+def write_role(
+    config: ServerConfig,
+    label: str,
+    names: str,
+    upstream: Upstream | None,
+    *,
+    slot: bool = True,
+    at_once: bool = False,
+    read_only: bool = False,
+    standbys: tuple[str, ...] = (),
+) -> None:
+    """Write the settings that change while the server runs: which member it streams from, with or
+    without a `slot` of its own there, and which standbys confirm its commits. `at_once`: replay
+    without the delay that the user may have set. See render.Role for `read_only`. `standbys`: the
+    members that have to have a commit before logical consumers get it."""
+    strip_auto_conf(config, *(["recovery_min_apply_delay"] if at_once else []))
+    if upstream is None or config.nostream or not upstream.host:
+        config.passfile.unlink(missing_ok=True)
+        # PostgreSQL itself runs restore_command for another cluster's WAL, since no commit here
+        # depends on that.
+        restore = config.restore_command if upstream is not None and not upstream.host else ""
+        role = conf_format.Role(
+            restore_command=restore,
+            synchronous_standby_names=names,
+            from_archive=upstream is not None,
+            at_once=at_once,
+            read_only=read_only,
+            awaited_slots=_awaited_slots(config, standbys),
+        )
+    else:
+        entries = conf_format.pass_file(pass_entries(upstream, config.replication))
+        write_file(config.passfile, entries, config.owner, durably=False)
+        operator_pgpass.update(config, entries)
+        source = conf_format.Upstream(
+            upstream.host,
+            upstream.port,
+            config.replication.user,
+            config.passfile,
+            label,
+            {**_NOT_FROM_ENVIRONMENT, **config.replication.options, **_among_hosts(upstream)},
+        )
+        own = config.slot_of(config.name) if slot and config.use_slots else ""
+        role = conf_format.Role(
+            upstream=source,
+            slot=own if upstream.slot is None else upstream.slot,
+            synchronous_standby_names=names,
+        )
+    text = conf_format.role_conf(role)
+    try:
+        _write(config, conf_format.ROLE_CONF, text, durably=False)
+    except Refused:
+        # On a full disk a standby must still be able to seal: an election may need its vote.
+        if not overwrite(config.conf_dir / conf_format.ROLE_CONF, text):
+            raise
+
+
+def _among_hosts(upstream: Upstream) -> Mapping[str, str]:
+    """libpq's options that choose among the upstream's hosts."""
+    return {} if upstream.any_host else sql.Server(upstream.host, upstream.port).options
+
+
+def _awaited_slots(config: ServerConfig, standbys: tuple[str, ...]) -> tuple[str, ...]:
+    """The value of synchronized_standby_slots, unless the operator sets that."""
+    if not (standbys and config.decodes and config.use_slots) or config.major < FAILOVER_SINCE:
+        return ()
+    own = "synchronized_standby_slots" in config.parameters
+    return () if own else tuple(map(config.slot_of, standbys))

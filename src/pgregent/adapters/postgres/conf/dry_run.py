@@ -1,0 +1,245 @@
+"""Tries a member's configuration: starts a postmaster with it in a throw-away data directory.
+
+`postgres -C` would not do: it ends before PostgreSQL compares parameters with each other, loads
+libraries and certificates, and reads pg_hba.conf. A postmaster does all of that before it begins
+the startup process. That process ends by itself here, because there is a recovery.signal and no
+restore_command. Nobody can connect meanwhile.
+"""
+
+import asyncio
+import contextlib
+import errno
+import os
+import re
+import shutil
+import tempfile
+import time
+from collections.abc import AsyncGenerator, Iterable, Mapping
+from dataclasses import replace
+from pathlib import Path
+
+from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.atomic_files import Owner, write_file
+from pgregent.adapters.postgres.conf import conf_files, wal_sizes
+from pgregent.adapters.postgres.conf.auto_conf import strip_auto_conf
+from pgregent.adapters.postgres.process import installation, tools
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Refused, Unavailable
+
+TIMEOUT_S = 10.0
+LEFT_AFTER_S = 600.0
+"""Seconds after which the directory of a trial counts as left behind by a killed process."""
+KNOWS_ITS_MEMORY = 15
+"""The first major version that can say how much shared memory it would take."""
+
+_DIRECTORIES = (
+    *("base", "base/1", "global", "pg_commit_ts", "pg_dynshmem", "pg_logical"),
+    *("pg_logical/mappings", "pg_logical/snapshots", "pg_multixact", "pg_multixact/members"),
+    *("pg_multixact/offsets", "pg_notify", "pg_replslot", "pg_serial", "pg_snapshots", "pg_stat"),
+    *("pg_stat_tmp", "pg_subtrans", "pg_tblspc", "pg_twophase", "pg_wal", "pg_wal/archive_status"),
+    "pg_xact",
+)
+_ITS_OWN = re.compile(
+    r"PG_VERSION|(postmaster|postgresql|pgregent)\..*|pg_(hba|ident)\.((base|copy)\.)?conf"
+    r"|.*\.signal|\.s\.PGSQL\..*|backup_label.*|backup_manifest|tablespace_map.*|current_logfiles|log"
+)
+"""The files that are not linked from the member's directory, because the trial needs its own."""
+_OPTIONS = (
+    *("--listen_addresses=", "--unix_socket_directories=.", "--restore_command="),
+    # The trial must not touch what the member's own server uses.
+    *("--external_pid_file=", "--dynamic_shared_memory_type=mmap", "--logging_collector=off"),
+    *("--lc_messages=C", "--log_destination=stderr", "--log_min_messages=warning"),
+    "--log_line_prefix=",
+)
+_SMALL = ("--shared_buffers=1MB", "--huge_pages=off", "--min_dynamic_shared_memory=0")
+_REACHED = "startup process (PID"
+_NOISE = re.compile(
+    r"skipping missing|database system is shut down|starting PostgreSQL|listening on"
+    r"|contains errors|external PID file"
+)
+_FILE_LINE = re.compile(r'line (\d+) of configuration file "[^"]*/(pg_hba|pg_ident)\.conf"')
+
+
+async def complaint(config: ServerConfig, *, nothing_runs: bool = False) -> str:
+    """What keeps PostgreSQL from starting with this configuration, whatever its data; empty if
+    nothing does, or if it cannot be tried here.
+
+    `nothing_runs`: the member's own server is stopped, so the trial may take as much memory. Else
+    the trial is started with little, and the size is only compared with what the machine has.
+    """
+    try:
+        return await _tried(config, nothing_runs)
+    except (OSError, Refused, Unavailable):
+        return ""
+
+
+async def values(config: ServerConfig, names: Iterable[str]) -> Mapping[str, str]:
+    """The values with which PostgreSQL would start, as pg_settings shows them, without those that
+    it computes only then. Raises Refused, Unavailable."""
+    found: dict[str, str] = {}
+    async with _throw_away(config) as folder:
+        trial = await asyncio.to_thread(_configure, folder, config)
+        for name in names:
+            arguments = ("-C", name, *trial.places)
+            code, said = await tools.run_postgres(
+                trial.bin_dir, arguments, trial.owner, timeout=TIMEOUT_S
+            )
+            if code == 0:
+                found[name] = said[-1] if said else ""
+    return found
+
+
+async def _tried(config: ServerConfig, nothing_runs: bool) -> str:
+    async with _throw_away(config) as folder:
+        major = (await asyncio.to_thread(installation.postgres_version, config.bin_dir)).major
+        size = await asyncio.to_thread(wal_sizes.segment_size, config)
+        # Each trial writes a segment, which must not have 1 GB.
+        await _boot(folder, config, major, min(size, wal_sizes.INITDB_DEFAULT))
+        trial = await asyncio.to_thread(_configure, folder, config)
+        found = await _start(trial, major, nothing_runs)
+    if found or size <= wal_sizes.INITDB_DEFAULT:
+        return found
+    return wal_sizes.too_small(await values(config, wal_sizes.BUILT_IN_MB), size)
+
+
+@contextlib.asynccontextmanager
+async def _throw_away(config: ServerConfig) -> AsyncGenerator[Path]:
+    """A data directory for trials, still without a control file."""
+    # The trial's directory is beside the data directory, so that relative paths in the
+    # configuration lead to the same files.
+    data = config.data_dir
+    prefix = f".{data.name}.trial-"
+    await asyncio.to_thread(_remove_left, data.parent, prefix)
+    folder = Path(tempfile.mkdtemp(prefix=prefix, dir=data.parent))
+    try:
+        major = (await asyncio.to_thread(installation.postgres_version, config.bin_dir)).major
+        await asyncio.to_thread(_make, folder, config.owner, major)
+        yield folder
+    finally:
+        await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
+
+
+def _remove_left(parent: Path, prefix: str) -> None:
+    for path in parent.iterdir():
+        with contextlib.suppress(FileNotFoundError):  # Another trial has just ended.
+            if path.name.startswith(prefix) and time.time() - path.stat().st_mtime > LEFT_AFTER_S:
+                shutil.rmtree(path, ignore_errors=True)
+
+
+def _make(folder: Path, owner: Owner | None, major: int) -> None:
+    (folder / "PG_VERSION").write_text(f"{major}\n")
+    (folder / conf_format.POSTGRESQL_CONF).touch()
+    for name in _DIRECTORIES:
+        (folder / name).mkdir(mode=0o700)
+    if owner is not None:
+        for path in (folder, *folder.rglob("*")):
+            os.chown(path, owner.uid, owner.gid)
+
+
+async def _boot(folder: Path, config: ServerConfig, major: int, size: int) -> None:
+    """Have PostgreSQL write a control file, as initdb does. Raises Unavailable if that fails, which
+    says nothing of the member's configuration: the disk may be full."""
+    first = ("--boot", *(("-x1",) if major < KNOWS_ITS_MEMORY else ()), "-X", str(size), "-F")
+    options = ("-c", "shared_buffers=1MB", "-D", str(folder))
+    arguments = (*first, *options)
+    code, said = await tools.run_postgres(
+        config.bin_dir, arguments, config.owner, timeout=TIMEOUT_S
+    )
+    if code:
+        raise Unavailable("postgres", _shown(said, folder))
+
+
+def _configure(folder: Path, config: ServerConfig) -> ServerConfig:
+    """Write the configuration files that a start of the member's server would find."""
+    for source in {config.data_dir, config.conf_dir}:
+        with contextlib.suppress(OSError):
+            _link_files(folder, source)
+    trial = replace(config, data_dir=folder, config_dir=None, custom_conf=_base(config))
+    auto = config.data_dir / conf_format.AUTO_CONF
+    if auto.exists():
+        write_file(folder / auto.name, auto.read_bytes(), config.owner, durably=False)
+        strip_auto_conf(folder, config.owner)
+    for name, given in (
+        (conf_format.HBA_CONF, config.pg_hba),
+        (conf_format.IDENT_CONF, config.pg_ident),
+    ):
+        if not given and (config.conf_dir / name).exists():
+            (folder / name).symlink_to(config.conf_dir / name)
+    conf_files.write_static(trial, segment_size=wal_sizes.segment_size(config))
+    if not (folder / conf_format.HBA_CONF).exists():
+        lines = conf_format.lines_conf(config.first_hba)
+        write_file(folder / conf_format.HBA_CONF, lines, config.owner, durably=False)
+    role = conf_format.role_conf(conf_format.Role())
+    write_file(folder / conf_format.ROLE_CONF, role, config.owner, durably=False)
+    write_file(folder / "recovery.signal", b"", config.owner, durably=False)
+    return trial
+
+
+def _link_files(folder: Path, source: Path) -> None:
+    """Link the files that the configuration may name, such as certificates and lists of names."""
+    for path in source.iterdir():
+        link = folder / path.name
+        if not _ITS_OWN.fullmatch(path.name) and not link.exists():
+            link.symlink_to(path)
+
+
+def _base(config: ServerConfig) -> bytes:
+    """The content of the file that postgresql.conf includes before the parameters."""
+    if config.custom_conf is not None:
+        return config.custom_conf
+    for name in (conf_format.BASE_CONF, conf_format.POSTGRESQL_CONF):
+        if (path := config.conf_dir / name).exists() and not conf_format.is_agents(path):
+            return conf_format.custom_conf(path)
+    return b""
+
+
+async def _start(trial: ServerConfig, major: int, nothing_runs: bool) -> str:
+    small = () if nothing_runs else _SMALL
+    old = ("--stats_temp_directory=pg_stat_tmp",) if major < KNOWS_ITS_MEMORY else ()
+    arguments = (*trial.places, *_OPTIONS, *small, *old)
+    _, said = await tools.run_postgres(trial.bin_dir, arguments, trial.owner, timeout=TIMEOUT_S)
+    if any(os.strerror(errno.ENOSPC) in line for line in said):
+        raise Unavailable("postgres", _shown(said, trial.data_dir))
+    if not any(_REACHED in line for line in said):
+        return _shown(said, trial.data_dir)
+    if nothing_runs or major < KNOWS_ITS_MEMORY:
+        return ""
+    arguments = ("-C", "shared_memory_size", *trial.places, *_OPTIONS)
+    code, said = await tools.run_postgres(trial.bin_dir, arguments, trial.owner, timeout=TIMEOUT_S)
+    needed = int(said[-1]) if code == 0 and said and said[-1].isdigit() else 0
+    return _too_much(needed, trial.parameters)
+
+
+def _shown(said: tuple[str, ...], folder: Path) -> str:
+    """PostgreSQL's messages about the trial in `folder` in one line, without those that only follow
+    from others."""
+
+    def place(found: re.Match[str]) -> str:
+        if (file := folder / f"{found[2]}.conf").is_symlink():
+            return f"line {found[1]} of {file.readlink()}"
+        # pgregent writes one line above the first record, so entry N is in line N + 1.
+        return f"entry {int(found[1]) - 1} of {found[2]}"
+
+    lines = [line.partition(": ")[2].strip() for line in said if not _NOISE.search(line)]
+    return _FILE_LINE.sub(place, "; ".join(line for line in lines if line))
+
+
+def _too_much(needed: int, parameters: Mapping[str, str]) -> str:
+    """Why the kernel would refuse `needed` MB of shared memory; empty if it would not."""
+    lines = (line.split() for line in Path("/proc/meminfo").read_text().splitlines())
+    have = {line[0].rstrip(":"): int(line[1]) for line in lines}
+    mode = Path("/proc/sys/vm/overcommit_memory").read_text().strip()
+    if parameters.get("huge_pages", "").lower() in ("on", "true", "yes", "1"):
+        limit, what = have["HugePages_Total"] * have["Hugepagesize"], "in huge pages"
+    elif mode == "0":
+        limit, what = have["MemTotal"] + have["SwapTotal"], "with its swap"
+    elif mode == "2":
+        limit, what = have["CommitLimit"], "for all programs (CommitLimit)"
+    else:
+        return ""
+    if needed <= limit >> 10:
+        return ""
+    return (
+        f"it would need {needed} MB of shared memory, and this machine has {limit >> 10} MB {what}"
+        ": lower shared_buffers"
+    )

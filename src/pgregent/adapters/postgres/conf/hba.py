@@ -1,0 +1,282 @@
+"""Reads pg_hba.conf as PostgreSQL does: tells whom its records let in, and closes it to clients."""
+
+import ipaddress
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from enum import Enum
+from pathlib import Path
+
+from pgregent.adapters.dns import is_address
+
+KNOWS_PATTERNS = 16
+"""The first major version that knows regular expressions as names, and included files."""
+FILES_DEPTH = 10
+PASSWORD_METHODS = ("scram-sha-256", "md5", "password")
+
+_ALL_BUT = "/^(?!("
+"""The beginning of a pattern that matches all names except those that follow."""
+_TOKEN = re.compile(r'(?:"(?:[^"]|"")*(?:"|$)|[^\s,"#])+,?')
+_PLAIN = re.compile(r"[^\s,\"#]+")
+
+
+@dataclass(frozen=True, slots=True)
+class Token:
+    """A name or keyword; one that began with a quote is never a keyword, group or file."""
+
+    text: str
+    quoted: bool = False
+
+    def is_keyword(self, *words: str) -> bool:
+        """Whether the token is one of these keywords."""
+        return not self.quoted and self.text in words
+
+    def begins(self, sign: str) -> str:
+        """The name of the group (`sign` "+") or file ("@") that the token stands for, or ""."""
+        return self.text[1:] if self.text.startswith(sign) and not self.quoted else ""
+
+    def __str__(self) -> str:
+        if self.quoted or not _PLAIN.fullmatch(self.text):
+            return name(self.text)
+        return self.text
+
+
+Field = tuple[Token, ...]
+Record = tuple[Field, ...]
+
+
+def name(text: str) -> str:
+    """A database or role name in quotes, so that PostgreSQL never takes it for a keyword."""
+    return '"' + text.replace('"', '""') + '"'
+
+
+def record(line: str) -> Record:
+    """The fields of a line. Names separated by a comma, with or without blanks, are one field."""
+    fields: list[Field] = []
+    goes_on = False
+    for found in _tokens(line):
+        token = Token(_unquoted(found.removesuffix(",")), found.startswith('"'))
+        if goes_on:
+            fields[-1] = (*fields[-1], token)
+        else:
+            fields.append((token,))
+        goes_on = found.endswith(",")
+    return tuple(fields)
+
+
+def _tokens(line: str) -> Iterator[str]:
+    at = 0
+    while at < len(line) and line[at] != "#":
+        found = _TOKEN.match(line, at)
+        if found is None:
+            at += 1  # A blank, or a comma without a name before it.
+            continue
+        yield found[0]
+        at = found.end()
+
+
+def _unquoted(text: str) -> str:
+    return re.sub(r'"((?:[^"]|"")*)("|$)', lambda found: found[1].replace('""', '"'), text)
+
+
+def _written(fields: Record) -> str:
+    return " ".join(",".join(map(str, field)) for field in fields)
+
+
+def _joined(lines: Iterable[str]) -> Iterator[str]:
+    """Each record as one line: a backslash at the end of a line joins the next one to it."""
+    before = ""
+    for line in lines:
+        if line.endswith("\\"):
+            before += line[:-1]
+            continue
+        yield before + line
+        before = ""
+    if before:
+        yield before
+
+
+# --- who gets in -------------------------------------------------------------------------------
+
+
+class Match(Enum):
+    """Whether a record applies to a login. MAYBE: only the server can tell."""
+
+    NO = 0
+    MAYBE = 1
+    YES = 2
+
+
+@dataclass(frozen=True, slots=True)
+class Login:
+    """A connection attempt. `database` is "replication" for standbys and pg_basebackup. `address`
+    is the client's; "" means a Unix socket, None another host whose address is not known."""
+
+    user: str
+    database: str
+    address: str | None
+    has_password: bool = True
+
+
+def may_log_in(lines: Iterable[str], login: Login) -> bool:
+    """False if PostgreSQL surely refuses this login, whatever its password, if it has one."""
+    refusing = {"reject"} if login.has_password else {"reject", *PASSWORD_METHODS}
+    for line in _joined(lines):
+        fields = record(line)
+        if fields and fields[0][0].text.startswith("include"):
+            return True
+        if fields and len(fields) < (4 if fields[0][0].text == "local" else 5):
+            return True  # PostgreSQL refuses the whole file, and says which line is wrong.
+        found = _match(fields, login) if fields else Match.NO
+        rejects = _method(fields) in refusing
+        if found is not Match.NO and not rejects:
+            return True
+        if found is Match.YES:
+            return False
+    return False
+
+
+def _method(fields: Record) -> str:
+    """The record's authentication method: the word after the address and, if there is one, the
+    mask."""
+    at = 3 if fields and fields[0][0].text == "local" else 4
+    if at == 4 and len(fields) > 5 and is_address(fields[4][0].text):
+        at = 5
+    return fields[at][0].text if len(fields) > at else ""
+
+
+def _match(fields: Record, login: Login) -> Match:
+    kind, databases, users, address = fields[:4]
+    by_socket = login.address == ""
+    if (kind[0].text == "local") != by_socket:
+        return Match.NO
+    found = [_match_user(users, login.user), _match_database(databases, login)]
+    if not by_socket:
+        # Records like hostssl apply only to some connections, and whether a connection is encrypted
+        # depends on both sides.
+        found.append(Match.YES if kind[0].text == "host" else Match.MAYBE)
+        found.append(_match_address(address[0], fields[4][0].text, login.address))
+    return min(found, key=lambda match: match.value)
+
+
+def _match_user(tokens: Field, user: str) -> Match:
+    if any(token.is_keyword("all") or token.text == user for token in tokens):
+        return Match.YES
+    return Match.MAYBE if any(_only_server_knows(token) for token in tokens) else Match.NO
+
+
+def _match_database(tokens: Field, login: Login) -> Match:
+    if login.database == "replication":
+        certain = any(token.is_keyword("replication") for token in tokens)
+        return Match.YES if certain else _maybe(any(token.begins("@") for token in tokens))
+    for token in tokens:
+        same_user = token.is_keyword("sameuser") and login.user == login.database
+        is_name = token.text == login.database and not token.is_keyword("replication")
+        if token.is_keyword("all") or same_user or is_name:
+            return Match.YES
+    return _maybe(
+        any(t.is_keyword("samerole", "samegroup") or _only_server_knows(t) for t in tokens)
+    )
+
+
+def _maybe(possible: bool) -> Match:
+    return Match.MAYBE if possible else Match.NO
+
+
+def _only_server_knows(token: Token) -> bool:
+    """Whether the token is a group, a file of names or a pattern."""
+    return bool(token.begins("+") or token.begins("@")) or token.text.startswith("/")
+
+
+def _match_address(token: Token, after: str, address: str | None) -> Match:
+    if token.is_keyword("all"):
+        return Match.YES
+    if token.is_keyword("samehost"):
+        return Match.YES if address else Match.MAYBE
+    text = token.text if "/" in token.text else f"{token.text}/{after}"
+    try:
+        network = ipaddress.ip_network(text, strict=False)
+    except ValueError:
+        return Match.MAYBE  # A host name, samenet, or a mistake, which PostgreSQL will report.
+    if address is None:
+        return Match.YES if network.prefixlen == 0 else Match.MAYBE
+    return Match.YES if ipaddress.ip_address(address) in network else Match.NO
+
+
+# --- closed to clients -------------------------------------------------------------------------
+
+
+def closing(lines: Sequence[str], roles: Sequence[str], *, major: int, folder: Path) -> list[str]:
+    """The records that, put in front of `lines`, let only replication and `roles` in: PostgreSQL
+    goes by the first record that matches, and the database `all` does not match replication.
+    `folder` has pg_hba.conf and the files that it names."""
+    roles = list(dict.fromkeys(roles))
+    if major >= KNOWS_PATTERNS:
+        ours = "|".join(re.sub(r"(\W)", r"\\\1", role, flags=re.ASCII) for role in roles)
+        others = name(f"{_ALL_BUT}{ours})$)")
+        return [f"local all {others} reject", f"host all {others} all reject"]
+    records = [_resolved(record(line), folder) for line in _joined(lines)]
+    narrowed = (_narrowed(given, roles, records) for given in records)
+    admitting = (_written(fields) for fields in narrowed if fields)
+    return [*admitting, "local all all reject", "host all all all reject"]
+
+
+def is_closed_whole(lines: Sequence[str], roles: Sequence[str]) -> bool:
+    """Whether these are the lines with which earlier releases closed a server: they replaced the
+    whole file."""
+    records = [fields for fields in map(record, lines) if len(fields) >= 4]
+    if records and records[0][2][0].text.startswith(_ALL_BUT):
+        return True
+    users = [fields[2] for fields in records if fields[1] != (Token("replication"),)]
+    return bool(users) and all(t.quoted and t.text in roles for field in users for t in field)
+
+
+def _narrowed(fields: Record, roles: Sequence[str], records: Sequence[Record]) -> Record:
+    """The record without replication, and only for those of `roles` that it applies to; () if
+    nothing is left."""
+    if len(fields) < 4:
+        return ()
+    kind, databases, _, *rest = fields
+    others = tuple(token for token in databases if not token.is_keyword("replication"))
+    admitted = tuple(Token(role, True) for role in roles if _is_about(fields, role, records))
+    return (kind, others, admitted, *rest) if others and admitted else ()
+
+
+def _is_about(fields: Record, role: str, records: Sequence[Record]) -> bool:
+    """Whether the record applies to the role. Who is in a group is not known here: the role counts
+    as a member only if no other record would let it in."""
+    found = _match_user(fields[2], role)
+    return found is Match.YES or (
+        found is Match.MAYBE
+        and not any(
+            len(other) >= 4
+            and other[1]
+            and (other[0][0].text == "local") == (fields[0][0].text == "local")
+            and _match_user(other[2], role) is Match.YES
+            and _method(other) != "reject"
+            for other in records
+        )
+    )
+
+
+def _resolved(fields: Record, folder: Path) -> Record:
+    """The record with the names from files (`@file`) in the place of the files."""
+    if len(fields) < 4:
+        return fields
+    databases, users = (tuple(_names(field, folder, FILES_DEPTH)) for field in fields[1:3])
+    return (fields[0], databases, users, *fields[3:])
+
+
+def _names(tokens: Iterable[Token], folder: Path, depth: int) -> Iterator[Token]:
+    for token in tokens:
+        if not (file := token.begins("@")):
+            yield token
+            continue
+        path = folder / file
+        try:
+            lines = path.read_text("utf-8", "surrogateescape").splitlines() if depth else []
+        except OSError:
+            continue  # PostgreSQL, too, treats a file that it cannot read as empty.
+        for line in lines:
+            for field in record(line):
+                yield from _names(field, path.parent, depth - 1)

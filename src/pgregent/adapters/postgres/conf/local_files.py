@@ -1,0 +1,57 @@
+"""Keeps a member's own files in its data directory through a rewind or a clone."""
+
+import contextlib
+import stat
+from collections.abc import Generator
+from pathlib import Path
+
+from pgregent.adapters.postgres.atomic_files import remove_file, write_file
+from pgregent.adapters.postgres.server_config import ServerConfig
+
+KEPT = "own-files"
+"""The directory in the state directory that holds them until they are back in place."""
+_TLS_FILES = {"ssl_cert_file": "server.crt", "ssl_key_file": "server.key"}
+"""PostgreSQL's defaults. A certificate names its host, so another member's is of no use here."""
+
+
+def _own(config: ServerConfig) -> dict[str, Path]:
+    data = config.data_dir
+    paths = {name: data / config.parameters.get(name, usual) for name, usual in _TLS_FILES.items()}
+    return {name: path for name, path in paths.items() if path.parent == data}
+
+
+def save(config: ServerConfig) -> None:
+    """Copy them aside, unless an interrupted replacement has done so. Raises Refused."""
+    kept = config.state_dir / KEPT
+    for name, path in _own(config).items():
+        if path.is_file() and not path.is_symlink() and not (kept / name).exists():
+            kept.mkdir(mode=0o700, exist_ok=True)
+            write_file(kept / name, path.read_bytes())
+
+
+def put_back(config: ServerConfig) -> None:
+    """Put what `save` has kept in the place of the source's files. Raises Refused."""
+    for name, path in _own(config).items():
+        if (kept := config.state_dir / KEPT / name).exists():
+            write_file(path, kept.read_bytes(), config.owner)
+            remove_file(kept)
+
+
+@contextlib.contextmanager
+def writable(data_dir: Path) -> Generator[None]:
+    """Let the owner write to the read-only files at the top: pg_rewind fails at the first one."""
+    modes = {path: path.lstat().st_mode for path in data_dir.iterdir()}
+    locked = {path: m for path, m in modes.items() if stat.S_ISREG(m) and not m & stat.S_IWUSR}
+    try:
+        for path, mode in locked.items():
+            _change_mode(path, mode | stat.S_IWUSR)
+        yield
+    finally:
+        for path, mode in locked.items():
+            _change_mode(path, mode)
+
+
+def _change_mode(path: Path, mode: int) -> None:
+    with contextlib.suppress(OSError):
+        if not path.is_symlink():
+            path.chmod(stat.S_IMODE(mode))

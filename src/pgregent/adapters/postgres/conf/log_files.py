@@ -1,0 +1,36 @@
+"""The log files that PostgreSQL's logging collector writes."""
+
+from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.conf.auto_conf import values_in
+from pgregent.adapters.postgres.process.environment import may_write
+from pgregent.adapters.postgres.server_config import ServerConfig
+
+_OFF = ("off", "false", "no", "0")
+
+
+def unusable(config: ServerConfig) -> str:
+    """Why the logging collector that the settings ask for has to stay off; empty if it may run.
+    PostgreSQL does not start if it can neither write to log_directory nor create it."""
+    values = {**values_in(_base(config)), **config.parameters}
+    if values.get("logging_collector", "off").lower() in _OFF:
+        return ""
+    directory = config.data_dir / values.get("log_directory", "log")
+    try:
+        needed = directory if directory.exists() else directory.parent
+        if needed == config.data_dir or may_write(needed, config.owner):
+            return ""
+    except OSError:
+        pass
+    return (
+        f"postgresql.parameters.log_directory: PostgreSQL cannot write to {directory}, so its log "
+        f"is {config.log_file}: create the directory for PostgreSQL's user, and restart PostgreSQL"
+    )
+
+
+def _base(config: ServerConfig) -> str:
+    """The file that postgresql.conf includes before the parameters."""
+    try:
+        content = config.custom_conf or (config.conf_dir / conf_format.BASE_CONF).read_bytes()
+    except OSError:
+        return ""
+    return content.decode("utf-8", "surrogateescape")

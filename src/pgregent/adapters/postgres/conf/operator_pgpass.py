@@ -1,0 +1,48 @@
+"""Keeps the replication password in the operator's file postgresql.pgpass, for the operator's
+programs. The file may have other passwords. The walreceiver does not read it: it has a file of its
+own, which a seal removes."""
+
+import logging
+import os
+import re
+from pathlib import Path
+
+from pgregent.adapters.postgres.atomic_files import refusal, write_file
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Refused
+
+log = logging.getLogger("pgregent")
+
+_MARK = "# pgregent writes the next line.\n"
+_OURS = re.compile(rf"^{re.escape(_MARK)}.*\n?", re.MULTILINE)
+
+
+def update(config: ServerConfig, entries: str) -> None:
+    """Put these lines in place of the agent's earlier ones, and first: libpq takes the first that
+    matches. A failure is only logged, since the server does not depend on this file."""
+    if (file := config.pgpass) is None:
+        return
+    ours = "".join(f"{_MARK}{line}\n" for line in entries.removesuffix("\n").split("\n"))
+    try:
+        before = _read(config, file)
+        others = _OURS.sub("", before)
+        if ours + others != before:
+            content = (ours + others).encode("utf-8", "surrogateescape")
+            write_file(file, content, config.owner, durably=bool(others))
+    except OSError as error:
+        log.warning("postgresql.pgpass: %s", refusal(error, f"cannot read {file}"))
+    except Refused as error:
+        log.warning("postgresql.pgpass: %s", error)
+
+
+def _read(config: ServerConfig, file: Path) -> str:
+    """Raises Refused for a file of another user, whose passwords PostgreSQL's user must not get,
+    and OSError, also for a link."""
+    try:
+        fd = os.open(file, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+    except FileNotFoundError:
+        return ""
+    with open(fd, "rb") as opened:
+        if os.fstat(fd).st_uid != (os.geteuid() if config.owner is None else config.owner.uid):
+            raise Refused(f"{file} does not belong to PostgreSQL's user: change its owner")
+        return opened.read().decode("utf-8", "surrogateescape")

@@ -1,0 +1,28 @@
+"""The password files with which PostgreSQL's programs log in at another member."""
+
+from pathlib import Path
+
+from pgregent.adapters.postgres import conf_format, sql
+from pgregent.adapters.postgres.atomic_files import write_file
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.ports.postgres import Upstream
+
+
+def tools_upstream(
+    config: ServerConfig, source: Upstream, role: sql.Credentials, passfile: Path
+) -> conf_format.Upstream:
+    """How PostgreSQL's programs log in at `source` as `role`; writes their `passfile`."""
+    write_file(passfile, conf_format.pass_file(pass_entries(source, role)), config.owner)
+    options = {**role.options, **sql.Server(source.host, source.port).options}
+    return conf_format.Upstream(
+        source.host, source.port, role.user, passfile, "pgregent_tools", options
+    )
+
+
+def pass_entries(source: Upstream, role: sql.Credentials) -> list[conf_format.PassEntry]:
+    """The lines of a password file for `role` at `source`: libpq looks for each host."""
+    ports = "*" if isinstance(source.port, str) else str(source.port)
+    return [
+        conf_format.PassEntry(host, ports, role.user, role.password)
+        for host in source.host.split(",")
+    ]

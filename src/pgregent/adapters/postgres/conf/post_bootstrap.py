@@ -1,0 +1,76 @@
+"""Runs bootstrap.post_bootstrap, the operator's command that completes a new cluster, once.
+
+One file in the new data directory shows that the command has yet to succeed, another that it was
+started. The cluster is not created before the command succeeds, so a server whose command failed is
+never started again.
+"""
+
+from pathlib import Path
+
+from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.atomic_files import remove_file, write_file
+from pgregent.adapters.postgres.process import tools
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Refused
+
+_DUE, _BEGUN = "post_bootstrap.due", "post_bootstrap.begun"
+_OPTIONS = "-c synchronous_commit=local -c statement_timeout=0"
+"""The settings of the command's sessions, as in Patroni."""
+
+
+def set_due(data_dir: Path) -> None:
+    """Mark post_bootstrap as not yet run in `data_dir`."""
+    write_file(data_dir / _DUE, "")
+
+
+def refuse_begun(data_dir: Path) -> None:
+    """Raise Refused if post_bootstrap was started in `data_dir` and has not succeeded."""
+    if (data_dir / _DUE).exists() and (data_dir / _BEGUN).exists():
+        raise Refused(
+            "bootstrap.post_bootstrap failed, or was interrupted: the cluster is not created; "
+            f"correct the command and move {data_dir} away: the agent then creates a new one"
+        )
+
+
+async def run_if_due(config: ServerConfig) -> None:
+    """Run post_bootstrap, unless it has succeeded, against the server that runs now. The command
+    gets a connection string as its last argument, and the password through PGPASSFILE. It may take
+    an hour at most. Raises Refused, Unavailable."""
+    due, begun = config.data_dir / _DUE, config.data_dir / _BEGUN
+    if not due.exists():
+        return
+    if config.post_bootstrap:
+        write_file(begun, "")
+        await _run(config)
+    remove_file(due)
+    remove_file(begun)
+
+
+async def _run(config: ServerConfig) -> None:
+    host, port, superuser = config.local.host, str(config.local.port), config.superuser
+    entry = conf_format.PassEntry(host, port, superuser.user, superuser.password)
+    passfile = config.state_dir / "post_bootstrap.pgpass"
+    target = conf_format.script_conninfo(
+        {
+            "host": host,
+            "port": port,
+            "user": superuser.user,
+            "dbname": "postgres",
+            **superuser.options,
+        }
+    )
+    write_file(passfile, conf_format.pass_file([entry]), config.owner)
+    try:
+        await tools.run_command(
+            (*config.post_bootstrap, target),
+            {"PGPASSFILE": str(passfile), "PGPASSWORD": "", "PGOPTIONS": _OPTIONS},
+            config.owner,
+            last_words=config.state_dir / "post_bootstrap.log",
+        )
+    except Refused as error:
+        raise Refused(
+            f"bootstrap.post_bootstrap: {error}: the cluster is not created; correct the command "
+            f"and move {config.data_dir} away: the agent then creates a new one"
+        ) from error
+    finally:
+        remove_file(passfile)

@@ -1,0 +1,88 @@
+"""The directories of a server's Unix sockets: PostgreSQL's own one, where clients on the host look,
+and what a killed server has left there."""
+
+import contextlib
+import os
+import subprocess
+from functools import lru_cache
+from pathlib import Path
+
+from pgregent.adapters.postgres.atomic_files import Owner
+from pgregent.adapters.postgres.process import installation
+from pgregent.adapters.postgres.process.environment import may_write
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Refused
+
+_ASK_S = 5.0
+
+
+def default(config: ServerConfig, base: Path) -> str:
+    """PostgreSQL's own directories: as it was built, or as the configuration file `base` says.
+    Those in which this server could not make its socket are left out, or it would not start."""
+    try:
+        written = base.stat().st_mtime_ns
+    except OSError:
+        return ""
+    found = _said(config.bin_dir, config.data_dir, config.owner, base, written)
+    directories = (directory.strip() for directory in found.split(","))
+    return ", ".join(d for d in directories if d and _is_usable(Path(d), config))
+
+
+@lru_cache(maxsize=8)
+def _said(bin_dir: Path, data_dir: Path, owner: Owner | None, base: Path, _written: int) -> str:
+    """What PostgreSQL's parser says of the parameter; empty if it does not accept the file."""
+    argv = [str(bin_dir / "postgres"), "-C", "unix_socket_directories"]
+    argv += ["-D", str(data_dir.absolute()), f"--config-file={base.absolute()}"]
+    try:
+        process = installation.spawn(argv, owner)
+    except Refused:
+        return ""
+    try:
+        said = process.communicate(timeout=_ASK_S)[0].decode("utf-8", "replace").splitlines()
+    except subprocess.TimeoutExpired:
+        installation.kill(process)
+        return ""
+    return said[-1] if process.returncode == 0 and said else ""
+
+
+def _is_usable(directory: Path, config: ServerConfig) -> bool:
+    lock = _lock(directory, config)
+    try:
+        if not may_write(directory, config.owner):
+            return False
+        return not lock.exists() or _is_ours(lock, config) or not _runs(lock)
+    except (OSError, ValueError):
+        return False
+
+
+def prepare(config: ServerConfig, directories: str) -> None:
+    """Make the directories that are missing, as Patroni does, and remove what a killed server of
+    this data directory has left there: if its pid is another process's by now, PostgreSQL would
+    refuse to start. Call this only while no server runs."""
+    for name in directories.split(","):
+        directory = Path(name.strip())
+        if not directory.is_absolute():
+            continue
+        with contextlib.suppress(OSError, ValueError):  # PostgreSQL says what is wrong there.
+            if not directory.exists():
+                directory.mkdir(parents=True)
+                if config.owner is not None:
+                    os.chown(directory, config.owner.uid, config.owner.gid)
+            if _is_ours(lock := _lock(directory, config), config):
+                lock.with_suffix("").unlink(missing_ok=True)
+                lock.unlink()
+
+
+def _lock(directory: Path, config: ServerConfig) -> Path:
+    return directory / f".s.PGSQL.{config.port}.lock"
+
+
+def _runs(lock: Path) -> bool:
+    """Whether the process that the lock file names is there; else PostgreSQL removes the file."""
+    return Path(f"/proc/{int(lock.read_text().splitlines()[0])}").exists()
+
+
+def _is_ours(lock: Path, config: ServerConfig) -> bool:
+    """Whether a server of this data directory wrote the lock file."""
+    lines = lock.read_text().splitlines()
+    return os.path.realpath(lines[1]) == os.path.realpath(config.data_dir) if lines[1:] else False

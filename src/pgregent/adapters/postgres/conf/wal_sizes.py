@@ -1,0 +1,39 @@
+"""min_wal_size and max_wal_size: PostgreSQL starts only if each is at least two WAL segments."""
+
+import re
+from collections.abc import Mapping
+
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal import segments
+from pgregent.core.errors import Refused
+
+INITDB_DEFAULT = 16 << 20
+BUILT_IN_MB = {"min_wal_size": 80, "max_wal_size": 1024}
+"""PostgreSQL's defaults, whatever the size of a segment."""
+_OPTION = re.compile(r"--wal-[a-z]*=(\d+)")
+"""initdb's --wal-segsize, which may be abbreviated."""
+
+
+def segment_size(config: ServerConfig) -> int:
+    """The segment size of the data directory or, if that does not tell, of a new cluster."""
+    try:
+        return segments.segment_size(config.data_dir)
+    except Refused:
+        given = [int(found[1]) for found in map(_OPTION.fullmatch, config.initdb) if found]
+        return given[-1] << 20 if given else INITDB_DEFAULT
+
+
+def defaults(size: int) -> dict[str, str]:
+    """Values in place of those of PostgreSQL's defaults that are too small for such segments."""
+    least = 2 * size >> 20
+    return {name: f"{least}MB" for name, default in BUILT_IN_MB.items() if default < least}
+
+
+def too_small(megabytes: Mapping[str, str], size: int) -> str:
+    """Why PostgreSQL would not start with these values of the parameters; empty if it would."""
+    least = 2 * size >> 20
+    return "; ".join(
+        f"{name} is {value}MB, and must be at least twice wal_segment_size: set {least}MB or more"
+        for name, value in megabytes.items()
+        if value.isdigit() and int(value) < least
+    )

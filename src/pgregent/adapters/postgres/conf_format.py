@@ -1,0 +1,333 @@
+"""Renders PostgreSQL's configuration files, and writes files atomically.
+
+pgregent writes `postgresql.conf`. This file holds pgregent's defaults, includes
+`postgresql.base.conf` (the original, renamed once) or a checked copy of the operator's
+`custom_conf`, then holds the static parameters, then includes `pgregent.role.conf`, which holds all
+that changes while the server runs.
+"""
+
+import re
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from pgregent.adapters.postgres.atomic_files import (
+    Owner,
+    fsync_dir,
+    group_reads,
+    refusal,
+    remove_file,
+    write_file,
+)
+from pgregent.core.errors import Bug, Refused
+
+POSTGRESQL_CONF = "postgresql.conf"
+BASE_CONF = "postgresql.base.conf"
+CUSTOM_CONF = "postgresql.custom.conf"
+ROLE_CONF = "pgregent.role.conf"
+AUTO_CONF = "postgresql.auto.conf"
+HBA_CONF = "pg_hba.conf"
+IDENT_CONF = "pg_ident.conf"
+HEADER = "# Written by pgregent; edits are overwritten.\n"
+REMOVED = "# Taken out of postgresql.auto.conf (ALTER SYSTEM) by pgregent, the newest last.\n"
+PLACEHOLDER_NAMES = 'ANY 1 ("pgregent_placeholder")'
+NAME_BYTES_MAX = 63
+
+ROLE_PARAMETERS = frozenset(
+    {
+        "primary_conninfo",
+        "primary_slot_name",
+        "recovery_target_timeline",
+        "restore_command",
+        "synchronous_standby_names",
+    }
+)
+CLUSTER_WIDE = frozenset(
+    {"max_connections", "max_locks_per_transaction", "max_prepared_transactions", "wal_level"}
+    | {"max_replication_slots", "max_wal_senders", "max_worker_processes", "track_commit_timestamp"}
+)
+"""The parameters that have to be the same on all members."""
+# The parameters that ALTER SYSTEM must not override: those that are the same on all members, and
+# those that decide whom this server follows, which standbys confirm its commits and what such a
+# confirmation is worth, what the server does after a crash or at the end of recovery, and where its
+# agent finds it.
+OWNED_PARAMETERS = (
+    ROLE_PARAMETERS
+    | CLUSTER_WIDE
+    | {
+        "fsync",
+        "full_page_writes",
+        "hba_file",
+        "hot_standby",
+        "ident_file",
+        "listen_addresses",
+        "port",
+        "promote_trigger_file",
+        "recovery_end_command",
+        "recovery_target",
+        "recovery_target_action",
+        "recovery_target_inclusive",
+        "recovery_target_lsn",
+        "recovery_target_name",
+        "recovery_target_time",
+        "recovery_target_xid",
+        "restart_after_crash",
+        "synchronous_commit",
+        "unix_socket_directories",
+        "wal_log_hints",
+    }
+)
+
+_PARAMETER = re.compile(r"[A-Za-z_][A-Za-z0-9_$]*(\.[A-Za-z_][A-Za-z0-9_$]*)?")
+_INCLUDE = re.compile(
+    r"(\s*include(?:_if_exists|_dir)?(?:\s*=\s*|\s+))('(?:[^']|'')*'|[^\s'#]+)", re.IGNORECASE
+)
+
+Value = str | int | float | bool
+
+
+@dataclass(frozen=True, slots=True)
+class Upstream:
+    """A server to stream, clone or rewind from. `passfile` is an absolute path, mode 0600;
+    `options` are further options of libpq (no secrets)."""
+
+    host: str
+    port: int | str
+    user: str
+    passfile: Path
+    application_name: str
+    options: Mapping[str, str] = field(default_factory=dict[str, str])
+
+
+@dataclass(frozen=True, slots=True)
+class PassEntry:
+    """One line of a password file; "*" matches anything."""
+
+    host: str
+    port: str
+    user: str
+    password: str
+
+
+@dataclass(frozen=True, slots=True)
+class Role:
+    """What `pgregent.role.conf` says. No `upstream`: streams from nobody (a primary, or sealed)."""
+
+    upstream: Upstream | None = None
+    slot: str = ""
+    restore_command: str = ""
+    synchronous_standby_names: str = ""
+    from_archive: bool = False
+    """Whether this standby waits for whole files. PostgreSQL logs each time that it looks for
+    one."""
+    at_once: bool = False
+    """Replay without `recovery_min_apply_delay`, because the server is about to be promoted."""
+    read_only: bool = False
+    """Keep clients from writing just after a promotion, while logical slots are not ready."""
+    awaited_slots: tuple[str, ...] = ()
+    """The standbys' slots for which logical consumers wait."""
+
+
+def conf_value(value: Value) -> str:
+    """Render a parameter's value for postgresql.conf; strings are quoted and escaped."""
+    match value:
+        case bool():
+            return "on" if value else "off"
+        case int() | float():
+            return repr(value)
+        case str():
+            if "\0" in value:
+                raise Refused(f"a parameter's value contains a NUL byte: {value!r}; remove it")
+            escaped = value.replace("\\", "\\\\").replace("'", "''")
+            return "'" + escaped.replace("\n", "\\n").replace("\r", "\\r") + "'"
+
+
+def conninfo(options: Mapping[str, str | int]) -> str:
+    """Render a libpq connection string; every value is quoted."""
+    return " ".join(f"{key}={_conninfo_value(str(value))}" for key, value in options.items())
+
+
+def _conninfo_value(value: str) -> str:
+    if "\0" in value:
+        raise Refused(f"a connection option contains a NUL byte: {value!r}; remove it")
+    return "'" + value.replace("\\", "\\\\").replace("'", "\\'") + "'"
+
+
+def script_conninfo(options: Mapping[str, str | int]) -> str:
+    """Render a connection string as Patroni does for scripts, which may take it apart: no quotes,
+    and database, user, host and port first."""
+    first = {name: options[name] for name in ("dbname", "user", "host", "port")}
+    escaped = {k: re.sub(r"(['\\\s])", r"\\\1", str(v)) for k, v in {**first, **options}.items()}
+    return " ".join(f"{key}={value}" for key, value in escaped.items() if value)
+
+
+def upstream_conninfo(upstream: Upstream) -> str:
+    """The connection string of primary_conninfo."""
+    return conninfo(upstream_options(upstream))
+
+
+def upstream_options(upstream: Upstream) -> Mapping[str, str | int]:
+    """libpq's options for `upstream`: no password, and timeouts that detect a dead peer within
+    seconds."""
+    return {
+        "host": upstream.host,
+        "port": upstream.port,
+        "user": upstream.user,
+        "passfile": str(upstream.passfile),
+        "dbname": "postgres",
+        "application_name": _member_name(upstream.application_name),
+        "connect_timeout": 3,
+        "keepalives": 1,
+        "keepalives_idle": 2,
+        "keepalives_interval": 1,
+        "keepalives_count": 3,
+        "tcp_user_timeout": 5000,
+        "sslmode": "prefer",
+        **upstream.options,
+    }
+
+
+def _member_name(name: str) -> str:
+    # PostgreSQL would cut or mangle the name silently, and it would then match nothing.
+    if not name or len(name.encode()) > NAME_BYTES_MAX or not name.isascii() or name == "*":
+        raise Refused(
+            f"member name {name!r}: expected 1 to {NAME_BYTES_MAX} ASCII characters and not '*', "
+            "because it becomes an application_name; rename the member"
+        )
+    return name
+
+
+def quorum_names(k: int, names: Collection[str]) -> str:
+    """`synchronous_standby_names` for "any `k` (1..len) of `names`", in a stable order."""
+    if not 1 <= k <= len(set(names)):
+        raise Bug(f"ANY {k} of {sorted(names)}")
+    quoted = (_member_name(name).replace('"', '""') for name in sorted(set(names)))
+    return f"ANY {k} (" + ", ".join(f'"{name}"' for name in quoted) + ")"
+
+
+def postgresql_conf(
+    parameters: Mapping[str, Value],
+    *,
+    defaults: Mapping[str, Value] | None = None,
+    include: str = BASE_CONF,
+) -> str:
+    """The text of postgresql.conf: `defaults`, the file `include`, then static `parameters`."""
+    changing = ROLE_PARAMETERS & {name.lower() for name in parameters}
+    if changing:
+        raise Bug(f"{sorted(changing)} belong to {ROLE_CONF}")
+    return (
+        HEADER
+        + settings(defaults or {})
+        + f"include {conf_value(include)}\n"
+        + settings(parameters)
+        + f"include {conf_value(ROLE_CONF)}\n"
+    )
+
+
+def settings(parameters: Mapping[str, Value]) -> str:
+    """Lines of a configuration file."""
+    return "".join(_setting(name, parameters[name]) for name in sorted(parameters))
+
+
+def custom_conf(path: Path) -> bytes:
+    """The content of the operator's file, for a copy elsewhere: absolute paths name what it
+    includes. Raises Refused when it cannot be read."""
+    try:
+        text = path.read_text(encoding="utf-8", errors="surrogateescape")
+    except OSError as error:
+        raise refusal(error, f"postgresql.custom_conf: cannot read {path}") from error
+
+    def absolute(line: re.Match[str]) -> str:
+        named = line[2].removeprefix("'").removesuffix("'").replace("''", "'")
+        return line[1] + conf_value(str(path.parent / named))
+
+    lines = [
+        _INCLUDE.sub(absolute, line, count=1) if _INCLUDE.match(line) else line
+        for line in text.splitlines(keepends=True)
+    ]
+    return "".join(lines).encode("utf-8", "surrogateescape")
+
+
+def role_conf(role: Role) -> str:
+    """The text of pgregent.role.conf. It sets every role parameter, so that no value from another
+    file stays in force."""
+    upstream = "" if role.upstream is None else upstream_conninfo(role.upstream)
+    awaited = ",".join(role.awaited_slots)
+    return HEADER + "".join(
+        (
+            _setting("primary_conninfo", upstream),
+            _setting("primary_slot_name", role.slot),
+            _setting("restore_command", role.restore_command),
+            _setting("recovery_target_timeline", "latest"),
+            _setting("synchronous_standby_names", role.synchronous_standby_names),
+            _setting("recovery_min_apply_delay", 0) if role.at_once else "",
+            _setting("wal_retrieve_retry_interval", "5s") if role.from_archive else "",
+            _setting("default_transaction_read_only", True) if role.read_only else "",
+            _setting("synchronized_standby_slots", awaited) if awaited else "",
+        )
+    )
+
+
+def _setting(name: str, value: Value) -> str:
+    if not _PARAMETER.fullmatch(name):
+        raise Refused(f"{name!r} is not a parameter name; expected letters, digits and '_'")
+    return f"{name} = {conf_value(value)}\n"
+
+
+def lines_conf(lines: Iterable[str]) -> str:
+    """The text of pg_hba.conf or pg_ident.conf with the given records."""
+    records = tuple(lines)
+    for record in records:
+        if "\n" in record or "\r" in record or "\0" in record:
+            raise Refused(f"one record per line expected, found {record!r}")
+    return HEADER + "".join(f"{record}\n" for record in records)
+
+
+def pass_file(entries: Iterable[PassEntry]) -> str:
+    """The text of a password file (any database)."""
+    return "".join(
+        ":".join((_pass_field(e.host), e.port, "*", _pass_field(e.user), _pass_field(e.password)))
+        + "\n"
+        for e in entries
+    )
+
+
+def _pass_field(value: str) -> str:
+    if "\n" in value or "\r" in value or "\0" in value:
+        raise Refused("a password, user or host contains a line break; choose another one")
+    return value.replace("\\", "\\\\").replace(":", "\\:")
+
+
+def is_agents(file: Path) -> bool:
+    """Whether an agent has written this file. As the base, it would include itself."""
+    with file.open("rb") as opened:
+        return opened.readline() == HEADER.encode()
+
+
+def keep_base(conf_dir: Path, data_dir: Path, owner: Owner | None = None) -> None:
+    """Rename the original postgresql.conf to postgresql.base.conf, once. If `conf_dir` has no such
+    file, copy the postgresql.base.conf of `data_dir`. Raises Refused."""
+    base, original = conf_dir / BASE_CONF, conf_dir / POSTGRESQL_CONF
+    if base.exists():
+        return
+    if not original.exists() or is_agents(original):
+        before = data_dir / BASE_CONF
+        none = b"# There was no postgresql.conf when pgregent took over.\n"
+        write_file(base, before.read_bytes() if before.exists() else none, owner)
+        return
+    try:
+        original.rename(base)
+        fsync_dir(conf_dir)
+    except OSError as error:
+        raise refusal(error, f"cannot rename {original} to {base.name}") from error
+
+
+def set_standby_signal(data_dir: Path, present: bool, owner: Owner | None = None) -> None:
+    """Make the next start a standby's (`present`) or a primary's. Raises Refused."""
+    # A recovery.signal left alone would promote the server to a timeline of its own choice.
+    remove_file(data_dir / "recovery.signal")
+    if present:
+        group = group_reads(data_dir)
+        write_file(data_dir / "standby.signal", b"", owner, group_reads=group)
+    else:
+        remove_file(data_dir / "standby.signal")

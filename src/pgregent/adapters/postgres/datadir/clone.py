@@ -1,0 +1,292 @@
+"""Copies another member's data directory beside this member's own, whose server may keep running.
+
+The copy is `<data_dir>.new`. The file `copy.json` in the state directory is written once the copy
+is complete. After a copy that was interrupted this file is missing, or describes an earlier copy.
+"""
+
+import asyncio
+import contextlib
+import json
+import logging
+import os
+import shutil
+import time
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Any
+
+from pgregent.adapters.postgres import sql, tablespaces
+from pgregent.adapters.postgres.atomic_files import fsync_dir, remove_file, write_file
+from pgregent.adapters.postgres.conf.passfile import tools_upstream
+from pgregent.adapters.postgres.datadir import replica_method
+from pgregent.adapters.postgres.process import tools
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.queries import wal as wal_queries
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.standby import upstream_host
+from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.adapters.postgres.wal.segments import format_lsn
+from pgregent.adapters.postgres.wal.timelines import fork_point
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.postgres import Original, ReplicaMethod, Upstream
+
+RECORD = "copy.json"
+BEGUN = "copy.begun"
+"""This file in the state directory shows that `fresh_dir` is this agent's, and may be removed."""
+BACKUP_LABEL = "backup_label"
+WAL_IS_COMPLETE = "write-ahead log end point"
+"""pg_basebackup prints this once it knows the last WAL that the copy needs; it then syncs files."""
+CHUNK = 1 << 20
+RESTORED_COPY_TTL = 3600.0
+"""Seconds for which a copy is reused if there is no server to tell whether it can still follow."""
+
+log = logging.getLogger("pgregent")
+
+
+@dataclass(frozen=True, slots=True)
+class Copied:
+    """A complete copy. `label` is its backup_label, which no two copies have in common; its WAL is
+    of `timeline` and ends before `end_lsn`."""
+
+    source: str
+    system_id: str
+    timeline: int
+    end_lsn: int
+    label: str
+
+
+def fresh_dir(config: ServerConfig) -> Path:
+    """The path of the new data directory, until it replaces the old one."""
+    data = tablespaces.home(config)
+    return data.with_name(data.name + ".new")
+
+
+def make_fresh_dir(config: ServerConfig) -> None:
+    """Make `fresh_dir`, empty and owned by PostgreSQL's user, who need not own its parent."""
+    begun, fresh = config.state_dir / BEGUN, fresh_dir(config)
+    ours = begun.exists() or (config.state_dir / RECORD).exists()
+    forget(config)
+    tablespaces.remove_abandoned(config)
+    for left in fresh.parent.glob(f"{fresh.name}-{'[0-9]' * 8}T{'[0-9]' * 12}"):
+        shutil.rmtree(left, ignore_errors=True)
+    if fresh.exists() and ours:
+        shutil.rmtree(fresh)
+    elif fresh.exists():
+        kept = fresh.with_name(f"{fresh.name}.kept-{tablespaces.now_as_name()}")
+        fresh.rename(kept)
+        log.warning("this agent did not make %s and needs that name: renamed to %s", fresh, kept)
+    write_file(begun, "")
+    fresh.mkdir(mode=0o700)
+    if (owner := config.owner) is not None:
+        os.chown(fresh, owner.uid, owner.gid)
+
+
+def set_apart(fresh: Path) -> Path:
+    """Give the new directory a name of its own while a command fills it: what a killed agent's
+    command has left running writes elsewhere."""
+    return fresh.rename(f"{fresh}-{tablespaces.now_as_name()}")
+
+
+def forget(config: ServerConfig) -> None:
+    """Remove the record of a copy that has become the data directory, or is about to be removed."""
+    remove_file(config.state_dir / RECORD)
+    remove_file(config.state_dir / BEGUN)
+
+
+def reject(config: ServerConfig) -> None:
+    """Mark a complete copy as unfinished, so that the next copy replaces that one."""
+    if complete(config) is not None:
+        write_file(config.state_dir / BEGUN, "")
+        remove_file(config.state_dir / RECORD)
+
+
+def complete(config: ServerConfig) -> Copied | None:
+    """What copy.json says of the copy in `fresh_dir`; None if no complete copy is there."""
+    try:
+        found: Mapping[str, Any] = json.loads((config.state_dir / RECORD).read_bytes())
+        copied = Copied(**{name: found[name] for name in Copied.__slots__})
+        label = (fresh_dir(config) / BACKUP_LABEL).read_text()
+    except (OSError, ValueError, KeyError, TypeError):
+        return None
+    return copied if copied.label == label else None
+
+
+async def ensure(
+    config: ServerConfig, source: Upstream, of: Original | None = None
+) -> sql.Connection | None:
+    """Make a copy of the data directory of `source`, or of a standby in its place, unless there is
+    one that can follow `source`.
+
+    For a new copy, returns a connection to `source`. Until the connection is closed, `source` keeps
+    the WAL that the copy needs next, as far as max_slot_wal_keep_size allows. Raises Refused,
+    Unavailable."""
+    copied = await asyncio.to_thread(complete, config)
+    if copied is not None and await _is_reusable(config, copied, source):
+        return None
+    if not source.host:
+        await _make(config, source, asyncio.Event())
+        await asyncio.to_thread(_record, config, source)
+        return None  # All WAL comes from an archive.
+    source = await upstream_host.choose(config, source)
+    wal_is_complete = asyncio.Event()
+    keeping = asyncio.create_task(_keep_wal(config, source, wal_is_complete))
+    try:
+        member = of.member if of is not None else source
+        await _make(config, member, wal_is_complete)
+        await asyncio.to_thread(_open_to_group, fresh_dir(config))
+        made = await asyncio.to_thread(_record, config, member)
+        if of is not None:
+            fits = made.timeline <= of.newest and await _can_follow(config, made, source)
+            if not fits:
+                raise Refused(f"the copy of {member.name} cannot follow {source.name}")
+    except BaseException:
+        keeping.cancel()
+        await asyncio.wait({keeping})
+        if not keeping.cancelled() and (conn := keeping.result()) is not None:
+            await sql.close(conn)
+        raise
+    wal_is_complete.set()
+    return await keeping
+
+
+async def _make(config: ServerConfig, source: Upstream, wal_is_complete: asyncio.Event) -> None:
+    """Fill a new `fresh_dir` by the first of the operator's methods that works."""
+    *others, last = config.replica_methods or (ReplicaMethod("basebackup"),)
+    for method in others:
+        try:
+            return await _make_by(method, config, source, wal_is_complete)
+        except (Refused, Unavailable) as error:
+            text = "create_replica_methods: %s made no copy of %s, the next method has its turn: %s"
+            log.warning(text, method.name, source.name, error)
+    return await _make_by(last, config, source, wal_is_complete)
+
+
+async def _make_by(
+    method: ReplicaMethod, config: ServerConfig, source: Upstream, wal_is_complete: asyncio.Event
+) -> None:
+    fresh, passfile = fresh_dir(config), config.state_dir / "copy.pgpass"
+    # Not in the one thread for the files of the server, which may be running and need that thread.
+    await asyncio.to_thread(make_fresh_dir, config)
+    login = tools_upstream(config, source, config.replication, passfile)
+    if method.command:
+        place = set_apart(fresh)
+        await replica_method.fill(config, method, place, source, login)
+        place.rename(fresh)
+        return
+    if not source.host:
+        raise Refused(
+            "standby_cluster.host is not set, so only a command in create_replica_methods can "
+            "clone this member"
+        )
+
+    def hear(line: str) -> None:
+        if WAL_IS_COMPLETE in line:
+            wal_is_complete.set()
+
+    await tools.basebackup(
+        config.bin_dir,
+        fresh,
+        login,
+        options=(*config.basebackup, *await tablespaces.options(config, source)),
+        owner=config.owner,
+        on_line=hear,
+    )
+
+
+def _open_to_group(fresh: Path) -> None:
+    """pg_basebackup gives files the modes that they have at the source, but not the directory."""
+    if (fresh / "PG_VERSION").stat().st_mode & 0o040:
+        fresh.chmod(0o750)
+
+
+def _record(config: ServerConfig, source: Upstream) -> Copied:
+    fresh = fresh_dir(config)
+    control = controldata(config.bin_dir, fresh)
+    timeline, end_lsn = _end_of_wal(fresh, control.wal_segment_size)
+    label = (fresh / BACKUP_LABEL).read_text()
+    copied = Copied(source.name, str(control.system_identifier), timeline, end_lsn, label)
+    fsync_dir(fresh.parent)
+    write_file(config.state_dir / RECORD, json.dumps(asdict(copied), indent=1) + "\n")
+    return copied
+
+
+def _end_of_wal(data_dir: Path, segment_size: int) -> tuple[int, int]:
+    """The timeline of the newest segment, and the LSN behind its last byte that is not zero."""
+    names = [n for n in os.listdir(data_dir / "pg_wal") if len(n) == 24 and "." not in n]
+    newest = max(names, default="")
+    if not newest:
+        return 0, 0
+    number = int(newest[8:16], 16) * ((1 << 32) // segment_size) + int(newest[16:], 16)
+    written = 0
+    with (data_dir / "pg_wal" / newest).open("rb") as file:
+        for start in range(segment_size - CHUNK, -1, -CHUNK):
+            file.seek(start)
+            if held := len(file.read(CHUNK).rstrip(b"\0")):
+                written = start + held
+                break
+    return int(newest[:8], 16), number * segment_size + written
+
+
+async def _is_reusable(config: ServerConfig, copied: Copied, source: Upstream) -> bool:
+    """Whether an earlier copy will do. A standby cluster takes a recent one also if `source` has
+    become unreachable: the cluster may be about to be promoted. Raises Unavailable."""
+    recent = time.time() - (config.state_dir / RECORD).stat().st_mtime < RESTORED_COPY_TTL
+    if not source.host:
+        return recent
+    try:
+        return await _can_follow(config, copied, source)
+    except Unavailable:
+        if config.followed is None or not recent:
+            raise
+        return True
+
+
+async def _can_follow(config: ServerConfig, copied: Copied, source: Upstream) -> bool:
+    """Whether `source` is of the same cluster, went on from where the copy ends, and still has the
+    WAL from there on. Only in a standby cluster may it be a standby. Raises Unavailable where
+    `source` does not answer."""
+    async with upstream_host.session(config, source) as conn:
+        status = await status_queries.observe(conn)
+        if str(status.system_identifier) != copied.system_id:
+            return False
+        if status.in_recovery and config.followed is None:
+            return False
+        timeline = upstream_host.timeline(status)
+        # A standby's timeline is only a lower bound.
+        if timeline > copied.timeline or (timeline < copied.timeline and not status.in_recovery):
+            fork = fork_point(await wal_queries.history(conn, timeline), copied.timeline)
+            if fork is None or fork < copied.end_lsn:
+                return False
+        return await wal_queries.has_wal(conn, format_lsn(copied.end_lsn))
+
+
+async def _keep_wal(
+    config: ServerConfig, source: Upstream, complete: asyncio.Event
+) -> sql.Connection | None:
+    """Open a session at `source` whose temporary slot keeps the WAL from shortly before `complete`
+    is set. The slot ends with the session, so none is left at `source` if this agent dies. Returns
+    None if there can be no slot: the copy then depends on the WAL that `source` keeps anyway."""
+    try:
+        server = sql.Server(source.host, source.port)
+        conn = await sql.connect(server, config.visitor, timeout=5.0)
+    except Unavailable:
+        return None
+    try:
+        since = await wal_queries.keep_wal(conn)
+        while not complete.is_set():
+            # The copy itself contains the WAL up to its end, so the slot need only keep what comes
+            # later: it follows the end of the log, at most a second behind.
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(1.0):
+                    await complete.wait()
+            if not complete.is_set():
+                since = await wal_queries.keep_wal(conn, since)
+        return conn
+    except (Refused, Unavailable) as error:
+        log.warning("cannot keep the WAL for a copy of %s: %s", source.name, error)
+        await sql.close(conn)
+        return None
+    except asyncio.CancelledError:
+        conn.pgconn.finish()
+        raise

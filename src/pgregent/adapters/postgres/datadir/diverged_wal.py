@@ -1,0 +1,39 @@
+"""Keeps the WAL that a rewind takes away from a former primary, if nobody else may have it.
+
+With asynchronous replication that WAL can hold acknowledged commits. `pg_waldump` shows what they
+changed.
+"""
+
+import shutil
+from pathlib import Path
+
+from pgregent.adapters.postgres import tablespaces
+from pgregent.adapters.postgres.atomic_files import fsync_dir, refusal
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal import torn_record
+
+MARK = ".lost-wal-"
+"""A part of the names of the directories in which such WAL is kept."""
+
+
+def keep(config: ServerConfig, lost_from: int) -> Path | None:
+    """Copy the segments from the one with the position `lost_from` on into a directory beside the
+    data directory; returns that, or None if it was there already. Raises Refused."""
+    data = tablespaces.home(config)
+    kept = data.with_name(f"{data.name}{MARK}{lost_from:016X}")
+    if kept.exists():
+        return None
+    begun = kept.with_name(f"{kept.name}.new")
+    try:
+        shutil.rmtree(begun, ignore_errors=True)
+        begun.mkdir(mode=0o700)
+        for segment in torn_record.readable_segments(data, lost_from).values():
+            shutil.copy2(segment, begun)
+        if config.owner is not None:
+            for path in (begun, *begun.iterdir()):
+                shutil.chown(path, config.owner.uid, config.owner.gid)
+        begun.rename(kept)
+        fsync_dir(kept.parent)
+    except OSError as error:
+        raise refusal(error, f"cannot keep the WAL that a rewind takes away in {kept}") from error
+    return kept

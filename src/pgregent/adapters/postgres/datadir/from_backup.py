@@ -1,0 +1,129 @@
+"""Creates a new cluster's data directory from a backup (bootstrap.method).
+
+The operator's own command restores the backup. PostgreSQL then recovers it in single-user mode, in
+which nobody can connect, and at the end begins a timeline of its own.
+"""
+
+import asyncio
+import logging
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.atomic_files import remove_file, write_file
+from pgregent.adapters.postgres.conf import conf_files, hba
+from pgregent.adapters.postgres.conf.auto_conf import strip_auto_conf
+from pgregent.adapters.postgres.datadir import clone, replica_method
+from pgregent.adapters.postgres.preflight import check_data_dir
+from pgregent.adapters.postgres.process import tools
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Refused
+from pgregent.ports.postgres import Restoration
+
+WORDS = "bootstrap.log"
+"""The file in the state directory that has the last lines of a command or recovery that failed."""
+_NO_ARCHIVE = {"restore_command": "false"}
+"""PostgreSQL demands a restore_command. This one finds no file, so WAL comes from pg_wal alone."""
+_SINGLE_USER = {
+    "hot_standby": "off",  # Else max_connections must not be lower than where the backup is from.
+    "lc_messages": "C",
+    "log_checkpoints": "off",
+    "log_destination": "stderr",
+    "log_line_prefix": "",
+    "recovery_min_apply_delay": "0",
+    "recovery_target_action": "promote",
+}
+_STATEMENTS = {
+    "default_transaction_read_only": "off",
+    "log_error_verbosity": "terse",
+    "log_min_duration_statement": "-1",
+    "log_min_error_statement": "panic",
+    "log_statement": "none",
+    "password_encryption": "scram-sha-256",
+    "shared_preload_libraries": "",
+}
+"""With these settings neither the log nor an extension keeps the superuser's password."""
+
+_END = re.compile("LOG:  (recovery stopping|last completed transaction)")
+
+log = logging.getLogger("pgregent")
+
+
+async def fill(config: ServerConfig, restoration: Restoration) -> None:
+    """Fill `fresh_dir`, which is there and empty. Raises Refused, Unavailable."""
+    fresh, name = clone.fresh_dir(config), f"bootstrap.{restoration.method.name}"
+    place = clone.set_apart(fresh)
+    told = {"scope": config.scope, "datadir": str(place)}
+    try:
+        await replica_method.run(config, restoration.method, place, told, last_words=WORDS)
+        check_data_dir(place, config.bin_dir, "")
+        # pgBackRest archives and restores only for the directory into which it restored the backup.
+        restored = replace(config, data_dir=place, config_dir=None)
+        await asyncio.to_thread(_prepare, restored, restoration, config.state_dir)
+        said = await _single_user(restored, config.state_dir, {})
+        await asyncio.to_thread(_write_role, restored, conf_format.role_conf(conf_format.Role()))
+        await _set_superuser(restored, config.state_dir)
+    except Refused as error:
+        raise Refused(f"{name}: no cluster is created from the backup: {error}") from error
+    ends = (line.removeprefix("LOG:  ") for line in said if _END.match(line))
+    log.info("%s: %s", name, "; ".join(("the backup is recovered", *ends)))
+    place.rename(fresh)
+
+
+def _prepare(restored: ServerConfig, restoration: Restoration, state_dir: Path) -> None:
+    """Write the configuration with which the backup is recovered."""
+    place, owner = restored.data_dir, restored.owner
+    remove_file(place / "postmaster.pid")
+    conf_format.keep_base(place, place, owner)
+    # The settings there would win over all others.
+    taken = strip_auto_conf(place, owner, state_dir / conf_files.REMOVED_CONF)
+    conf_files.write_static(restored)
+    text = conf_format.settings({**_NO_ARCHIVE, **restoration.recovery})
+    if restoration.keep_existing:
+        found = (pair for pair in taken if pair[0].startswith(("recovery_", "restore_")))
+        text += "".join(f"{name} = {raw}\n" for name, raw in found)
+    _write_role(restored, text)
+    conf_format.set_standby_signal(place, False, owner)
+    write_file(place / "recovery.signal", b"", owner)
+
+
+def _write_role(restored: ServerConfig, text: str) -> None:
+    write_file(restored.data_dir / conf_format.ROLE_CONF, text, restored.owner)
+
+
+async def _set_superuser(restored: ServerConfig, state_dir: Path) -> None:
+    """Let the configuration's superuser log in with its password: the backup may have another."""
+    # psycopg 3.1 cannot quote without a connection. Here a line break would end the statement.
+    role, password = hba.name(restored.superuser.user), restored.superuser.password
+    secret = f" PASSWORD E{conf_format.conf_value(password)}" if password else ""
+    text = f"CREATE ROLE {role}\nALTER ROLE {role} SUPERUSER LOGIN{secret}\n"
+    said = await _single_user(restored, state_dir, _STATEMENTS, text)
+    errors = [line for line in said if "ERROR:" in line and "already exists" not in line]
+    if errors:
+        raise Refused(f"its superuser {restored.superuser.user} cannot be set: {errors[0]}")
+
+
+async def _single_user(
+    restored: ServerConfig, state_dir: Path, settings: dict[str, str], statements: str = ""
+) -> Sequence[str]:
+    """Run PostgreSQL in single-user mode until it has recovered and has executed the statements;
+    returns its last lines."""
+    given = (f"--{name}={value}" for name, value in {**_SINGLE_USER, **settings}.items())
+    code, lines = await tools.run_postgres(
+        restored.bin_dir,
+        ("--single", *restored.places, *given, "template1"),
+        restored.owner,
+        timeout=replica_method.PATIENCE_S,
+        env=tools.places(restored.data_dir),  # For restore_command.
+        statements=statements,
+    )
+    if code:
+        # What restore_command said may contain a secret.
+        words = state_dir / WORDS
+        write_file(words, "".join(f"{line}\n" for line in lines))
+        reasons = [line for line in lines if line.startswith(("FATAL:", "PANIC:"))]
+        why = "; ".join(reasons) or f"exit code {code}"
+        raise Refused(f"its recovery failed: {why}; the last lines are in {words}")
+    return lines

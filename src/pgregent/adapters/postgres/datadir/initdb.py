@@ -1,0 +1,47 @@
+"""Creates the data directory of a new cluster, by initdb or from a backup."""
+
+from pathlib import Path
+
+from pgregent.adapters.postgres.atomic_files import Files, remove_file, write_file
+from pgregent.adapters.postgres.conf import access_files, post_bootstrap
+from pgregent.adapters.postgres.datadir import from_backup, roles
+from pgregent.adapters.postgres.datadir.clone import fresh_dir, make_fresh_dir
+from pgregent.adapters.postgres.datadir.swap import check_replaceable, swap
+from pgregent.adapters.postgres.process import tools
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.control_file import controldata
+
+
+async def initdb(config: ServerConfig, files: Files) -> tuple[str, Path | None]:
+    """Create the data directory of a new cluster, by initdb or from a backup; returns its system
+    identifier, and where the old one is now."""
+    check_replaceable(config)
+    await files(make_fresh_dir, config)
+    if config.restoration is not None:
+        await from_backup.fill(config, config.restoration)
+    else:
+        await _initdb(config)
+    await files(access_files.begin, config, fresh_dir(config))
+    roles.set_due(fresh_dir(config), config.owner)
+    if config.post_bootstrap:
+        post_bootstrap.set_due(fresh_dir(config))
+    aside = await files(swap, config)
+    control = await files(controldata, config.bin_dir, config.data_dir)
+    return str(control.system_identifier), aside
+
+
+async def _initdb(config: ServerConfig) -> None:
+    pwfile = config.state_dir / "initdb.pw"
+    if config.superuser.password:
+        write_file(pwfile, config.superuser.password + "\n", config.owner)
+    try:
+        await tools.initdb(
+            config.bin_dir,
+            fresh_dir(config),
+            superuser=config.superuser.user,
+            pwfile=pwfile if config.superuser.password else None,
+            options=config.initdb,
+            owner=config.owner,
+        )
+    finally:
+        remove_file(pwfile)

@@ -1,0 +1,60 @@
+"""Restores a backup for a member without data while there is no primary to clone (`no_leader`)."""
+
+import asyncio
+import contextlib
+import itertools
+from dataclasses import replace
+from pathlib import Path
+
+from pgregent.adapters.postgres.archive import restore_command
+from pgregent.adapters.postgres.datadir import clone
+from pgregent.adapters.postgres.process import tools
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.adapters.postgres.wal.segments import segment_names, segment_size
+from pgregent.core.errors import Refused
+from pgregent.ports.postgres import Upstream
+
+
+async def restore(config: ServerConfig, system_id: str, newest: int) -> None:
+    """Leave a backup of this cluster, of at most the timeline `newest`, in `beside.fresh_dir`, with
+    the archived WAL of its timeline. Raises Refused, Unavailable."""
+    methods = tuple(method for method in config.replica_methods if method.no_leader)
+    await asyncio.to_thread(clone.reject, config)
+    await clone.ensure(replace(config, replica_methods=methods), Upstream("a backup", "", 0))
+    # No clone from a primary may take this one: it was not compared with the primary's history.
+    await asyncio.to_thread(clone.reject, config)
+    fresh = clone.fresh_dir(config)
+    start, timeline = await asyncio.to_thread(
+        restore_command.beginning, config, fresh, int(system_id)
+    )
+    if timeline > newest:
+        raise Refused(f"the backup is of timeline {timeline}, and the cluster's is {newest}")
+    size = segment_size(fresh)
+    lineage = restore_command.Lineage(int(system_id), timeline, b"", size)
+    if config.restore_command:
+        if timeline > 1:
+            with contextlib.suppress(restore_command.NotArchived):
+                path = await restore_command.fetch(config, fresh, f"{timeline:08X}.history")
+                history = await asyncio.to_thread(path.read_bytes)
+                restore_command.keep_history(config, fresh, replace(lineage, history=history))
+        with contextlib.suppress(restore_command.NotArchived):
+            for name in map(lineage.file_of, itertools.count(start // size)):
+                path = await restore_command.fetch(config, fresh, name)
+                await asyncio.to_thread(restore_command.place, config, path, name, lineage)
+    if not await _reaches_consistency(config, fresh, lineage, start):
+        raise Refused("the backup lacks WAL, which recovery_conf.restore_command does not get")
+
+
+async def _reaches_consistency(
+    config: ServerConfig, fresh: Path, lineage: restore_command.Lineage, start: int
+) -> bool:
+    """Whether the backup has all WAL that its server needs to open."""
+    # Only a standby's backup has its end in the control file.
+    end = (await asyncio.to_thread(controldata, config.bin_dir, fresh)).min_recovery_end_lsn
+    if not end:
+        return await tools.has_backup_end(
+            config.bin_dir, fresh, lineage.timeline, start, config.owner
+        )
+    numbers = range(start // lineage.segment_size, (end - 1) // lineage.segment_size + 1)
+    return set(map(lineage.file_of, numbers)) <= set(segment_names(fresh))

@@ -1,0 +1,58 @@
+"""Rewinds a former primary with pg_rewind, so that it can follow the new one."""
+
+from contextlib import ExitStack
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.atomic_files import Files
+from pgregent.adapters.postgres.conf import local_files
+from pgregent.adapters.postgres.conf.passfile import tools_upstream
+from pgregent.adapters.postgres.datadir import rewind_wal
+from pgregent.adapters.postgres.postmaster import remove_stale_pid_file
+from pgregent.adapters.postgres.process import tools
+from pgregent.adapters.postgres.queries import promotion as promotion_queries
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.core.errors import Refused
+from pgregent.ports.postgres import Upstream
+
+
+async def rewind(config: ServerConfig, files: Files, source: Upstream) -> None:
+    """Make the data directory one that can follow `source`: undo what it has written since their
+    last common point. Raises Refused, Unavailable."""
+    there = await _checkpoint_at(config, source)
+    await files(remove_stale_pid_file, config.data_dir, config.state_dir)
+    control = await files(controldata, config.bin_dir, config.data_dir)
+    if control.shut_down and control.min_recovery_end_timeline == there.timeline:
+        # This server came onto the source's timeline before it was stopped, so there is nothing to
+        # undo. `tools.rewind` would end its recovery, which appends a record to that timeline.
+        return
+    until = ExitStack()
+    try:
+        held = await files(rewind_wal.hold, config.data_dir, until)
+        await files(local_files.save, config)
+        await files(until.enter_context, local_files.writable(config.data_dir))
+        outcome = await tools.rewind(
+            config.bin_dir,
+            config.data_dir,
+            tools_upstream(config, source, config.rewinder, config.tools_passfile),
+            config_file=config.conf_file if config.config_dir else None,
+            owner=config.owner,
+        )
+        if isinstance(outcome, tools.Failed):
+            raise Refused(outcome.reason)
+        if isinstance(outcome, tools.Rewound):
+            await files(rewind_wal.put_back, config, held, there.timeline, there.flush_lsn)
+    finally:
+        await files(until.close)  # This frees the space of what was removed, which may take long.
+
+
+async def _checkpoint_at(config: ServerConfig, source: Upstream) -> status_queries.PgStatus:
+    """Make a checkpoint at `source`, and look at it. Until a new primary has made one, its
+    control file shows the old timeline, and pg_rewind would say that no rewind is required."""
+    conn = await sql.connect(sql.Server(source.host, source.port), config.visitor, timeout=5.0)
+    try:
+        await promotion_queries.checkpoint(conn, timeout=tools.SILENT_S)
+        return await status_queries.observe(conn)
+    finally:
+        await sql.close(conn)

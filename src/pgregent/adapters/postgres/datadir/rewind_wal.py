@@ -1,0 +1,146 @@
+"""Keeps the WAL that a rewind removes, though recovery or the archive still needs it.
+
+Recovery of a rewound server begins where the last checkpoint before the fork began. pg_rewind
+removes the segments that its source does not have any more, and spares only those from the end of
+that checkpoint on. It also forgets which segments wait for the archive.
+"""
+
+import logging
+import os
+import re
+import resource
+from collections.abc import Mapping
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+
+from pgregent.adapters.postgres.archive import directory as archive_directory
+from pgregent.adapters.postgres.atomic_files import refusal, remove_file, write_file
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.adapters.postgres.wal.segment_files import NewSegment
+from pgregent.adapters.postgres.wal.segments import (
+    parse_lsn,
+    segment_names,
+    segment_number,
+    segment_size,
+)
+from pgregent.adapters.postgres.wal.timelines import file_of, history_files, parse_history
+from pgregent.core.errors import Refused
+
+MOST_BYTES = 16_000 << 20
+"""The segments that are kept take at most so much space."""
+_BEGINS = re.compile(r"START WAL LOCATION: (\S+)")
+_STATES = ("ready", "done")
+
+log = logging.getLogger("pgregent")
+
+
+@dataclass(frozen=True, slots=True)
+class Held:
+    """A file of pg_wal whose content stays readable if it is removed. `state` is what
+    archive_status says of it: "ready" if it waits for the archive, "done", or nothing."""
+
+    fd: int
+    state: str
+
+    @property
+    def waits(self) -> bool:
+        """Whether the archive has not got it yet."""
+        return self.state == "ready"
+
+
+def hold(data_dir: Path, until: ExitStack) -> Mapping[str, Held]:
+    """Open the segments of a stopped server, and all else that waits for the archive, by their
+    names, and close them with `until`. If they are too many, what waits and the newest come first.
+    Raises Refused."""
+    directory = data_dir / "pg_wal"
+    states = {name: _state(directory, name) for name in segment_names(data_dir)}
+    waiting = (path.stem for path in (directory / "archive_status").glob("*.ready"))
+    states |= {name: "ready" for name in waiting if (directory / name).exists()}
+    ranked = sorted(states, key=lambda name: name[8:], reverse=True)
+    ranked.sort(key=lambda name: states[name] != "ready")
+    # Other connections and files of this process need the rest.
+    descriptors = max(resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 4, 1)
+    most = min(MOST_BYTES // segment_size(data_dir), descriptors)
+    if left := sum(states[name] == "ready" for name in ranked[most:]):
+        log.warning("the archive may miss %d WAL segments that a rewind removes", left)
+    held: dict[str, Held] = {}
+    for name in ranked[:most]:
+        try:
+            fd = os.open(directory / name, os.O_RDONLY | os.O_CLOEXEC)
+        except OSError as error:
+            raise refusal(error, f"cannot read {directory / name}") from error
+        until.callback(os.close, fd)
+        held[name] = Held(fd, states[name])
+    return held
+
+
+def _state(directory: Path, name: str) -> str:
+    status = directory / "archive_status"
+    return next((state for state in _STATES if (status / f"{name}.{state}").exists()), "")
+
+
+def put_back(config: ServerConfig, held: Mapping[str, Held], timeline: int, end: int) -> None:
+    """Put back what a rewind has removed and this server still needs. `timeline` and `end` are
+    where the log of its source ended before the rewind. Raises Refused if recovery needs WAL that
+    neither server has any more."""
+    data, size = config.data_dir, segment_size(config.data_dir)
+    history = history_files(data).get(timeline, b"")
+    first, there = _recovery_start(data) // size, frozenset(segment_names(data))
+    segments = {name: one for name, one in held.items() if "." not in name}
+    waiting = {segment_number(name, size) for name, one in segments.items() if one.waits}
+    for number in sorted({*waiting, *range(first, (end - 1) // size + 1)}):
+        name = file_of(history, timeline, number, size)
+        one = segments.get(name)
+        if one is None and name not in there and number >= first:
+            raise Refused(f"recovery would need {name}, which neither server has any more")
+        if one is not None and name not in there:
+            _write(config, name, one.fd)
+            _check(config, name)
+        if one is not None and (one.waits or name not in there):
+            _mark(config, name, one.state)
+    lineage = {timeline, *(entry.timeline for entry in parse_history(history))}
+    for name in held.keys() - segments.keys():
+        if int(name[:8], 16) in lineage:
+            if not (data / "pg_wal" / name).exists():
+                _write(config, name, held[name].fd)
+            _mark(config, name, "ready")
+
+
+def _recovery_start(data_dir: Path) -> int:
+    """The LSN at which recovery begins."""
+    label = data_dir / "backup_label"
+    try:
+        begins = _BEGINS.search(label.read_text())
+    except OSError as error:
+        raise refusal(error, f"cannot read {label}") from error
+    if begins is None:
+        raise Refused(f"{label} does not say where recovery begins")
+    return parse_lsn(begins[1])
+
+
+def _write(config: ServerConfig, name: str, fd: int) -> None:
+    path = config.data_dir / "pg_wal" / name
+    try:
+        with NewSegment(path, config.owner) as segment:
+            segment.copy(fd, os.fstat(fd).st_size)
+            segment.finish()
+    except OSError as error:
+        raise refusal(error, f"cannot put {path} back") from error
+
+
+def _check(config: ServerConfig, name: str) -> None:
+    """Raise Refused if a segment was recycled meanwhile, and has other WAL than its name says."""
+    system_id = controldata(config.bin_dir, config.data_dir).system_identifier
+    archive_directory.check_segment(str(config.data_dir / "pg_wal" / name), name, system_id)
+
+
+def _mark(config: ServerConfig, name: str, state: str) -> None:
+    """Say in archive_status what it said before the rewind."""
+    status = config.data_dir / "pg_wal" / "archive_status"
+    for other in _STATES:
+        if other != state:
+            remove_file(status / f"{name}.{other}")
+    if state:
+        write_file(status / f"{name}.{state}", b"", config.owner, durably=False)

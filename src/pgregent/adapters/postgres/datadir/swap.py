@@ -1,0 +1,87 @@
+"""Makes a member's data directory: a new cluster's, or a copy of another member's.
+
+The new directory is made beside the old one, and replaces it once it is complete. pg_rewind changes
+the old one in place.
+"""
+
+from pathlib import Path
+
+from pgregent.adapters.postgres import sql, tablespaces
+from pgregent.adapters.postgres.atomic_files import fsync_dir, write_file
+from pgregent.adapters.postgres.conf import access_files, local_files
+from pgregent.adapters.postgres.datadir import clone
+from pgregent.adapters.postgres.datadir.clone import fresh_dir
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Refused
+from pgregent.ports.postgres import Original, Upstream
+
+KEPT = "aside.kept"
+"""This file in the state directory names the newest old data directory as of the last time when the
+one in use had shown that it works."""
+
+
+def check_replaceable(config: ServerConfig) -> None:
+    if found := tablespaces.irreplaceable(config.data_dir):
+        raise Refused(found)
+
+
+async def copy(
+    config: ServerConfig, source: Upstream, of: Original | None
+) -> sql.Connection | None:
+    """Make a copy beside this member's data directory, whose server may run; see
+    `beside.ensure`."""
+    check_replaceable(config)
+    return await clone.ensure(config, source, of)
+
+
+def swap(config: ServerConfig) -> Path | None:
+    """Put the complete new data directory in place; returns where the old one was set aside."""
+    data = tablespaces.home(config)
+    aside: Path | None = None
+    local_files.save(config)
+    access_files.join(config)
+    if data.exists() and any(data.iterdir()):
+        aside = _next_aside(data)
+        data.rename(aside)
+    elif data.exists():
+        data.rmdir()
+    fresh_dir(config).rename(data)
+    fsync_dir(data.parent)
+    clone.forget(config)
+    tablespaces.keep(config)
+    return aside
+
+
+def measure_aside(config: ServerConfig, aside: Path) -> int:
+    """The size in bytes of `aside`, the newest old data directory. Also removes clones that never
+    worked: of the directories set aside since one last worked, all but the first and the last."""
+    asides, first = _set_aside(tablespaces.home(config)), 1
+    try:
+        worked = (config.state_dir / KEPT).read_text()
+        asides = [directory for directory in asides if directory.name > worked]
+    except OSError:
+        first = 2  # The first one may be of an earlier incident.
+    for unproven in asides[first:-1]:
+        tablespaces.remove_whole(config, unproven)
+    return sum(f.lstat().st_size for f in aside.rglob("*") if f.is_file())
+
+
+def keep_newest_aside(config: ServerConfig) -> None:
+    """Remove all data directories that were set aside but the newest. Call this only once the
+    directory in use has shown that it works."""
+    asides = _set_aside(tablespaces.home(config))
+    write_file(config.state_dir / KEPT, asides[-1].name if asides else "")
+    for old in asides[:-1]:
+        tablespaces.remove_whole(config, old)
+
+
+def _next_aside(data: Path) -> Path:
+    """Where to set the data directory aside: a name that sorts after all earlier ones, even if the
+    clock has been set back since."""
+    newest = max((old.name for old in _set_aside(data)), default="")
+    name = f"{data.name}.aside-{tablespaces.now_as_name()}"
+    return data.with_name(name if name > newest else f"{newest}+")
+
+
+def _set_aside(data: Path) -> list[Path]:
+    return sorted(data.parent.glob(f"{data.name}.aside-*"))

@@ -1,0 +1,113 @@
+"""Watches the disks of a member's server: whether they complete writes, and have room."""
+
+import errno
+import os
+import tempfile
+import threading
+import time
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.segments import segment_size
+from pgregent.core.errors import Refused
+from pgregent.core.types import Fault, Postgres
+
+ROOM_BYTES = 32 << 20
+"""The free space that a start or a promotion needs at least: each writes a new WAL segment."""
+_NO_ANSWER = "no answer"
+QUIET_FOR = 0.4
+WRITE_EVERY = 1.0
+"""Seconds. A trial write is made once the WAL has stood still for QUIET_FOR, and repeated after
+WRITE_EVERY. WAL that moves shows by itself that the disk works, however slowly."""
+
+
+def full(data_dir: Path, *others: Path) -> str:
+    """Which of these directories lacks room, and the remedy; empty if none does."""
+    room = ROOM_BYTES
+    with suppress(Refused):
+        room = max(room, segment_size(data_dir) + ROOM_BYTES // 2)
+    for place in (data_dir, *others):
+        try:
+            found = os.statvfs(place)
+        except OSError:
+            continue
+        if found.f_blocks and found.f_bavail * found.f_frsize < room:
+            return f"the disk of {os.path.realpath(place)} is full: free some space"
+    return ""
+
+
+class Disks:
+    """The disks of the data directory and of pg_wal."""
+
+    def __init__(self) -> None:
+        self._writers: list[_Writer] = []
+        self._lock = threading.Lock()
+        self._end, self._moved_at, self._tried_at = 0, 0.0, 0.0
+
+    def fault(self, config: ServerConfig, seen: Postgres) -> Fault | None:
+        """Take in an observation of the running server; returns what is wrong with its disks."""
+        now, end = time.monotonic(), seen.position.lsn if seen.position else 0
+        if end != self._end:
+            self._end, self._moved_at = end, now
+        with self._lock:
+            if not self._writers:
+                data, pg_wal = config.data_dir, config.data_dir / "pg_wal"
+                apart = os.path.islink(pg_wal) or os.path.ismount(pg_wal)
+                self._writers = [_Writer(place) for place in ((pg_wal, data) if apart else (data,))]
+        if now - self._moved_at >= QUIET_FOR and now - self._tried_at >= WRITE_EVERY:
+            self._tried_at = now
+            for writer in self._writers:
+                writer.begin(now)
+        for writer in self._writers:
+            if (seconds := now - max(writer.waits_since, self._moved_at)) > 0:
+                text = f"the disk of {writer.place} completes no writes ({writer.error})"
+                return Fault(text, seconds, of_disk=True)
+        return None
+
+    def close(self) -> None:
+        """Let go of the disks: the server has ended."""
+        writers, self._writers = self._writers, []
+        for writer in writers:
+            writer.end()
+
+
+class _Writer:
+    """Overwrites and syncs a file without a name. Only its thread touches the disk, since even
+    closing the file can wait for ever."""
+
+    def __init__(self, place: Path) -> None:
+        self.place = place
+        self.waits_since = float("inf")
+        """When the first write was asked for that has not succeeded."""
+        self.error = _NO_ANSWER
+        self._asked, self._ended = threading.Event(), False
+        threading.Thread(target=self._run, name="disk", daemon=True).start()
+
+    def begin(self, now: float) -> None:
+        self.waits_since = min(self.waits_since, now)
+        self._asked.set()
+
+    def end(self) -> None:
+        self._ended = True
+        self._asked.set()
+
+    def _run(self) -> None:
+        with ExitStack() as stack:
+            file = None
+            while self._asked.wait():
+                self._asked.clear()
+                if self._ended:
+                    return
+                try:
+                    # Backups and pg_rewind leave out files with this prefix, where it gets a name.
+                    file = file or stack.enter_context(
+                        tempfile.TemporaryFile(buffering=0, prefix="pgsql_tmp", dir=self.place)
+                    )
+                    os.pwrite(file.fileno(), bytes(512), 0)
+                    os.fdatasync(file.fileno())
+                except OSError as error:
+                    if error.errno in (errno.EIO, errno.EROFS):
+                        self.error = str(error.strerror)
+                        continue
+                self.waits_since, self.error = float("inf"), _NO_ANSWER

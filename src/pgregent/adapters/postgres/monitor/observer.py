@@ -1,0 +1,461 @@
+"""Observes the local server over a connection that is kept open, or by its files if none runs.
+
+A server counts as alive while it answers on the kept connection and its postmaster runs. A fresh
+connection every 5 s shows that clients get in; it is opened at once if something makes that
+doubtful. A refusal is an answer, too. While processes wait for a CPU, a late answer does not count
+as silence.
+"""
+
+import asyncio
+import contextlib
+import re
+import time
+from collections.abc import AsyncGenerator
+from dataclasses import replace
+from typing import Any
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.monitor.probe import cannot_connect_now, first_word
+from pgregent.adapters.postgres.postmaster import postmaster_status
+from pgregent.adapters.postgres.process import liveness
+from pgregent.adapters.postgres.process.progress import Progress
+from pgregent.adapters.postgres.queries import config as config_queries
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.server_config import ServerConfig, needed_by_standbys
+from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.adapters.postgres.wal.records import surely_whole_until, whole_until
+from pgregent.adapters.postgres.wal.timelines import newest_history, wal_timeline_at
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types import Fault, PgState, Position, Postgres, Walsender
+
+LOGIN_EVERY = 5.0
+"""Seconds between fresh connections while nothing is doubtful. Each costs three lines in the
+server's log if log_connections is on."""
+ANSWER_TIMEOUT = 1.0
+BUSY_LIMIT = 30.0
+"""Seconds without an answer after which a server counts as silent, however busy its machine is."""
+COMPARE_EVERY = 1.0
+"""Seconds between looks whether a paused replay waits for higher settings."""
+LOOKS_WITHIN = 0.1
+"""Seconds within which recovery that waits for WAL surely looks into pg_wal: several times
+wal_retrieve_retry_interval."""
+SILENT_AFTER = 4.0
+"""Seconds without an answer after which the state of a server is unknown. Until then its agent
+reports what it saw last and how old that is: by that age the other members begin an election before
+the agent itself gives the server up."""
+RAN_AS_PRIMARY = ("in production", "shutting down", "shut down")
+"""The states in pg_controldata of a server that ran as primary. A copy of a running primary has one
+of them, too, but it also has a backup_label."""
+_SYSTEM_ERROR = re.compile(rb"E.*?\0C(?:58|XX)...\0M([^\0]*)", re.DOTALL)
+"""An error message of the SQLSTATE classes "system error" and "internal error", with its text."""
+
+
+def now() -> float:
+    """Seconds on CLOCK_BOOTTIME, which goes on while the machine is suspended."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+class Observer:
+    """Keeps one connection for looking. `postmaster` is the guard's child, None when none runs."""
+
+    def __init__(self, config: ServerConfig) -> None:
+        self.config = config
+        self.postmaster: int | None = None
+        self.version: int | None = None
+        """The version of the server that answered last, as a number: 150004."""
+        self.refusal = ""
+        """Why the server refuses its agent a fresh connection; empty where it does not."""
+        self.loaded_at = 0.0
+        """When the server last read its configuration, in seconds since 1970."""
+        self._fails: tuple[str, float] | None = None
+        """The system error with which every new session fails, and since when."""
+        self._has_answered = False
+        self._recovery: Progress | None = None
+        self.flushed = 0
+        """How far the newest primary that ran here was last seen to have flushed its log."""
+        self.unopened: Position | None = None
+        """Where the log ends of a standby that has read all of it and still lets nobody in. None if
+        that is unknown, or the server receives more WAL."""
+        self.sent = 0
+        """How far the log of the primary that this standby streams from was last heard to go."""
+        self.fed = 0
+        """Up to where WAL from an archive has come into pg_wal, or is about to: bytes."""
+        self.restored = ""
+        """The last segment that has come from there, and was whole."""
+        self.fed_at = float("-inf")
+        self._conn: sql.Connection | None = None
+        self._in_use: sql.Connection | None = None
+        self._user: asyncio.Task[Any] | None = None
+        """The task that uses, or was the last to use, the kept connection."""
+        self._outgrown = False
+        """Whether replay has paused because the standby has lower settings than its primary."""
+        self._compared_at = float("-inf")
+        self._lock = asyncio.Lock()
+        self._seen: Postgres | None = None
+        self._answered_at = 0.0
+        self._ran_at = self._ran_before = self._busy_at = self._knocked_at = self._flushed_at = (
+            float("-inf")
+        )
+        self._flushed: int = 0
+        self._whole_lsn = 0
+        self._silent_to_new = False
+        """Whether the last fresh connection got no answer."""
+        self._login: asyncio.Task[bool] | None = None
+        self._replayed_at = float("-inf")
+        """When a promotion that waits for replay, on the kept connection, last saw it go on."""
+        self._late: tuple[float, asyncio.Task[Postgres | None]] | None = None
+        """When a query that has no answer yet was sent, and the task that waits for the answer."""
+
+    def gone(self) -> None:
+        """Note that the server has ended."""
+        self.postmaster, self.refusal, self.unopened, self.restored = None, "", None, ""
+        self._answered_at, self._silent_to_new, self.fed = 0.0, False, 0
+        self._fails, self._has_answered, self._recovery = None, False, None
+        self.forget()
+        self._drop()
+
+    def is_starting(self) -> bool:
+        """Whether the server lets no clients in yet."""
+        return not self._has_answered and self._state() == "starting"
+
+    async def recovered_at(self) -> float:
+        """When the start of a server that lets no clients in yet last made progress."""
+        recovery = self._recovery = self._recovery or Progress(self.postmaster, of_start=True)
+        idle = await recovery.idle_for()
+        return now() - idle
+
+    def _state(self) -> str:
+        return postmaster_status(self.config.data_dir, self.postmaster)
+
+    @property
+    def session_fault(self) -> Fault | None:
+        """Why no client gets in, as far as the last fresh connection has shown."""
+        if self._fails is None:
+            return None
+        error, since = self._fails
+        return Fault(f"every new session fails ({error})", now() - since, of_disk=False)
+
+    def forget(self) -> None:
+        """Drop what was seen of the server: it has changed, for instance by a promotion."""
+        self._seen = None
+        if self._late is not None:
+            self._late[1].cancel()
+            self._late = None
+
+    def _drop(self) -> None:
+        conn, self._conn = self._conn, None
+        if conn is None:
+            return
+        if self._in_use is conn:
+            sql.hang_up(conn)
+        else:
+            conn.pgconn.finish()
+
+    async def close(self) -> None:
+        """Close the connection."""
+        self.forget()
+        if self._login is not None:
+            self._login.cancel()
+        self._drop()
+
+    async def answers(self, within: float = BUSY_LIMIT) -> bool:
+        """Whether the server answers a fresh connection in time, if only with a refusal. The new
+        connection is kept if there was none to keep."""
+        if self.is_starting():
+            return False
+        self._knocked_at = asked_at = now()
+        try:
+            conn = await sql.connect(
+                self.config.local, self.config.superuser, timeout=within, superuser=True
+            )
+        except Unavailable as error:
+            refuses = await self._refuses()
+            if self._knocked_at != asked_at:
+                return refuses  # A later connection has already shown how the server is now.
+            self.refusal = error.reason if refuses else ""
+            self._silent_to_new = not refuses
+        else:
+            self.refusal, self._silent_to_new, self._fails = "", False, None
+            if self.postmaster is None or (self._conn is not None and not self._conn.broken):
+                conn.pgconn.finish()
+            else:
+                self._drop()
+                self._conn = conn
+        if self._silent_to_new or self.postmaster is None:
+            return False
+        self._has_answered = True
+        if self._conn is None or not self._answered_at:
+            # Once there is a kept connection, only its answers show that queries are answered.
+            self._answered_at = max(self._answered_at, asked_at)
+        return True
+
+    async def _refuses(self) -> bool:
+        """Whether a server that does not let its agent in refuses that login only, and does serve
+        others."""
+        server, user = self.config.local, self.config.superuser.user
+        try:
+            word = await first_word(server, user, timeout=ANSWER_TIMEOUT)
+        except OSError:
+            return False
+        since = self._fails[1] if self._fails else now()
+        error = _SYSTEM_ERROR.match(word)
+        self._fails = (error[1].decode(errors="replace"), since) if error else None
+        return not cannot_connect_now(word)
+
+    @contextlib.asynccontextmanager
+    async def connection(self) -> AsyncGenerator[sql.Connection]:
+        """The connection, for one use at a time. Raises Unavailable."""
+        async with self._lock:
+            self._user = asyncio.current_task()
+            if self._conn is None or self._conn.broken:
+                lately = now() - self._knocked_at < ANSWER_TIMEOUT
+                if not (self.refusal and lately):
+                    await self.answers()
+            conn = self._in_use = self._conn
+            if conn is None or conn.broken:
+                raise Unavailable("postgres", self.refusal or "it does not answer")
+            try:
+                yield conn
+            except (Unavailable, asyncio.CancelledError):
+                # The server may still be answering a query: the next user would read that answer.
+                self._conn = None if self._conn is conn else self._conn
+                raise
+            finally:
+                self._in_use = None
+                if self._conn is conn and conn.info.dbname == sql.SPARE_DATABASE:
+                    self._conn = None  # Nobody can copy template1 while a session is in it.
+                if self._conn is not conn:
+                    await sql.close(conn)
+
+    async def look(self) -> Postgres:
+        """The server as it is now. Never raises."""
+        if self.postmaster is None:
+            try:
+                return await asyncio.to_thread(self._from_disk)
+            except (Refused, Unavailable):
+                return Postgres(PgState.STOPPED)
+        self._ran_before = self._ran_at
+        self._knock()
+        seen = await self._facts()
+        if seen is None or self._hangs():
+            if self._seen is not None and now() - self._answered_at < SILENT_AFTER:
+                return replace(self._seen, answered_at=self._answered_at, refusal=self.refusal)
+            if self.is_starting():
+                at = await self.recovered_at()
+                return Postgres(PgState.STARTING, self.unopened, answered_at=at)
+            return Postgres(PgState.UNKNOWN, answered_at=self._answered_at, refusal=self.refusal)
+        return replace(seen, answered_at=self._answered_at, refusal=self.refusal)
+
+    def _knock(self) -> None:
+        """Begin a fresh connection, if one is due."""
+        if self._conn is None or (self._login is not None and not self._login.done()):
+            return
+        flush_hangs = now() - self._flushed_at >= ANSWER_TIMEOUT
+        state = self._state()
+        if state == "stopping" and self._silent_to_new:
+            self._drop()  # Somebody has ordered a smart shutdown, which waits for all sessions.
+            return
+        doubtful = self._silent_to_new or self._fails or (self._flushed > 0 and flush_hangs)
+        doubtful = doubtful or state != "ready"
+        if now() - self._knocked_at >= (ANSWER_TIMEOUT if doubtful else LOGIN_EVERY):
+            self._login = asyncio.create_task(self.answers())
+
+    def _hangs(self) -> bool:
+        """Whether new clients get no answer."""
+        if self.postmaster is not None and not liveness.stopped(self.postmaster):
+            self._ran_at = now()
+        waits = self._login is not None and not self._login.done() and not self._is_busy()
+        late = waits and now() - max(self._knocked_at, self._busy_at) >= ANSWER_TIMEOUT
+        return late or self._silent_to_new or now() - self._ran_at >= ANSWER_TIMEOUT
+
+    def _is_busy(self) -> bool:
+        """Whether processes wait for a CPU, or did within the last second."""
+        if liveness.machine_is_busy():
+            self._busy_at = now()
+        return now() - self._busy_at < ANSWER_TIMEOUT
+
+    async def _facts(self) -> Postgres | None:
+        """What the server says of itself, or what it said last if it had no chance to answer yet;
+        None if it does not answer."""
+        since, asked = self._late or (now(), asyncio.create_task(self._ask()))
+        self._late = None
+        try:
+            await asyncio.wait({asked}, timeout=ANSWER_TIMEOUT)
+        except asyncio.CancelledError:
+            asked.cancel()
+            raise
+        if asked.done():
+            return None if asked.cancelled() else asked.result()
+        frozen = self._in_use is not None and liveness.stopped(self._in_use.info.backend_pid)
+        # A seal or a promotion uses the connection until replay is done: the query waits for that.
+        not_asked_yet = self._lock.locked() and self._user is not asked
+        busy = self._is_busy()
+        waited = now() - max(since, self._replayed_at)
+        if frozen or not (busy or not_asked_yet) or waited >= BUSY_LIMIT:
+            asked.cancel()
+            return None
+        self._late = (since, asked)
+        if busy:
+            self._answered_at = max(self._answered_at, self._ran_before)
+        return self._seen
+
+    def replay_goes_on(self, status: status_queries.PgStatus) -> None:
+        """Note that replay, for which a promotion waits, goes on: the other members have to see the
+        progress, or they would promote another member."""
+        self._replayed_at = self._answered_at = now()
+        if self._seen is not None:
+            self._seen = replace(self._seen, replay_lsn=status.replay_lsn)
+
+    def promotion_goes_on(self) -> None:
+        """Note that the end of recovery goes on, which the other members have to see, too."""
+        self._replayed_at = self._answered_at = now()
+        if self._seen is not None:
+            self._seen = replace(self._seen, promotion_steps=self._seen.promotion_steps + 1)
+
+    async def _ask(self) -> Postgres | None:
+        asked_at = now()
+        try:
+            try:
+                status, end = await self._status()
+            except Unavailable:
+                # Somebody may have ended the kept session: try once more on a new one.
+                status, end = await self._status()
+        except (Refused, Unavailable):
+            # The server lives and refuses its agent: what was seen last is all that is known.
+            return self._seen if self.refusal else None
+        self.version, self.loaded_at = status.version, status.loaded_at
+        self._note_flush(status)
+        self._seen = self._standby(status, end) if status.in_recovery else self._primary(status)
+        # An answer on the kept connection does not show that new clients get in. So the answer
+        # counts only from a moment at which the postmaster, too, was seen to run.
+        if not self._silent_to_new:
+            self._answered_at = max(self._answered_at, min(self._ran_before, asked_at))
+        return self._seen
+
+    async def _status(self) -> tuple[status_queries.PgStatus, Position | None]:
+        async with self.connection() as conn:
+            status = await status_queries.observe(conn, timeout=BUSY_LIMIT)
+            await self._compare_settings(conn, status)
+            end = await self.log_end(conn, status) if status.in_recovery else None
+        self._whole_lsn = 0
+        if end is not None and end.lsn > status.replay_lsn and status.walreceiver is not None:
+            self._whole_lsn = await asyncio.to_thread(
+                surely_whole_until, self.config.data_dir, end.timeline, end.lsn
+            )
+        return status, end
+
+    def _note_flush(self, status: status_queries.PgStatus) -> None:
+        """Note since when WAL has been waiting for a flush: the disk may not answer any more."""
+        pending = status.insert_lsn > status.flush_lsn
+        if not pending or status.flush_lsn != self._flushed:
+            self._flushed, self._flushed_at = status.flush_lsn if pending else 0, now()
+
+    async def _compare_settings(
+        self, conn: sql.Connection, status: status_queries.PgStatus
+    ) -> None:
+        """Note whether the standby's settings are below its primary's, for which PostgreSQL pauses
+        replay. The standby's control file has the primary's new settings by then."""
+        if not status.replay_paused:
+            self._outgrown = False
+        elif not self._outgrown and now() - self._compared_at >= COMPARE_EVERY:
+            self._compared_at = now()
+            config = self.config
+            control = await asyncio.to_thread(controldata, config.bin_dir, config.data_dir)
+            self._outgrown = await config_queries.has_less(conn, needed_by_standbys(control))
+
+    def _from_disk(self) -> Postgres:
+        config = self.config
+        if not (config.data_dir / "PG_VERSION").exists():
+            return Postgres(PgState.ABSENT)
+        control = controldata(config.bin_dir, config.data_dir)
+        return Postgres(
+            PgState.STOPPED,
+            disk_timeline=max(control.timeline, control.min_recovery_end_timeline),
+            clean=control.shut_down,
+            was_primary=control.state in RAN_AS_PRIMARY
+            and not (config.data_dir / "backup_label").exists(),
+            # The log of a standby that was shut down does not end with the last checkpoint.
+            checkpoint_lsn=control.checkpoint_lsn if control.state == "shut down" else 0,
+            system_id=str(control.system_identifier),
+            newest_history=newest_history(config.data_dir),
+        )
+
+    def _primary(self, status: status_queries.PgStatus) -> Postgres:
+        self.flushed = status.flush_lsn
+        return Postgres(
+            PgState.PRIMARY,
+            position=Position(status.timeline, status.flush_lsn),
+            replay_lsn=status.flush_lsn,
+            walsenders=_walsenders(status),
+            names=status.synchronous_standby_names,
+            system_id=str(status.system_identifier),
+            started_at=status.started_at,
+        )
+
+    def _standby(self, status: status_queries.PgStatus, end: Position | None) -> Postgres:
+        receiver = status.walreceiver
+        if receiver is not None:
+            self.sent = max(self.sent, receiver.sender_end)
+        return Postgres(
+            PgState.STANDBY,
+            position=end,
+            replay_lsn=status.replay_lsn,
+            flushed_lsn=self._whole_lsn,
+            streaming=receiver is not None and receiver.status == "streaming",
+            upstream_timeline=receiver.received_timeline if receiver is not None else 0,
+            replay_paused=status.replay_paused,
+            outgrown=self._outgrown,
+            walsenders=_walsenders(status),
+            system_id=str(status.system_identifier),
+            newest_history=newest_history(self.config.data_dir),
+            started_at=status.started_at,
+            replayed_at=status.replayed_at,
+            restores=bool(self.config.restore_command),
+        )
+
+    async def replay_is_idle(self, conn: sql.Connection) -> bool:
+        """Whether recovery has read all local WAL and waits for more."""
+        return await status_queries.startup_waits_for_wal(conn)
+
+    async def log_end(
+        self,
+        conn: sql.Connection,
+        status: status_queries.PgStatus | None = None,
+        *,
+        most: int = 200,
+    ) -> Position | None:
+        """Where the last complete record of a standby's log ends, once recovery is known to have
+        read all of the log. If replay is more than `most` records behind, the beginning of another
+        record may count as well.
+
+        What was received since the start is past all local WAL, because recovery asks for
+        streaming only after it has read that.
+        """
+        if status is None:
+            status = await status_queries.observe(conn)
+        if not status.in_recovery:
+            return None
+        unread = status.receive_lsn == 0 or status.receive_lsn < self.fed
+        if unread and now() - self.fed_at < LOOKS_WITHIN:
+            return None
+        if unread and not await status_queries.startup_waits_for_wal(conn):
+            return None
+        if unread:
+            status = await status_queries.observe(conn)
+        return await asyncio.to_thread(self._whole_log, status, most)
+
+    def _whole_log(self, status: status_queries.PgStatus, most: int) -> Position:
+        data_dir, replayed = self.config.data_dir, status.replay_lsn
+        lsn = max(status.receive_lsn, replayed)
+        timeline = wal_timeline_at(data_dir, lsn) or status.timeline
+        if not 0 < replayed < lsn:
+            return Position(timeline, lsn)
+        whole = whole_until(data_dir, timeline, replayed, lsn, most)
+        return Position(wal_timeline_at(data_dir, whole) or status.timeline, whole)
+
+
+def _walsenders(status: status_queries.PgStatus) -> tuple[Walsender, ...]:
+    return tuple(
+        Walsender(w.application_name, w.state == "streaming", w.flush_lsn, w.user, w.client_addr)
+        for w in status.walsenders
+    )

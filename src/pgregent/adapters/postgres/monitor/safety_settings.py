@@ -1,0 +1,131 @@
+"""Watches the settings that pgregent's promises rest on, while the server runs.
+
+Changes of the agent's own parameters, by ALTER SYSTEM or in postgresql.conf, are undone. What users
+may choose, and what the agent cannot correct, is reported.
+"""
+
+import asyncio
+import contextlib
+import logging
+import re
+from collections.abc import Awaitable, Callable
+from typing import LiteralString
+
+from pgregent.adapters.postgres import conf_format, sql
+from pgregent.adapters.postgres.atomic_files import Files
+from pgregent.adapters.postgres.conf import conf_files
+from pgregent.adapters.postgres.conf.auto_conf import in_auto_conf
+from pgregent.adapters.postgres.monitor.observer import Observer, now
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types import DURABILITY_REDUCED, MEMBER_UNFIT, PgState, Postgres, Problem
+
+CHECK_EVERY = 5.0
+CHECK_AFTER = 1.0
+"""Seconds from a reload to the queries, which must not delay an election."""
+MOST_NAMED = 5
+
+_WEAK: LiteralString = """
+SELECT concat_ws(' in ', 'role ' || r.rolname, 'database ' || d.datname) AS whose
+FROM pg_db_role_setting s
+LEFT JOIN pg_roles r ON r.oid = s.setrole LEFT JOIN pg_database d ON d.oid = s.setdatabase
+WHERE EXISTS (SELECT FROM unnest(s.setconfig) c
+              WHERE c ~* '^synchronous_commit=(off|local|false|no|0)$')
+ORDER BY 1
+"""
+# After a syntax error or an unknown name, PostgreSQL applies nothing.
+_REJECTED: LiteralString = """
+WITH f AS MATERIALIZED (SELECT * FROM pg_file_settings)
+SELECT concat(sourcefile || ', line ' || sourceline || ': ', error) AS error FROM f
+WHERE error IS NOT NULL AND NOT EXISTS (SELECT FROM f WHERE applied) ORDER BY seqno LIMIT 1
+"""
+_PROMISED = ("fsync", "full_page_writes", "synchronous_commit")
+_LINE = re.compile(r"^[ \t]*(\w+)[ \t=]+(\S+)", re.MULTILINE)
+
+log = logging.getLogger("pgregent")
+
+
+class SettingsWatch:
+    """`reload` has the server read its files again."""
+
+    def __init__(
+        self, observer: Observer, files: Files, reload: Callable[[], Awaitable[None]]
+    ) -> None:
+        self._observer, self._files, self._reload = observer, files, reload
+        self._undoing: asyncio.Task[None] | None = None
+        self._checking: asyncio.Task[None] | None = None
+        self._loaded_at, self._checked_at = 0.0, float("-inf")
+        self.problems: tuple[Problem, ...] = ()
+
+    def begin(self, seen: Postgres, names: str) -> None:
+        """Begin what is due. `names`: the synchronous_standby_names that the agent has written."""
+        if seen.state not in (PgState.PRIMARY, PgState.STANDBY):
+            self.end()
+            return
+        reloaded = self._observer.loaded_at != self._loaded_at
+        # Other names are the core's matter: it applies its rule again, which undoes ALTER SYSTEM.
+        renamed = seen.state is PgState.PRIMARY and seen.names != names
+        if reloaded and _has_ended(self._undoing):
+            self._loaded_at, self._checked_at = self._observer.loaded_at, float("-inf")
+            self._undoing = asyncio.create_task(self._undo(leave_names=renamed))
+        if now() - self._checked_at >= CHECK_EVERY and _has_ended(self._checking):
+            self._checked_at = now()
+            self._checking = asyncio.create_task(self._check(synchronous=bool(seen.names)))
+
+    def end(self) -> None:
+        """End all work: the server has ended, or its agent does."""
+        for task in (self._undoing, self._checking):
+            if task is not None:
+                task.cancel()
+        self._undoing = self._checking = None
+        self._loaded_at, self.problems = 0.0, ()
+
+    async def _undo(self, *, leave_names: bool) -> None:
+        config = self._observer.config
+        try:
+            if edited := await asyncio.to_thread(_was_edited, config):
+                log.warning("the agent's settings in postgresql.conf were changed; rewriting it")
+                await self._files(conf_files.write_static, self._observer.config)
+            altered = await asyncio.to_thread(in_auto_conf, config.data_dir)
+            if altered and not leave_names:
+                await self._files(conf_files.strip_auto_conf, config)
+            if edited or (altered and not leave_names):
+                await self._reload()
+        except (OSError, Refused, Unavailable):
+            await asyncio.sleep(CHECK_AFTER)
+            self._loaded_at = 0.0
+
+    async def _check(self, *, synchronous: bool) -> None:
+        await asyncio.sleep(CHECK_AFTER)
+        with contextlib.suppress(Refused, Unavailable):
+            async with self._observer.connection() as conn:
+                rejected = await sql.fetch(conn, _REJECTED, timeout=2.0)
+                weak = await sql.fetch(conn, _WEAK, timeout=2.0) if synchronous else []
+            self.problems = (
+                *(Problem(MEMBER_UNFIT, _rejects(row["error"])) for row in rejected),
+                *_not_waiting([row["whose"] or "all roles" for row in weak]),
+            )
+
+
+def _rejects(error: str) -> str:
+    return f"PostgreSQL ignores every reload, so no failover can work: correct {error}"
+
+
+def _was_edited(config: ServerConfig) -> bool:
+    """Whether somebody has changed one of these settings in the agent's postgresql.conf."""
+    text = (config.conf_dir / conf_format.POSTGRESQL_CONF).read_text(errors="replace")
+    found = {name.lower(): value for name, value in _LINE.findall(text)}
+    ours = config.all_parameters(config.name)
+    changed = any(found.get(name) != conf_format.conf_value(ours[name]) for name in _PROMISED)
+    return changed or not conf_format.ROLE_PARAMETERS.isdisjoint(found)
+
+
+def _not_waiting(whose: list[str]) -> list[Problem]:
+    more = f" and {len(whose) - MOST_NAMED} more" if len(whose) > MOST_NAMED else ""
+    named = ", ".join(whose[:MOST_NAMED]) + more
+    text = f"commits of {named} wait for no standby: RESET their synchronous_commit"
+    return [Problem(DURABILITY_REDUCED, text)] if whose else []
+
+
+def _has_ended(task: asyncio.Task[None] | None) -> bool:
+    return task is None or task.done()

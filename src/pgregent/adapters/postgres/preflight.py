@@ -1,0 +1,364 @@
+"""Checks data directories and configurations, before an agent changes or uses them."""
+
+import asyncio
+import contextlib
+import logging
+import os
+import re
+import tempfile
+from collections.abc import Collection, Generator, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from pgregent.adapters.dns import is_address
+from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.conf import dry_run, hba
+from pgregent.adapters.postgres.process import installation
+from pgregent.adapters.postgres.server_config import CLUSTER_PARAMETERS, ServerConfig
+from pgregent.adapters.postgres.wal.control_file import controldata, tool_environment
+from pgregent.core.errors import Refused
+
+log = logging.getLogger("pgregent")
+
+CHECK_S = 5.0
+_UNKNOWN = re.compile('unrecognized configuration parameter "([^"]+)"')
+
+EMPTY_PROMISES = {
+    "fsync": ("on",),
+    "full_page_writes": ("on",),
+    "synchronous_commit": ("on", "remote_apply"),
+}
+"""The parameters that could make an acknowledged commit worthless, and their allowed values."""
+
+
+def check_parameters(parameters: Mapping[str, str]) -> None:
+    """Raise Refused for a parameter with which an acknowledged commit could be lost."""
+    found: list[str] = []
+    for name, allowed in EMPTY_PROMISES.items():
+        value = parameters.get(name, allowed[0]).lower()
+        truth = "on" if value in ("true", "yes", "1") else value
+        if truth not in allowed:
+            found.append(
+                f"postgresql.parameters.{name}: found {value}, expected {' or '.join(allowed)}: "
+                "with it an acknowledged commit could be lost; remove it"
+            )
+    if found:
+        raise Refused("\n".join(found))
+
+
+def check_data_dir(data_dir: Path, bin_dir: Path, system_id: str) -> None:
+    """Raise Refused unless `data_dir` is absent, empty, or one of this PostgreSQL's major version
+    and of the cluster `system_id` ("": any)."""
+    try:
+        names = sorted(p.name for p in data_dir.iterdir())
+    except FileNotFoundError:
+        return
+    except OSError as error:
+        raise Refused(f"data_dir {data_dir}: {error.strerror}; expected a directory") from error
+    if not names:
+        return
+    if "PG_VERSION" not in names:
+        raise Refused(
+            f"data_dir {data_dir}: found {', '.join(names[:3])}, expected an empty directory or a "
+            "PostgreSQL data directory: name another data_dir, or move these away"
+        )
+    found = (data_dir / "PG_VERSION").read_text().strip()
+    have = installation.postgres_version(bin_dir)
+    if found != str(have.major):
+        raise Refused(
+            f"data_dir {data_dir}: found PostgreSQL {found}'s files, expected {have.major}'s, as "
+            f"{bin_dir} has {have}: name that version's bin_dir"
+        )
+    control = controldata(bin_dir, data_dir)
+    if system_id:
+        identifier = str(control.system_identifier)
+        if identifier != system_id:
+            raise Refused(
+                f"data_dir {data_dir}: found system identifier {identifier}, expected {system_id}: "
+                "it belongs to another cluster; name the right data_dir, or move it away"
+            )
+
+
+def check_replication(config: ServerConfig) -> None:
+    """Raise Refused for parameters with which PostgreSQL starts, but no standby can stream."""
+    found: list[str] = []
+    level = config.parameters.get("wal_level", "replica")
+    if level.lower() == "minimal":
+        found.append(
+            f"postgresql.parameters.wal_level: found {level}, expected replica or logical: "
+            "no standby could stream; remove it"
+        )
+    least = {"max_wal_senders": 2, "max_replication_slots": 1 if config.use_slots else 0}
+    for name, minimum in least.items():
+        value = config.parameters.get(name, "")
+        if value.isdigit() and int(value) < minimum:
+            found.append(
+                f"postgresql.parameters.{name}: found {value}, expected at least {minimum}: "
+                "no standby could be made, or stream; raise it, by one more for each member"
+            )
+    if found:
+        raise Refused("\n".join(found))
+
+
+async def check_configuration(config: ServerConfig, before: ServerConfig | None = None) -> None:
+    """Raise Refused for a configuration with which PostgreSQL would not start, or with which
+    pgregent does not let it start, and for a pg_hba that keeps members out. This runs PostgreSQL's
+    own programs; a check for which they cannot run is left out.
+
+    `before` is the configuration in force: a mistake that it has already is no reason to refuse a
+    change of something else.
+    """
+    check_parameters(config.parameters)
+    if before is not None and _starts_with(config) == _starts_with(before):
+        return
+    unknown = await unknown_parameters(config)
+    config = without(config, unknown if before is None else unknown & before.parameters.keys())
+    check_replication(config)
+    await check_values(config)
+    await check_files(config)
+    if before is None or config.pg_hba != before.pg_hba:
+        check_members_login(config)
+    await check_start(config)
+
+
+async def current_custom_conf(config: ServerConfig) -> bytes | None:
+    """What custom_conf says now; its earlier content if the present one is refused."""
+    if config.custom_conf_path is None:
+        return config.custom_conf
+    try:
+        content = await asyncio.to_thread(conf_format.custom_conf, config.custom_conf_path)
+        if content != config.custom_conf:
+            await check_configuration(replace(config, custom_conf=content), config)
+    except Refused as refused:
+        log.error("%s; starting with its earlier content", refused)
+        return config.custom_conf
+    return content
+
+
+async def complaints(config: ServerConfig, *, on_its_host: bool) -> list[str]:
+    """All that an agent refuses at its start, not only the first of it. `on_its_host`: the
+    directories that the configuration names are on this machine."""
+    config = without(config, await unknown_parameters(config))
+    found: list[str] = []
+    with _noting(found):
+        check_parameters(config.parameters)
+    with _noting(found):
+        check_replication(config)
+    with _noting(found):
+        if on_its_host:
+            await check_files(config)
+        else:
+            check_own_login(config)
+    wrong_values: list[str] = []
+    with _noting(wrong_values):
+        await check_values(config)
+        if on_its_host:
+            await check_start(config)
+    return [*found, *wrong_values]
+
+
+@contextlib.contextmanager
+def _noting(found: list[str]) -> Generator[None]:
+    try:
+        yield
+    except Refused as refused:
+        found += str(refused).splitlines()
+
+
+async def unknown_parameters(config: ServerConfig) -> frozenset[str]:
+    """The parameters that the installed PostgreSQL does not know. Patroni leaves them out, too."""
+    return (await _parse(config, conf_format.settings(config.parameters).encode())).unknown
+
+
+def without(config: ServerConfig, unknown: Collection[str]) -> ServerConfig:
+    """The configuration without these parameters."""
+    kept = {name: value for name, value in config.parameters.items() if name not in unknown}
+    return replace(config, parameters=kept)
+
+
+async def check_values(config: ServerConfig) -> None:
+    """Raise Refused for parameters that PostgreSQL's parser does not accept."""
+    parameters = conf_format.settings({**CLUSTER_PARAMETERS, **config.parameters})
+    said = await _parse(config, parameters.encode())
+    if said.code:
+        raise Refused(f"postgresql.parameters: PostgreSQL would not start: {_complaint(said.text)}")
+
+
+async def check_start(config: ServerConfig) -> None:
+    """Raise Refused if PostgreSQL does not start with the configuration in a throw-away data
+    directory."""
+    if found := await dry_run.complaint(config):
+        raise Refused(f"PostgreSQL would not start with this configuration: {found}")
+
+
+def _starts_with(config: ServerConfig) -> tuple[object, ...]:
+    return (config.parameters, config.pg_hba, config.pg_ident, config.custom_conf)
+
+
+async def check_files(config: ServerConfig) -> None:
+    """Raise Refused for a config_dir that the agent cannot write to, for a pg_hba that keeps the
+    agent out, and for a custom_conf with which PostgreSQL would not start, or would use another
+    data directory."""
+    check_own_login(config)
+    folder = config.config_dir
+    if folder is not None and not folder.is_dir():
+        if not _command_comes_first(config):
+            raise Refused(f"postgresql.config_dir {folder}: found no directory there: create it")
+    elif folder is not None and not os.access(folder, os.W_OK | os.X_OK):
+        raise Refused(
+            f"postgresql.config_dir {folder}: the agent cannot write there: change its owner"
+        )
+    if config.custom_conf is None:
+        return
+    said = await _parse(config, config.custom_conf)
+    if said.code:
+        # PostgreSQL quotes the text near a mistake, which may be a secret.
+        shown = re.sub(r", near [^;]*", "", said.text)
+        raise Refused(f"postgresql.custom_conf: PostgreSQL would not start: {shown}")
+    # pg_rewind would run recovery in the directory that this parameter names.
+    if said.data_directory not in ("", os.path.realpath(config.data_dir)):
+        raise Refused(
+            f"postgresql.custom_conf: found data_directory {said.data_directory}, expected none, "
+            f"or postgresql.data_dir, which is {config.data_dir}: remove it from that file"
+        )
+
+
+def _command_comes_first(config: ServerConfig) -> bool:
+    """Whether a command of the operator's, such as Debian's pg_createcluster, may yet make the
+    data directory, and config_dir with it."""
+    commands = config.restoration is not None or any(m.command for m in config.replica_methods)
+    return commands and not os.path.exists(config.data_dir / "PG_VERSION")
+
+
+def check_own_login(config: ServerConfig) -> None:
+    """Raise Refused for a pg_hba that keeps the agent out of its own server, or asks standbys for a
+    password that this member lacks."""
+    if _has_own_hba(config):
+        return
+    _check_replication_password(config)
+    user, lines = config.superuser.user, config.first_hba
+    known = bool(config.superuser.password)
+    if config.use_unix_socket:
+        if not hba.may_log_in(lines, hba.Login(user, "postgres", "", known)):
+            raise Refused(
+                f"pg_hba: found no line `local all {user} {'…' if known else 'peer'}`, expected "
+                "one, because postgresql.use_unix_socket is true: the agent could not log in; "
+                "add it"
+            )
+        return
+    host = config.tcp_host
+    addresses = ("127.0.0.1", "::1") if host == "localhost" else (host,)
+    if not is_address(addresses[0]):
+        return  # A host name's address may change, so it proves nothing.
+    known = known or "sslcert" in config.superuser.options
+    if not any(hba.may_log_in(lines, hba.Login(user, "postgres", a, known)) for a in addresses):
+        method = "scram-sha-256" if known else "trust"
+        line = f"host all {user} {addresses[0]}/{128 if ':' in addresses[0] else 32} {method}"
+        without = "" if known else " without a password"
+        raise Refused(
+            f"pg_hba: it keeps the agent out of its own server, to which it connects at {host} as "
+            f"{user}{without}: add the line `{line}`, before any that rejects it"
+        )
+
+
+def _has_own_hba(config: ServerConfig) -> bool:
+    """Whether the operator's file says who gets in. It may change at any time, so what it says now
+    is no reason to refuse a configuration."""
+    return not config.pg_hba and os.path.exists(config.conf_dir / conf_format.HBA_CONF)
+
+
+def _check_replication_password(config: ServerConfig) -> None:
+    # initdb's lines trust the server's own host, which helps no standby.
+    own_host, role = {"127.0.0.1/32", "::1/128"}, config.replication
+    lines = [line for line in config.first_hba if own_host.isdisjoint(line.split())]
+    login = hba.Login(role.user, "replication", None)
+    if role.password or hba.may_log_in(lines, replace(login, has_password=False)):
+        return
+    if hba.may_log_in(lines, login):
+        raise Refused(
+            "postgresql.authentication.replication.password: found none, expected one, because "
+            f"pg_hba asks {role.user} for a password: give all members the same one"
+        )
+
+
+def check_members_login(config: ServerConfig) -> None:
+    """Raise Refused for a pg_hba that surely keeps the other members out of a primary."""
+    if _has_own_hba(config):
+        return
+    lines = config.first_hba
+    needed = (
+        (config.replication.user, "replication", "standbys could not stream"),
+        (config.rewinder.user, "postgres", "pg_rewind could not repair a member"),
+    )
+    for user, database, why in needed:
+        if not hba.may_log_in(lines, hba.Login(user, database, None)):
+            name = "replication" if database == "replication" else "all"
+            raise Refused(
+                f"pg_hba: it lets {user} in from no other host, so {why}: add the line "
+                f"`host {name} {user} ADDRESS scram-sha-256` with the members' network as ADDRESS, "
+                "before any that rejects it"
+            )
+
+
+@dataclass(frozen=True, slots=True)
+class _Said:
+    """What PostgreSQL's parser said. `code` 0: it found no mistake, or did not answer."""
+
+    code: int = 0
+    text: str = ""
+    data_directory: str = ""
+    """The data directory that the configuration names; empty if it names none."""
+    unknown: frozenset[str] = frozenset()
+    """The parameters that this PostgreSQL does not know."""
+
+
+async def _parse(config: ServerConfig, content: bytes) -> _Said:
+    try:
+        return await _asked(config, content)
+    except OSError:
+        return _Said()
+
+
+async def _asked(config: ServerConfig, content: bytes) -> _Said:
+    with tempfile.TemporaryDirectory(prefix="pgregent-check-") as folder:
+        file = Path(folder) / "postgresql.conf"
+        # A file and not arguments, which everybody on the machine could read.
+        file.write_bytes(content)
+        argv = (str(config.bin_dir / "postgres"), "-C", "data_directory", "-D", folder)
+        process = await asyncio.create_subprocess_exec(
+            *(*argv, f"--config-file={file}"),
+            env=tool_environment(),
+            stdin=asyncio.subprocess.DEVNULL,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.PIPE,
+        )
+        try:
+            async with asyncio.timeout(CHECK_S):
+                out, err = await process.communicate()
+        except TimeoutError:
+            return _Said()
+        finally:
+            if process.returncode is None:
+                process.kill()
+                await process.wait()
+        shown = err.decode(errors="replace").replace(f' in file "{file}"', "")
+        place = os.path.realpath(out.decode(errors="replace").strip())
+        return _Said(
+            code=process.returncode or 0,
+            text=_shown(shown),
+            data_directory="" if place == os.path.realpath(folder) else place,
+            unknown=frozenset(_UNKNOWN.findall(shown)),
+        )
+
+
+def _shown(said: str) -> str:
+    """The parser's messages in one line, without those that only follow from others."""
+    lines = [line.partition(": ")[2].strip() for line in said.splitlines()]
+    noise = re.compile(r"contains errors|skipping missing")
+    kept = [line for line in lines if line and not noise.search(line)]
+    return "; ".join(kept[:5]) or "its parser refuses the values"
+
+
+def _complaint(text: str) -> str:
+    """`text` without the line numbers, which are those of a temporary file."""
+    return re.sub(r" line \d+(, near [^;]*)?", "", text)

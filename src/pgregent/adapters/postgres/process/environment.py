@@ -1,0 +1,76 @@
+"""The environment of PostgreSQL and of the operator's commands: variables, working directory, and
+what their user may do."""
+
+import os
+import pwd
+import re
+from pathlib import Path
+
+from pgregent.adapters.postgres.atomic_files import Owner
+
+_OWN_PREFIXES = ("PGREGENT_", "PATRONI_")
+_NOT_FOR_SCRIPTS = re.compile(r"PGREGENT_.*|PATRONI_.*_PASSWORD(_FILE)?")
+"""The agent has removed its other secrets when it started."""
+_OF_SYSTEMD = frozenset({"NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"})
+"""With these, PostgreSQL would tell systemd that the agent's service is ready, or stops."""
+
+
+def inherited(owner: Owner | None) -> dict[str, str]:
+    """The environment of a server that runs as `owner`. As in Patroni, PG_MALLOC_ARENA_MAX is its
+    MALLOC_ARENA_MAX."""
+    kept = {
+        name: text for name, text in of_scripts(owner).items() if not name.startswith(_OWN_PREFIXES)
+    }
+    if "PG_MALLOC_ARENA_MAX" in kept:
+        kept["MALLOC_ARENA_MAX"] = kept.pop("PG_MALLOC_ARENA_MAX")
+    return kept
+
+
+def of_callbacks() -> dict[str, str]:
+    """The agent's environment, by which a callback may run `pgregent` itself."""
+    return {name: value for name, value in os.environ.items() if name not in _OF_SYSTEMD}
+
+
+def of_scripts(owner: Owner | None) -> dict[str, str]:
+    """The agent's environment without its own variables, for a script that runs as `owner`. Backup
+    tools are often configured by variables."""
+    kept = {
+        name: value
+        for name, value in of_callbacks().items()
+        if not _NOT_FOR_SCRIPTS.fullmatch(name)
+    }
+    return {**of_user(owner), **kept} if owner is None else {**kept, **of_user(owner)}
+
+
+def of_user(owner: Owner | None) -> dict[str, str]:
+    """The variables that describe the user. libpq looks for certificates in HOME, and fails if it
+    may not look there."""
+    try:
+        user = pwd.getpwuid(os.geteuid() if owner is None else owner.uid)
+    except KeyError:
+        return {"HOME": "/"}
+    return {"HOME": user.pw_dir, "USER": user.pw_name, "LOGNAME": user.pw_name}
+
+
+def working_directory(owner: Owner | None) -> Path:
+    """Where the operator's commands run: where the agent does, if `owner` can get there."""
+    try:
+        here = Path.cwd()
+        if all(_may(directory, owner, os.X_OK) for directory in (here, *here.parents)):
+            return here
+    except OSError:
+        pass
+    return Path("/")
+
+
+def may_write(directory: Path, owner: Owner | None) -> bool:
+    """Whether a process of `owner` can create files in the directory. Raises OSError."""
+    return _may(directory, owner, os.W_OK | os.X_OK)
+
+
+def _may(directory: Path, owner: Owner | None, wanted: int) -> bool:
+    if owner is None:
+        return os.access(directory, wanted)
+    found = directory.stat()
+    shift = 6 if found.st_uid == owner.uid else 3 if found.st_gid == owner.gid else 0
+    return found.st_mode >> shift & wanted == wanted

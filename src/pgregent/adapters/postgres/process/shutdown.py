@@ -1,0 +1,61 @@
+"""A fast shutdown that takes as long as PostgreSQL needs to write its buffers."""
+
+import asyncio
+import contextlib
+import logging
+import os
+import signal
+import time
+
+from pgregent.adapters.postgres.postmaster import children_titled
+from pgregent.adapters.postgres.process import archiver
+from pgregent.adapters.postgres.process.guard_client import Guard
+from pgregent.adapters.postgres.process.progress import while_it_goes_on
+from pgregent.adapters.postgres.server_config import ServerConfig
+
+ARCHIVER_PATIENCE = 0.2
+"""Seconds that a fast shutdown may take before its archiver is looked at, and between looks."""
+CONSUMER_TIMEOUT = 1.0
+"""Seconds that a fast shutdown waits for logical consumers. They go on at the next primary."""
+NO_LIMIT = 86400.0
+"""The longest time that a guard accepts, in seconds."""
+
+log = logging.getLogger("pgregent")
+
+
+async def stop_fast(
+    guard: Guard, config: ServerConfig, postmaster: int | None, consumers: frozenset[int]
+) -> None:
+    """Shut the server down, without waiting for an archive_command that fails or hangs, or long for
+    the logical walsenders `consumers`. Kill it only if it makes no progress, or at the operator's
+    limit. Raises Unavailable."""
+    try:
+        stopping = _stop(guard, config, postmaster, consumers)
+        await while_it_goes_on(stopping, postmaster, config.stop_timeout)
+    except TimeoutError:
+        log.error("the shutdown has made no progress for %g s; killing it", config.stop_timeout)
+        await guard.kill()
+
+
+async def _stop(
+    guard: Guard, config: ServerConfig, postmaster: int | None, consumers: frozenset[int]
+) -> None:
+    until = time.monotonic() + CONSUMER_TIMEOUT
+    stopping = asyncio.ensure_future(guard.stop("fast", config.stop_limit or NO_LIMIT))
+    try:
+        while not (await asyncio.wait({stopping}, timeout=ARCHIVER_PATIENCE))[0]:
+            if postmaster is not None:
+                await asyncio.to_thread(archiver.end, config, postmaster)
+                if time.monotonic() > until:
+                    _terminate(consumers, postmaster)
+        stopping.result()
+    finally:
+        stopping.cancel()
+
+
+def _terminate(pids: frozenset[int], postmaster: int) -> None:
+    """SIGTERM to those of `pids` that still are the postmaster's children."""
+    if pids:
+        with contextlib.suppress(OSError):
+            for pid in pids.intersection(children_titled(postmaster, b"postgres: ")):
+                os.kill(pid, signal.SIGTERM)

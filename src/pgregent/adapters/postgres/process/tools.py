@@ -1,0 +1,427 @@
+"""Runs PostgreSQL's own programs: initdb, pg_basebackup, pg_rewind and postgres itself.
+
+Programs run as the unprivileged user when pgregent runs as root, are bounded in time, and get
+secrets through files only.
+"""
+
+import asyncio
+import os
+import re
+import select
+import shlex
+import subprocess
+import threading
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import IO
+
+from pgregent.adapters.postgres.atomic_files import Owner, write_file
+from pgregent.adapters.postgres.conf_format import Upstream, set_standby_signal, upstream_conninfo
+from pgregent.adapters.postgres.process.environment import inherited, of_scripts, working_directory
+from pgregent.adapters.postgres.process.installation import kill, postgres_version, spawn
+from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
+from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn, segment_name
+from pgregent.adapters.postgres.wal.timelines import set_aside_above
+from pgregent.core.errors import Refused, Unavailable
+
+_PROGRESS = re.compile(r"\d+/\d+ kB ")
+_LAST_RECORD = re.compile(r"error in WAL record at ([0-9A-F]+/[0-9A-F]+): ")
+"""pg_waldump's last words: the last valid record, and then what is wrong behind it."""
+OnLine = Callable[[str], None]
+_LINES_KEPT = 12
+LONGEST_S = 7 * 86400.0
+"""Seconds that a program may take whose work grows with the database."""
+SILENT_S = 3600.0
+"""Seconds without a line of progress. Waiting for a checkpoint, a crash recovery within pg_rewind
+and the last sync of a copy are all silent."""
+_KILL_WAIT_S = 5.0
+_LOOK_EVERY_MS = 50
+_PIPE_BYTES = 1 << 20
+"""More than a pipe holds, so that one read empties it."""
+
+
+class CommandFailed(Refused):
+    """The operator's command has ended with the exit code `code`."""
+
+    def __init__(self, text: str, code: int) -> None:
+        super().__init__(text)
+        self.code = code
+
+
+@dataclass(frozen=True, slots=True)
+class NotRequired:
+    """pg_rewind found nothing to undo. WAL of a timeline that was received but not replayed is now
+    set aside."""
+
+
+@dataclass(frozen=True, slots=True)
+class Rewound:
+    """The data directory can follow the source now. It has the source's configuration files, which
+    have to be written again for this member."""
+
+
+@dataclass(frozen=True, slots=True)
+class Failed:
+    """pg_rewind failed, perhaps half-way: the data directory must be cloned, never started."""
+
+    reason: str
+
+
+RewindOutcome = NotRequired | Rewound | Failed
+
+
+@dataclass(frozen=True, slots=True)
+class _Ended:
+    code: int
+    lines: tuple[str, ...]
+
+    @property
+    def last_words(self) -> str:
+        return " | ".join(self.lines) or f"exit code {self.code} and no message"
+
+
+async def initdb(
+    bin_dir: Path,
+    data_dir: Path,
+    *,
+    superuser: str,
+    pwfile: Path | None,
+    options: Sequence[str] = (),
+    owner: Owner | None = None,
+    timeout: float = 120.0,
+) -> None:
+    """Create a database cluster: UTF8, C.UTF-8, checksums, unless `options` say otherwise. Who may
+    log in is written later.
+
+    `pwfile` (0600, readable by `owner`) holds the superuser's password, if it has one. Raises
+    Refused, Unavailable("postgres") when it was killed after `timeout` seconds; `data_dir` is then
+    partial.
+    """
+    argv = [
+        str(bin_dir / "initdb"),
+        f"--pgdata={data_dir.absolute()}",
+        f"--username={superuser}",
+        *([f"--pwfile={pwfile.absolute()}"] if pwfile is not None else []),
+        f"--auth={'trust' if pwfile is None else 'scram-sha-256'}",
+        "--encoding=UTF8",
+        "--locale=C.UTF-8",
+        "--data-checksums",
+        "--no-instructions",
+    ]
+    if postgres_version(bin_dir).major >= 15:
+        argv.append("--locale-provider=libc")
+    argv += options
+    ended = await _run(argv, owner=owner, timeout=timeout)
+    if ended.code != 0:
+        raise Refused(f"initdb of {data_dir} failed: {ended.last_words}{_hint(ended)}")
+
+
+async def basebackup(
+    bin_dir: Path,
+    target: Path,
+    source: Upstream,
+    *,
+    options: Sequence[str] = (),
+    owner: Owner | None = None,
+    timeout: float = LONGEST_S,
+    idle_timeout: float = SILENT_S,
+    on_line: OnLine | None = None,
+) -> None:
+    """Clone `source` into `target` (absent or empty) with the WAL that it needs. `options` win
+    over what is set here.
+
+    Killed after `timeout` seconds, or `idle_timeout` without a line of progress. Raises Refused
+    (disk full, no permission), else Unavailable("postgres"); `target` is then to be removed.
+    """
+    argv = [
+        str(bin_dir / "pg_basebackup"),
+        f"--pgdata={target.absolute()}",
+        f"--dbname={_tool_conninfo(source, 'pgregent_basebackup')}",
+        "--wal-method=stream",
+        "--checkpoint=fast",
+        # By default pg_basebackup reports only every 10 s what WAL it has. On a busy primary its
+        # slot could fall behind by more than max_slot_wal_keep_size, and be lost.
+        "--status-interval=1",
+        "--no-password",
+        "--progress",
+        "--verbose",
+        *options,
+    ]
+    ended = await _run(argv, owner=owner, timeout=timeout, idle=idle_timeout, on_line=on_line)
+    if ended.code != 0:
+        text = f"pg_basebackup from {source.host}:{source.port} failed: {ended.last_words}"
+        if hint := _hint(ended):
+            raise Refused(text + hint)
+        raise Unavailable("postgres", text)
+
+
+async def rewind(
+    bin_dir: Path,
+    data_dir: Path,
+    source: Upstream,
+    *,
+    config_file: Path | None = None,
+    owner: Owner | None = None,
+    timeout: float = LONGEST_S,
+    idle_timeout: float = SILENT_S,
+) -> RewindOutcome:
+    """Make the stopped `data_dir` a copy of `source` from their last common point on.
+
+    Run CHECKPOINT on the source first, or pg_rewind may wrongly find that no rewind is required.
+    `config_file` is the path of postgresql.conf if that is not in `data_dir`; this needs PostgreSQL
+    15. If pg_rewind fails, this returns Failed and does not raise. It also fails for a standby that
+    has replayed WAL of the source's timeline, and so needs no rewind.
+    """
+    try:
+        control = await asyncio.to_thread(controldata, bin_dir, data_dir)
+    except (Refused, Unavailable) as error:
+        return Failed(str(error))
+    if (data_dir / "standby.signal").exists() and not control.shut_down:
+        # Recovery in single-user mode would append to a timeline that is not this server's.
+        return Failed(f"a standby that was not shut down cleanly cannot rewind ({control.state})")
+    unfinished = control.shut_down and control.min_recovery_end_timeline > control.timeline
+    if unfinished:
+        try:
+            await finish_recovery(bin_dir, data_dir, config_file=config_file, owner=owner)
+        except (Refused, Unavailable) as error:
+            return Failed(str(error))
+    argv = [
+        str(bin_dir / "pg_rewind"),
+        f"--target-pgdata={data_dir.absolute()}",
+        f"--source-server={_tool_conninfo(source, 'pgregent_rewind')}",
+        "--progress",
+        *([f"--config-file={config_file}"] if config_file else []),
+    ]
+    try:
+        ended = await _run(argv, owner=owner, timeout=timeout, idle=idle_timeout)
+    except (Refused, Unavailable) as error:
+        return Failed(str(error))
+    if ended.code != 0:
+        return Failed(f"pg_rewind failed: {ended.last_words}{_hint(ended)}")
+    if "no rewind required" not in ended.last_words:
+        return Rewound()
+    if unfinished:
+        # If this server started, it would look for its next record where the source wrote another.
+        timeline = control.min_recovery_end_timeline
+        return Failed(f"records of its own were appended to timeline {timeline} of its source")
+    return _keep_what_was_replayed(data_dir, control)
+
+
+def _keep_what_was_replayed(data_dir: Path, control: ControlData) -> NotRequired | Failed:
+    """Set aside the segments of timelines that were not replayed. A walreceiver begins a timeline
+    with a whole new segment. If it was stopped before it came to the point that recovery has
+    reached, that segment has a hole there, and recovery would prefer it to the complete one."""
+    if control.state == "shut down in recovery":
+        try:
+            set_aside_above(data_dir, max(control.timeline, control.min_recovery_end_timeline))
+        except Refused as error:
+            return Failed(str(error))
+    return NotRequired()
+
+
+async def finish_recovery(
+    bin_dir: Path,
+    data_dir: Path,
+    *,
+    config_file: Path | None = None,
+    owner: Owner | None = None,
+    timeout: float = LONGEST_S,
+) -> None:
+    """End the recovery of a stopped standby on the timeline that it has reached, in single-user
+    mode. Call this only before a rewind, which has to undo the records that this appends.
+
+    pg_rewind before 16 takes the timeline of the last checkpoint for the target's, and then looks
+    for the last common checkpoint where there is none. Raises Refused, Unavailable("postgres").
+    """
+    set_standby_signal(data_dir, False, owner)
+    argv = [
+        *(str(bin_dir / "postgres"), "--single", "-F", "-D", str(data_dir.absolute())),
+        f"--data_directory={data_dir.absolute()}",
+        *([f"--config_file={config_file}"] if config_file else []),
+        "template1",
+    ]
+    ended = await _run(argv, owner=owner, timeout=timeout)
+    if ended.code != 0:
+        raise Refused(f"recovery of {data_dir} in single-user mode failed: {ended.last_words}")
+
+
+async def has_backup_end(
+    bin_dir: Path, data_dir: Path, timeline: int, start: int, owner: Owner | None
+) -> bool:
+    """Whether the WAL in `data_dir` is whole from `start`, where a backup of a primary was begun,
+    to that backup's end. Raises Refused, Unavailable("postgres")."""
+    record, found = re.compile(r"desc: BACKUP_END (\w+/\w+)"), set[int]()
+
+    def hear(line: str) -> None:
+        found.update(map(parse_lsn, record.findall(line)))
+
+    options = ("--rmgr=XLOG", f"--timeline={timeline}", f"--start={format_lsn(start)}")
+    argv = [str(bin_dir / "pg_waldump"), f"--path={data_dir.absolute() / 'pg_wal'}", *options]
+    await _run(argv, owner=owner, timeout=LONGEST_S, on_line=hear)
+    return start in found
+
+
+async def last_record(
+    bin_dir: Path, folder: Path, start: int, last: int, size: int, *, timeout: float = LONGEST_S
+) -> int:
+    """Where the last valid record of a log begins. pg_waldump checks each record from `start`,
+    where one begins, in the segments of timeline 1 in `folder`, up to number `last`, which have
+    `size` bytes each. It runs as this process's user. Raises Refused, Unavailable("postgres")."""
+    argv = [
+        str(bin_dir / "pg_waldump"),
+        "--quiet",
+        f"--path={folder.absolute()}",
+        f"--start={format_lsn(start)}",
+        segment_name(1, start // size, size),
+        segment_name(1, last, size),
+    ]
+    ended = await _run(argv, owner=None, timeout=timeout)
+    found = _LAST_RECORD.search(ended.last_words)
+    if found is None:
+        raise Unavailable("postgres", f"pg_waldump finds no end of the log: {ended.last_words}")
+    return parse_lsn(found[1])
+
+
+def places(data_dir: Path) -> dict[str, str]:
+    """The environment that tells a command which data directory is meant. pgBackRest would else
+    take the one that its own file names."""
+    return dict.fromkeys(("PGDATA", "PGBACKREST_PG1_PATH"), str(data_dir.absolute()))
+
+
+def in_data_dir(data_dir: Path, command: str, given: Mapping[str, str]) -> list[str]:
+    """The words that run an archive_command or restore_command as PostgreSQL does: by a shell, in
+    the data directory. `given` says what stands for %p and the like."""
+    found = re.sub("%(.)", lambda one: {"%": "%", **given}.get(one[1], one[0]), command)
+    return ["/bin/sh", "-c", f"cd {shlex.quote(str(data_dir.absolute()))} && {{ {found}\n}}"]
+
+
+async def run_command(
+    argv: Sequence[str],
+    env: Mapping[str, str],
+    owner: Owner | None,
+    *,
+    last_words: Path,
+    timeout: float = 3600.0,
+) -> None:
+    """Run the operator's command in the agent's working directory, with `env` added to the
+    inherited environment; an empty value removes a variable. Raises Refused if it cannot be run or
+    fails, Unavailable if it takes too long. The last lines of a command that fails, which may
+    contain a secret, are only in the file `last_words` (0600)."""
+    given = {**of_scripts(owner), **env}
+    whole = {name: value for name, value in given.items() if value or name not in env}
+    ended = await _run(argv, owner=owner, timeout=timeout, env=whole, cwd=working_directory(owner))
+    if ended.code != 0:
+        write_file(last_words, "".join(f"{line}\n" for line in ended.lines))
+        text = f"{argv[0]} ended with code {ended.code}; what it said is in {last_words}"
+        raise CommandFailed(text, ended.code)
+
+
+async def run_postgres(
+    bin_dir: Path,
+    arguments: Sequence[str],
+    owner: Owner | None,
+    *,
+    timeout: float,
+    env: Mapping[str, str] | None = None,
+    statements: str = "",
+) -> tuple[int, tuple[str, ...]]:
+    """Run `postgres` until it ends by itself; returns its exit code and its last lines. It reads
+    `statements` from its standard input. Raises Refused, and Unavailable("postgres") if it had to
+    be killed after `timeout` seconds."""
+    argv = [str(bin_dir / "postgres"), *arguments]
+    whole = {**inherited(owner), "LC_ALL": "C", **(env or {})}
+    ended = await _run(argv, owner=owner, timeout=timeout, env=whole, read=statements.encode())
+    return ended.code, ended.lines
+
+
+def _tool_conninfo(source: Upstream, application_name: str) -> str:
+    # Under a member's name the WAL stream of a backup could acknowledge commits.
+    return upstream_conninfo(replace(source, application_name=application_name))
+
+
+def _hint(ended: _Ended) -> str:
+    words = ended.last_words
+    if "could not create shared memory segment" in words:
+        return "; the kernel has no shared memory segment left: see `ipcs -m` and kernel.shmmni"
+    if "No space left on device" in words or "Disk quota exceeded" in words:
+        return "; the disk is full: free some space and try again"
+    if "Permission denied" in words or "Operation not permitted" in words:
+        return "; check the owner and the mode of these folders"
+    return ""
+
+
+async def _run(
+    argv: Sequence[str],
+    *,
+    owner: Owner | None,
+    timeout: float,
+    idle: float | None = None,
+    env: Mapping[str, str] | None = None,
+    on_line: OnLine | None = None,
+    read: bytes = b"",
+    cwd: Path = Path("/"),
+) -> _Ended:
+    # Not asyncio's subprocesses: uvloop's do not switch users.
+    loop = asyncio.get_running_loop()
+    started = heard = loop.time()
+    lines: deque[str] = deque(maxlen=_LINES_KEPT)
+
+    def hear(line: str) -> None:
+        nonlocal heard
+        heard = loop.time()
+        if not _PROGRESS.match(line):
+            lines.append(line)
+        if on_line is not None:
+            on_line(line)
+
+    def pass_on(line: str) -> None:
+        loop.call_soon_threadsafe(hear, line)
+
+    process = spawn(argv, owner, env, read, cwd)
+    ended = asyncio.ensure_future(asyncio.to_thread(_until_it_ends, process, pass_on))
+    try:
+        while not ended.done():
+            until = min(started + timeout, heard + (timeout if idle is None else idle))
+            if loop.time() >= until:
+                waited = f"after {loop.time() - started:.0f} s"
+                reason = f"{Path(argv[0]).name} was killed {waited}: {' | '.join(lines)}"
+                raise Unavailable("postgres", reason)
+            await asyncio.wait({ended}, timeout=until - loop.time())
+        return _Ended(ended.result(), tuple(lines))
+    finally:
+        if not ended.done():
+            kill(process)
+            await asyncio.wait({ended}, timeout=_KILL_WAIT_S)
+
+
+def _until_it_ends(process: subprocess.Popen[bytes], on_line: OnLine) -> int:
+    """Pass on the lines of the process; returns its exit code. A child that it leaves running is
+    not waited for, and may go on writing."""
+    output, rest = process.stdout, b""
+    assert output is not None
+    readable = select.poll()
+    readable.register(output, select.POLLIN)
+    ended = False
+    while not ended:
+        ended = process.poll() is not None
+        if readable.poll(0 if ended else _LOOK_EVERY_MS):
+            if not (chunk := os.read(output.fileno(), _PIPE_BYTES)):
+                output.close()
+                break
+            *lines, rest = (rest + chunk).split(b"\n")
+            for line in lines:
+                on_line(line.decode("utf-8", "replace").strip())
+    else:
+        threading.Thread(target=_discard, args=(output,), daemon=True).start()
+    if rest:
+        on_line(rest.decode("utf-8", "replace").strip())
+    return process.wait()
+
+
+def _discard(output: IO[bytes]) -> None:
+    """Read to the end: a closed pipe would kill the process that writes to it."""
+    with output:
+        while os.read(output.fileno(), _PIPE_BYTES):
+            pass

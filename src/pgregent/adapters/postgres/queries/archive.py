@@ -1,0 +1,123 @@
+"""Queries about WAL archiving."""
+
+from dataclasses import dataclass
+from typing import LiteralString
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT
+from pgregent.adapters.postgres.sql import Connection, fetch
+from pgregent.adapters.postgres.wal.segment_files import extra_time
+from pgregent.adapters.postgres.wal.segments import segment_number
+
+TIMEOUT = 5.0
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """A server and its archiver. LSNs in bytes; 0 where they do not apply."""
+
+    system_id: int
+    mode: str
+    command: str
+    """archive_command; empty if archive_library is used."""
+    timeline: int
+    """0 on a standby."""
+    lsn: int
+    """How far WAL is flushed on a primary, and replayed on a standby."""
+    receive_lsn: int
+    archived_count: int
+    last_archived: str
+    archived_lately: bool
+    """Whether a file was archived in the last minute."""
+    failing_on: str
+    """The file of the archiver's last attempt, if that failed."""
+    slot_lsn: int | None
+    """Where ARCHIVE_SLOT is; 0 if it is lost, None if there is none."""
+    free_slots: int
+    segment_size: int
+
+
+_STATUS: LiteralString = """
+SELECT (SELECT system_identifier FROM pg_control_system()) AS system_id,
+       current_setting('archive_mode') AS mode,
+       pg_size_bytes(current_setting('wal_segment_size')) AS segment_size,
+       CASE WHEN coalesce(current_setting('archive_library', true), '') = ''
+            THEN current_setting('archive_command') END AS command,
+       CASE WHEN NOT r.standby THEN left(pg_walfile_name(pg_current_wal_insert_lsn()), 8)
+       END AS timeline,
+       CASE WHEN r.standby THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END AS lsn,
+       pg_last_wal_receive_lsn() AS receive_lsn,
+       archived_count, last_archived_wal,
+       last_archived_time > now() - interval '1 min' AS archived_lately,
+       CASE WHEN last_failed_time > coalesce(last_archived_time, '-infinity')
+            THEN last_failed_wal END AS failing_on,
+       (SELECT coalesce(restart_lsn, '0/0') FROM pg_replication_slots WHERE slot_name = %s) AS slot,
+       current_setting('max_replication_slots')::int
+           - (SELECT count(*) FROM pg_replication_slots) AS free_slots
+FROM pg_stat_archiver, (SELECT pg_is_in_recovery() AS standby OFFSET 0) r
+"""
+_UPSTREAM: LiteralString = """
+SELECT current_setting('archive_mode') <> 'off' AS archives,
+       pg_size_bytes(current_setting('wal_segment_size')) AS segment_size,
+       CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_flush_lsn() END AS lsn,
+       (SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = %s) AS slot
+"""
+_OLDEST_READY: LiteralString = """
+SELECT min(substr(name, 9, 16) COLLATE "C") AS number
+FROM pg_ls_dir('pg_wal/archive_status', true, false) name WHERE name ~ '^[0-9A-F]{24}[.]ready$'
+"""
+
+
+async def status(conn: sql.Connection) -> Status:
+    """Look at the agent's own server. Raises Refused, Unavailable."""
+    (row,) = await sql.fetch(conn, _STATUS, (ARCHIVE_SLOT,), timeout=TIMEOUT)
+    return Status(
+        system_id=int(row["system_id"]),
+        mode=row["mode"],
+        command=row["command"] or "",
+        timeline=int(row["timeline"] or "0", 16),
+        lsn=status_queries.lsn_of(row["lsn"]),
+        receive_lsn=status_queries.lsn_of(row["receive_lsn"]),
+        archived_count=row["archived_count"],
+        last_archived=row["last_archived_wal"] or "",
+        archived_lately=bool(row["archived_lately"]),
+        failing_on=row["failing_on"] or "",
+        slot_lsn=None if row["slot"] is None else status_queries.lsn_of(row["slot"]),
+        free_slots=row["free_slots"],
+        segment_size=row["segment_size"],
+    )
+
+
+async def watermark(conn: sql.Connection) -> int:
+    """The number of the oldest segment that another server may not have archived; 0 if it is a
+    standby that does not know. Needs no more privileges than pg_rewind. Raises Refused,
+    Unavailable."""
+    # In this order: a segment is marked .ready before the position or the slot has passed it.
+    (row,) = await sql.fetch(conn, _UPSTREAM, (ARCHIVE_SLOT,), timeout=TIMEOUT)
+    size: int = row["segment_size"]
+    found = [status_queries.lsn_of(lsn) // size for lsn in (row["lsn"], row["slot"]) if lsn]
+    if row["lsn"] and row["archives"]:
+        (oldest,) = await sql.fetch(conn, _OLDEST_READY, timeout=TIMEOUT)
+        if oldest["number"]:
+            found.append(segment_number("0" * 8 + oldest["number"], size))
+    return min(found, default=0)
+
+
+async def switch_segment(conn: sql.Connection, segment_size: int) -> None:
+    """Give the archiver of a primary a new segment, even if nothing was written since the last.
+    Waits for no standby. Raises Refused, Unavailable."""
+    query = "SELECT pg_create_restore_point('pgregent'), pg_switch_wal()"
+    await sql.fetch(conn, query, timeout=TIMEOUT + extra_time(segment_size))
+
+
+async def standbys_archive_command(conn: Connection, *, timeout: float = 5.0) -> str | None:
+    """The archive_command of a standby with archive_mode = on, which PostgreSQL does not run there.
+    None if there is no command, or the server is not such a standby. Raises Unavailable."""
+    rows = await fetch(
+        conn,
+        "SELECT current_setting('archive_command') AS command"
+        " WHERE pg_is_in_recovery() AND current_setting('archive_mode') = 'on'",
+        timeout=timeout,
+    )
+    return rows[0]["command"] or None if rows else None

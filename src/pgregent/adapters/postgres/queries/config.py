@@ -1,0 +1,86 @@
+"""Reloads a server's configuration, and asks which settings are in force."""
+
+import asyncio
+import json
+from collections.abc import Mapping
+from typing import LiteralString
+
+from pgregent.adapters.postgres.sql import PREFIX, Connection, fetch
+from pgregent.core.errors import Unavailable
+
+_POLL_S = 0.005
+
+
+async def reload(conn: Connection, *, timeout: float = 1.0) -> None:
+    """Ask the postmaster to read its configuration again; returns before anybody has done so."""
+    await fetch(conn, "SELECT pg_reload_conf()", timeout=timeout)
+
+
+async def loaded_at(conn: Connection, *, timeout: float = 1.0) -> float:
+    """When the postmaster last read its configuration, pg_hba.conf with it (seconds since 1970);
+    as of the start of a connection."""
+    query: LiteralString = "SELECT extract(epoch FROM pg_conf_load_time())::float8 AS at"
+    return float((await fetch(conn, query, timeout=timeout))[0]["at"])
+
+
+async def pending_restart(conn: Connection, *, timeout: float = 2.0) -> dict[str, tuple[str, str]]:
+    """The parameters that wait for a restart, each with its value in force and its value in the
+    configuration files ("" if they no longer name it). Left out are parameters that were given and
+    taken back without a restart: PostgreSQL goes on marking them, though their default is in
+    force."""
+    query: LiteralString = (
+        "SELECT s.name, current_setting(s.name) AS old, coalesce((SELECT f.setting FROM "
+        "pg_file_settings f WHERE lower(f.name) = lower(s.name) ORDER BY f.seqno DESC LIMIT 1), "
+        "'') AS new FROM pg_settings s WHERE s.pending_restart AND (s.source <> 'default' "
+        "OR EXISTS (SELECT FROM pg_file_settings f WHERE lower(f.name) = lower(s.name))) "
+        "ORDER BY s.name"
+    )
+    rows = await fetch(conn, query, timeout=timeout)
+    return {str(row["name"]): (str(row["old"]), str(row["new"])) for row in rows}
+
+
+async def has_less(conn: Connection, needed: Mapping[str, int], *, timeout: float = 1.0) -> bool:
+    """Whether one of these parameters is lower on the server than `needed` says."""
+    query: LiteralString = (
+        "SELECT coalesce(bool_or(current_setting(n.key)::int < n.value::int), false) AS less "
+        "FROM json_each_text(%s::json) n"
+    )
+    return bool((await fetch(conn, query, (json.dumps(needed),), timeout=timeout))[0]["less"])
+
+
+async def walsenders_have_reloaded(
+    conn: Connection, *, patience: float = 0.5, timeout: float = 5.0
+) -> None:
+    """Return once every member's walsender has read the configuration that `conn` began with.
+
+    A walsender that sends WAL written since then has read it, or does so before it handles another
+    reply of its standby. One that sends none within `patience` seconds is ended, and its standby
+    connects again: that walsender could still release commits by older synchronous_standby_names,
+    which ask for fewer standbys. Raises Unavailable("postgres") if one is still there after
+    `timeout` seconds.
+    """
+    loop = asyncio.get_running_loop()
+    deadline, until = loop.time() + timeout, loop.time() + patience
+    stale = {r["pid"]: r["sent"] for r in await fetch(conn, _STREAMING, timeout=1.0)}
+    await fetch(conn, "SET synchronous_commit = local", timeout=1.0)
+    await fetch(conn, _EMIT, (PREFIX,), timeout=timeout)
+    while stale:
+        sent = {r["pid"]: r["sent"] for r in await fetch(conn, _STREAMING, timeout=1.0)}
+        stale = {pid: at for pid, at in stale.items() if sent.get(pid) == at}
+        if stale and loop.time() >= deadline:
+            raise Unavailable("postgres", f"walsenders {sorted(stale)} have not seen the reload")
+        if stale and loop.time() >= until:
+            # Repeatedly: a walsender that cannot send does not end by the first SIGTERM.
+            await fetch(conn, _TERMINATE, (list(stale),), timeout=1.0)
+            until = loop.time() + patience
+        await asyncio.sleep(_POLL_S)
+
+
+# A walsender in another state releases no commits, nor does one of a member whose application_name
+# is not name@id.
+_STREAMING: LiteralString = """
+SELECT pid, sent_lsn::text AS sent FROM pg_stat_replication
+WHERE state IN ('streaming', 'stopping') AND application_name LIKE '%@%'
+"""
+_EMIT: LiteralString = "SELECT pg_logical_emit_message(true, %s, 'reload')"
+_TERMINATE: LiteralString = "SELECT pg_terminate_backend(pid) FROM unnest(%s::int[]) pid"

@@ -1,0 +1,74 @@
+"""Promotes a standby, and makes the checkpoint that pg_rewind needs afterwards."""
+
+import asyncio
+from dataclasses import dataclass
+from typing import LiteralString
+
+from pgregent.adapters.postgres.sql import APPLICATION_NAME, Connection, fetch
+from pgregent.core.errors import Refused
+
+_PROMOTE_POLL_S = 0.005
+
+
+@dataclass(frozen=True, slots=True)
+class Promoted:
+    """The server is a primary on `timeline`."""
+
+    timeline: int
+
+
+@dataclass(frozen=True, slots=True)
+class PromotionPending:
+    """The server is still a standby. The promotion can complete at any later time, and nothing can
+    cancel it."""
+
+
+async def terminate_sessions_blocking_replay(conn: Connection, *, timeout: float = 1.0) -> int:
+    """On a standby, end the client sessions that are not idle; returns how many. May be repeated.
+
+    Raises Refused on a primary (its waiting commits would become visible), Unavailable.
+    """
+    rows = await fetch(
+        conn,
+        """
+        SELECT pg_is_in_recovery() AS standby, count(*) FILTER (
+                   WHERE pg_is_in_recovery() AND pg_terminate_backend(pid)) AS ended
+        FROM pg_stat_activity
+        WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()
+          AND state IS DISTINCT FROM 'idle'
+          AND NOT (usename = current_user AND application_name = %s)
+        """,
+        (APPLICATION_NAME,),
+        timeout=timeout,
+    )
+    if not rows[0]["standby"]:
+        raise Refused("this server is a primary: its sessions are not ended")
+    return int(rows[0]["ended"])
+
+
+async def promote(conn: Connection, *, timeout: float) -> Promoted | PromotionPending:
+    """Request promotion and wait for up to `timeout` seconds.
+
+    Raises Refused (a primary already, nothing requested), Unavailable: it may have been requested.
+    """
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + timeout
+    await fetch(conn, "SELECT pg_promote(wait => false)", timeout=timeout)
+    while (left := deadline - loop.time()) > 0:
+        rows = await fetch(conn, _TIMELINE, timeout=left)
+        if rows[0]["timeline"] is not None:
+            return Promoted(int(rows[0]["timeline"]))
+        await asyncio.sleep(_PROMOTE_POLL_S)
+    return PromotionPending()
+
+
+_TIMELINE: LiteralString = """
+SELECT CASE WHEN NOT pg_is_in_recovery()
+            THEN ('x' || left(pg_walfile_name(pg_current_wal_insert_lsn()), 8))::bit(32)::int
+       END AS timeline
+"""
+
+
+async def checkpoint(conn: Connection, *, timeout: float) -> None:
+    """CHECKPOINT; returns when it is done. Raises Unavailable after `timeout` seconds."""
+    await fetch(conn, "CHECKPOINT", timeout=timeout)

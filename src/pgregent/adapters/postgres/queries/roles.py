@@ -1,0 +1,101 @@
+"""Creates roles and databases, and grants what pg_rewind needs."""
+
+from typing import LiteralString
+
+from psycopg import sql
+
+from pgregent.adapters.postgres.sql import Connection, Credentials, fetch
+
+
+async def ensure_role(
+    conn: Connection,
+    credentials: Credentials,
+    *,
+    replication: bool = False,
+    timeout: float = 5.0,
+) -> None:
+    """Create the role; or give an existing one this password and the attributes that it lacks. Its
+    other attributes stay, since the role of an adopted cluster may need them, and so does its
+    password if `credentials` has none.
+
+    The server sees a SCRAM verifier only. Waits for synchronous standbys like any commit.
+    Raises Refused, Unavailable.
+    """
+    verifier = conn.pgconn.encrypt_password(
+        credentials.password.encode(), credentials.user.encode(), b"scram-sha-256"
+    ).decode()
+    found = await fetch(
+        conn,
+        "SELECT 1 AS found FROM pg_roles WHERE rolname = %s",
+        (credentials.user,),
+        timeout=timeout,
+    )
+    statement = sql.SQL("{verb} ROLE {name} LOGIN {repl} {password}").format(
+        verb=sql.SQL("ALTER" if found else "CREATE"),
+        name=sql.Identifier(credentials.user),
+        repl=sql.SQL("REPLICATION" if replication else ""),
+        password=sql.SQL("PASSWORD {}").format(verifier) if credentials.password else sql.SQL(""),
+    )
+    # Not even the verifier may get into the server's log.
+    await fetch(conn, _QUIET, timeout=timeout)
+    try:
+        await fetch(conn, statement, timeout=timeout)
+    finally:
+        if not conn.broken:
+            await fetch(conn, _AS_BEFORE, timeout=timeout)
+
+
+_QUIET: LiteralString = """
+SELECT set_config('log_statement', 'none', false),
+       set_config('log_min_duration_statement', '-1', false),
+       set_config('log_min_error_statement', 'panic', false)
+"""
+_AS_BEFORE: LiteralString = (
+    "RESET log_statement; RESET log_min_duration_statement; RESET log_min_error_statement"
+)
+
+
+async def grant_rewind(conn: Connection, user: str, *, timeout: float = 5.0) -> None:
+    """Let the role run pg_rewind against this server, through the database of `conn`. If the
+    superuser, whose connection this is, has no password, other members' agents log in as this role:
+    it may then also make checkpoints and look at the WAL. Waits for synchronous standbys like any
+    commit. Raises Refused, Unavailable."""
+    for function in _REWIND_READS:
+        statement = sql.SQL("GRANT EXECUTE ON FUNCTION pg_catalog.{} TO {}").format(
+            sql.SQL(function), sql.Identifier(user)
+        )
+        await fetch(conn, statement, timeout=timeout)
+    for row in await fetch(conn, _VISITORS_GROUPS, timeout=timeout):
+        statement = sql.SQL("GRANT {} TO {}").format(
+            sql.Identifier(row["rolname"]), sql.Identifier(user)
+        )
+        await fetch(conn, statement, timeout=timeout)
+
+
+_VISITORS_GROUPS: LiteralString = """
+SELECT rolname::text FROM pg_roles WHERE rolname IN ('pg_monitor', 'pg_checkpoint')
+AND (SELECT rolpassword IS NULL FROM pg_authid WHERE rolname = current_user)
+"""
+_REWIND_READS: tuple[LiteralString, ...] = (
+    "pg_ls_dir(text, boolean, boolean)",
+    "pg_stat_file(text, boolean)",
+    "pg_read_binary_file(text)",
+    "pg_read_binary_file(text, bigint, bigint, boolean)",
+)
+
+
+async def ensure_database(
+    conn: Connection, name: str, owner: str, *, timeout: float = 60.0
+) -> None:
+    """Create the database `name` of role `owner`; one that exists stays as it is.
+
+    Raises Refused, Unavailable.
+    """
+    found = await fetch(
+        conn, "SELECT 1 AS one FROM pg_database WHERE datname = %s", (name,), timeout=timeout
+    )
+    if not found:
+        statement = sql.SQL("CREATE DATABASE {} OWNER {}").format(
+            sql.Identifier(name), sql.Identifier(owner)
+        )
+        await fetch(conn, statement, timeout=timeout)

@@ -1,0 +1,225 @@
+"""Queries for a server's role, WAL positions and replication connections."""
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, LiteralString
+
+from pgregent.adapters.postgres.sql import Connection, fetch
+from pgregent.adapters.postgres.wal.segments import parse_lsn
+from pgregent.core.errors import Refused
+
+
+@dataclass(frozen=True, slots=True)
+class Walreceiver:
+    """A row of pg_stat_wal_receiver. LSNs in bytes; 0 where PostgreSQL shows none."""
+
+    pid: int
+    status: str
+    sender_host: str
+    sender_port: int
+    received_timeline: int
+    flushed_lsn: int
+    sender_end: int
+    """Where the sender's log ended when it last said so."""
+    slot: str
+
+
+@dataclass(frozen=True, slots=True)
+class Walsender:
+    """A row of pg_stat_replication. LSNs in bytes; 0 where PostgreSQL shows none."""
+
+    pid: int
+    user: str
+    application_name: str
+    client_addr: str
+    state: str
+    sync_state: str
+    write_lsn: int
+    flush_lsn: int
+    replay_lsn: int
+
+
+@dataclass(frozen=True, slots=True)
+class PgStatus:
+    """One look at a server. LSNs in bytes; 0 where they do not apply to a primary or a standby.
+
+    `timeline` of a standby is a lower bound (a vote needs `wal.wal_timeline_at`). `receive_lsn` is
+    0 until the server has streamed something since its start.
+    """
+
+    version: int
+    system_identifier: int
+    started_at: float
+    in_recovery: bool
+    timeline: int
+    insert_lsn: int
+    write_lsn: int
+    flush_lsn: int
+    receive_lsn: int
+    replay_lsn: int
+    replay_paused: bool
+    synchronous_standby_names: str
+    walreceiver: Walreceiver | None
+    walsenders: tuple[Walsender, ...]
+    replayed_at: float
+    wal_segment_size: int
+    loaded_at: float = 0.0
+    """See the function of this name."""
+
+
+_OBSERVE: LiteralString = """
+SELECT r.in_recovery,
+       current_setting('server_version_num')::int AS version,
+       pg_size_bytes(current_setting('wal_segment_size')) AS wal_segment_size,
+       (SELECT system_identifier FROM pg_control_system()) AS system_identifier,
+       extract(epoch FROM pg_postmaster_start_time())::float8 AS started_at,
+       extract(epoch FROM pg_conf_load_time())::float8 AS loaded_at,
+       CASE WHEN r.in_recovery THEN NULL
+            ELSE ('x' || left(pg_walfile_name(pg_current_wal_insert_lsn()), 8))::bit(32)::int
+       END AS insert_timeline,
+       CASE WHEN r.in_recovery THEN (SELECT greatest(c.timeline_id, m.min_recovery_end_timeline)
+            FROM pg_control_checkpoint() c, pg_control_recovery() m) END AS control_timeline,
+       CASE WHEN r.in_recovery THEN NULL ELSE pg_current_wal_insert_lsn() END AS insert_lsn,
+       CASE WHEN r.in_recovery THEN NULL ELSE pg_current_wal_lsn() END AS write_lsn,
+       CASE WHEN r.in_recovery THEN NULL ELSE pg_current_wal_flush_lsn() END AS flush_lsn,
+       CASE WHEN r.in_recovery THEN pg_last_wal_receive_lsn() END AS receive_lsn,
+       CASE WHEN r.in_recovery THEN pg_last_wal_replay_lsn() END AS replay_lsn,
+       extract(epoch FROM pg_last_xact_replay_timestamp())::float8 AS replayed_at,
+       CASE WHEN r.in_recovery THEN pg_get_wal_replay_pause_state() ELSE 'not paused'
+       END AS replay_pause,
+       current_setting('synchronous_standby_names') AS synchronous_standby_names,
+       (SELECT to_json(w) FROM (
+            SELECT pid, status, sender_host, sender_port, received_tli, flushed_lsn,
+                   latest_end_lsn, slot_name
+            FROM pg_stat_wal_receiver WHERE pid IS NOT NULL) w) AS walreceiver,
+       (SELECT coalesce(json_agg(s), '[]') FROM (
+            SELECT pid, usename, application_name, host(client_addr) AS client_addr, state,
+                   sync_state, write_lsn, flush_lsn, replay_lsn
+            FROM pg_stat_replication) s) AS walsenders
+FROM (SELECT pg_is_in_recovery() AS in_recovery OFFSET 0) r
+"""
+
+
+async def observe(conn: Connection, *, timeout: float = 1.0) -> PgStatus:
+    """Look at the server, in one round trip. Raises Unavailable("postgres"); the connection is
+    unusable after a timeout."""
+    try:
+        rows = await fetch(conn, _OBSERVE, timeout=timeout)
+    except Refused:
+        # Recovery can end while the query runs, which makes it fail. The next one sees a primary.
+        rows = await fetch(conn, _OBSERVE, timeout=timeout)
+    return _status(rows[0])
+
+
+def _status(row: Mapping[str, Any]) -> PgStatus:
+    walreceiver = None if row["walreceiver"] is None else _walreceiver(_json(row["walreceiver"]))
+    received = 0 if walreceiver is None else walreceiver.received_timeline
+    return PgStatus(
+        version=row["version"],
+        system_identifier=row["system_identifier"],
+        started_at=row["started_at"],
+        in_recovery=row["in_recovery"],
+        timeline=row["insert_timeline"] or max(received, row["control_timeline"] or 0),
+        insert_lsn=lsn_of(row["insert_lsn"]),
+        write_lsn=lsn_of(row["write_lsn"]),
+        flush_lsn=lsn_of(row["flush_lsn"]),
+        receive_lsn=lsn_of(row["receive_lsn"]),
+        replay_lsn=lsn_of(row["replay_lsn"]),
+        replay_paused=row["replay_pause"] != "not paused",
+        synchronous_standby_names=row["synchronous_standby_names"],
+        walreceiver=walreceiver,
+        walsenders=tuple(_walsender(sender) for sender in _json(row["walsenders"])),
+        replayed_at=row["replayed_at"] or 0.0,
+        wal_segment_size=row["wal_segment_size"],
+        loaded_at=row["loaded_at"],
+    )
+
+
+def _json(value: Any) -> Any:
+    return json.loads(value) if isinstance(value, str) else value
+
+
+def lsn_of(text: str | None) -> int:
+    return 0 if text is None else parse_lsn(text)
+
+
+def _walreceiver(row: Mapping[str, Any]) -> Walreceiver:
+    return Walreceiver(
+        pid=row["pid"],
+        status=row["status"] or "",
+        sender_host=row["sender_host"] or "",
+        sender_port=row["sender_port"] or 0,
+        received_timeline=row["received_tli"] or 0,
+        flushed_lsn=lsn_of(row["flushed_lsn"]),
+        sender_end=lsn_of(row["latest_end_lsn"]),
+        slot=row["slot_name"] or "",
+    )
+
+
+def _walsender(row: Mapping[str, Any]) -> Walsender:
+    return Walsender(
+        pid=row["pid"],
+        user=row["usename"] or "",
+        application_name=row["application_name"] or "",
+        client_addr=row["client_addr"] or "",
+        state=row["state"] or "",
+        sync_state=row["sync_state"] or "",
+        write_lsn=lsn_of(row["write_lsn"]),
+        flush_lsn=lsn_of(row["flush_lsn"]),
+        replay_lsn=lsn_of(row["replay_lsn"]),
+    )
+
+
+async def walreceiver_gone(conn: Connection, *, timeout: float = 1.0) -> bool:
+    """Whether no walreceiver runs, not even one that is still connecting. Raises Unavailable.
+
+    Recovery may still start one with the primary_conninfo that it read last: see `sealing`.
+    """
+    rows = await fetch(
+        conn,
+        "SELECT NOT EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'walreceiver') AS g",
+        timeout=timeout,
+    )
+    return bool(rows[0]["g"])
+
+
+async def startup_waits_for_wal(conn: Connection, *, timeout: float = 1.0) -> bool:
+    """On a standby: whether recovery has read all local WAL and waits for more. Raises Unavailable.
+
+    In any other wait (a conflict with a reader, a pause, the disk) it may have local WAL left to
+    read.
+    """
+    rows = await fetch(
+        conn,
+        "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup' AND wait_event"
+        " IN ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream')) AS waits",
+        timeout=timeout,
+    )
+    return bool(rows[0]["waits"])
+
+
+@dataclass(frozen=True, slots=True)
+class Tablespace:
+    """A tablespace that a user has created."""
+
+    oid: int
+    name: str
+    location: str
+
+
+async def tablespaces(conn: Connection, *, timeout: float = 5.0) -> tuple[Tablespace, ...]:
+    """The tablespaces whose locations are outside of the data directory. Raises Unavailable."""
+    rows = await fetch(
+        conn,
+        "SELECT oid::int8, spcname, pg_tablespace_location(oid) AS location FROM pg_tablespace"
+        " WHERE pg_tablespace_location(oid) LIKE '/%%' ORDER BY 2",
+        timeout=timeout,
+    )
+    return tuple(Tablespace(row["oid"], row["spcname"], row["location"]) for row in rows)
+
+
+async def sees_file(conn: Connection, path: str, *, timeout: float = 5.0) -> bool:
+    """Whether the server's machine has the file `path`. Raises Unavailable."""
+    query = "SELECT (pg_stat_file(%s, true)).size IS NOT NULL AS seen"
+    return bool((await fetch(conn, query, (path,), timeout=timeout))[0]["seen"])

@@ -1,0 +1,56 @@
+"""Reads another server's WAL and timeline history over SQL, and has it keep WAL."""
+
+from pgregent.adapters.postgres.queries.status import observe
+from pgregent.adapters.postgres.sql import Connection, fetch
+from pgregent.adapters.postgres.wal.segments import parse_lsn, segment_name
+
+
+async def history(conn: Connection, timeline: int, *, timeout: float = 5.0) -> bytes:
+    """The history file of `timeline`; empty where there is none. Raises Unavailable."""
+    rows = await fetch(
+        conn,
+        "SELECT pg_read_binary_file(%s, 0, 1000000, true) AS content",
+        (f"pg_wal/{timeline:08X}.history",),
+        timeout=timeout,
+    )
+    return bytes(rows[0]["content"] or b"")
+
+
+async def read_wal(
+    conn: Connection, name: str, start: int, length: int, *, timeout: float = 60.0
+) -> bytes:
+    """A part of a segment's file in pg_wal; empty where there is none. Raises Unavailable."""
+    query = "SELECT pg_read_binary_file(%s, %s, %s, true) AS content"
+    rows = await fetch(conn, query, (f"pg_wal/{name}", start, length), timeout=timeout)
+    return bytes(rows[0]["content"] or b"")
+
+
+async def has_wal(conn: Connection, lsn: str, *, timeout: float = 5.0) -> bool:
+    """Whether a server still has the segment that `lsn` ends in. Raises Unavailable."""
+    size = (await observe(conn, timeout=timeout)).wal_segment_size
+    rows = await fetch(
+        conn,
+        "SELECT EXISTS (SELECT FROM pg_ls_waldir() WHERE right(name, 16) = %s) AS kept",
+        (segment_name(1, (parse_lsn(lsn) - 1) // size, size)[8:],),
+        timeout=timeout,
+    )
+    return bool(rows[0]["kept"])
+
+
+async def keep_wal(conn: Connection, since: str = "", *, timeout: float = 5.0) -> str:
+    """Have a server keep its WAL from `since` on until this session ends, as far as
+    max_slot_wal_keep_size allows. The first call of a session makes its slot, and leaves `since`
+    out: WAL is kept from now on. Returns where the WAL ends now. Raises Refused if
+    max_replication_slots is reached, Unavailable."""
+    slot = "('pgregent_copy_' || pg_backend_pid())::name"
+    if since:
+        query = f"SELECT pg_replication_slot_advance({slot}, %s::pg_lsn)"
+    else:
+        query = f"SELECT pg_create_physical_replication_slot({slot}, true, true)"
+    await fetch(conn, query, (since,) if since else (), timeout=timeout)
+    end = (
+        "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn()"
+        " ELSE pg_current_wal_flush_lsn() END::text AS lsn"
+    )
+    rows = await fetch(conn, end, timeout=timeout)
+    return str(rows[0]["lsn"])

@@ -1,0 +1,42 @@
+"""Drops physical slots that nobody uses on a standby. Each would hold back WAL until the disk is
+full, and with hot_standby_feedback the primary's VACUUM, too.
+
+A former primary has such slots: of pg_receivewal, which reads from the new primary, or of members
+that are gone. Patroni drops them at once. Here they stay for `member_slots_ttl`, in case a program
+that reads from this standby comes back.
+"""
+
+import logging
+import time
+from collections.abc import Set
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.queries import slots as slot_queries
+from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, ServerConfig
+
+log = logging.getLogger("pgregent")
+
+
+class IdleSlots:
+    """Knows since when each slot has been idle."""
+
+    def __init__(self) -> None:
+        self._since: dict[str, float] = {}
+
+    async def drop(self, conn: sql.Connection, config: ServerConfig, kept: Set[str]) -> None:
+        """Drop the slots that have been idle for long. `kept`: those of members that stream from
+        here. Raises Refused, Unavailable."""
+        now, kept = time.monotonic(), kept | config.permanent_slots | config.ignored_slots
+        idle = {slot.name for slot in await slot_queries.slots(conn) if not slot.active} - kept
+        idle.discard(ARCHIVE_SLOT)
+        if "*" in config.ignored_slots:
+            idle.clear()
+        self._since = {name: self._since.get(name, now) for name in idle}
+        for name, since in sorted(self._since.items()):
+            if now - since >= config.slot_ttl and await slot_queries.drop_idle(conn, name):
+                log.warning(
+                    "the replication slot %s is dropped: nobody has used it on this standby for "
+                    "%.0f s (`ignore_slots` would keep it)",
+                    name,
+                    now - since,
+                )

@@ -1,0 +1,257 @@
+"""Looks after the logical slots of a primary: creates those of the configuration, has their
+consumers wait for the standbys where PostgreSQL can do that, and reports lost ones."""
+
+import asyncio
+import logging
+import re
+import time
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import replace
+
+from pgregent.adapters.postgres import incidents, slot_files, sql
+from pgregent.adapters.postgres.atomic_files import Files, remove_file
+from pgregent.adapters.postgres.queries import slots as slot_queries
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.queries.slots import DecodingSlot
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
+from pgregent.adapters.postgres.wal import timelines
+from pgregent.adapters.postgres.wal.segments import format_lsn
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types import SLOT_LOST, SLOT_UNPROTECTED, Problem
+
+_OF_TABLE_SYNC = re.compile(r"pg_\d+_sync_\d+_\d+")
+"""The short-lived slots by which a subscription copies its tables."""
+REPLAY_TIMEOUT = 5.0
+UNREPORTED = 16 << 20
+"""Bytes of WAL that an old primary may have sent to consumers although it reported none."""
+
+log = logging.getLogger("pgregent")
+
+
+def following(config: ServerConfig, slots: Mapping[str, DecodingSlot]) -> dict[str, DecodingSlot]:
+    """Those of a primary's logical slots that have to follow it to the next primary."""
+    return {
+        name: slot
+        for name, slot in slots.items()
+        if slot.confirmed_lsn and not slot.lost and not _is_ignored(config, slot)
+    }
+
+
+def _is_ignored(config: ServerConfig, slot: DecodingSlot) -> bool:
+    if slot.name in config.decoding_slots:
+        return False
+    has = {"name": slot.name, "type": "logical", "database": slot.database, "plugin": slot.plugin}
+    matched = any(entry.items() <= has.items() for entry in config.ignore_entries)
+    return matched or bool(_OF_TABLE_SYNC.fullmatch(slot.name))
+
+
+def listed(names: Iterable[str]) -> str:
+    """Slots' names for a message."""
+    return ", ".join(sorted(names))
+
+
+class LogicalSlots:
+    """The logical slots of one member while it is the primary."""
+
+    def __init__(self, files: Files) -> None:
+        self._files = files
+        self._one = asyncio.Lock()
+        self._left_out = frozenset[str]()
+        """The slots that were last found not to follow the primary."""
+        self._disconnected: set[str] = set()
+        self.problems: tuple[Problem, ...] = ()
+
+    def names(self, config: ServerConfig) -> tuple[str, ...]:
+        """The slots that a successor needs, including one that was created a moment ago. Blocks."""
+        found = slot_files.usable(config.data_dir).keys() - self._left_out
+        return tuple(sorted(name for name in found if not _OF_TABLE_SYNC.fullmatch(name)))
+
+    async def keep(self, config: ServerConfig, *, timeout: float = 10.0) -> None:
+        """Do what is due. `timeout`: seconds that the creation of a slot may wait for transactions
+        that write. Raises Refused, Unavailable."""
+        if self._one.locked():
+            return
+        async with self._one:
+            before = await self._files(slot_files.tracked, config)
+            there = await self._files(slot_files.logical, config.data_dir)
+            if not (there or before.names or config.decoding_slots):
+                self.problems, self._left_out = (), frozenset[str]()
+                return
+            conn = await log_in(config)
+            try:
+                await self._keep(conn, config, before, timeout)
+            finally:
+                await sql.close(conn)
+
+    async def _keep(
+        self, conn: sql.Connection, config: ServerConfig, before: slot_files.Tracked, timeout: float
+    ) -> None:
+        status = await status_queries.observe(conn)
+        if status.in_recovery:
+            return
+        have = await slot_queries.decoding_slots(conn)
+        gone = before.names - have.keys()
+        if before.timeline == status.timeline:
+            gone &= config.decoding_slots.keys()  # A user has dropped the others.
+        if gone:
+            text = (
+                f"the primary of timeline {status.timeline} lacked the logical slots "
+                f"{listed(gone)}: their consumers miss the changes that they had not read, even if "
+                "a slot of that name is there again; synchronize them anew"
+            )
+            await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
+        missing = config.decoding_slots.keys() - have.keys()
+        if missing and await slot_queries.decodes(conn):  # wal_level may wait for a restart.
+            await self._files(slot_files.note_made, config, missing)
+            for name in sorted(missing):
+                await _create(config, name, timeout)
+            have = await slot_queries.decoding_slots(conn)
+        follow = following(config, have)
+        self._left_out = frozenset(n for n in have.keys() - follow.keys() if have[n].confirmed_lsn)
+        # An invalidated slot of the configuration must not be created again in silence, either.
+        names = follow.keys() | (have.keys() & config.decoding_slots.keys())
+        await self._files(slot_files.track, config, names, status.timeline)
+        unprotected = [n for n, slot in follow.items() if not await self._protect(config, slot)]
+        invalid = [n for n, slot in have.items() if slot.lost and not _is_ignored(config, slot)]
+        self.problems = (*_unprotected(config, unprotected), *_invalidated(invalid))
+
+    async def _protect(self, config: ServerConfig, slot: DecodingSlot) -> bool:
+        """Whether the slot's consumer waits for the standbys. This takes the flag `failover`, which
+        can be set only while the slot is idle; so the consumer of a slot of the configuration is
+        disconnected once."""
+        if config.major < FAILOVER_SINCE or not config.use_slots:
+            return False
+        if slot.failover:
+            return True
+        disconnects = slot.name in config.decoding_slots.keys() - self._disconnected
+        if slot.active and not disconnects:
+            return False
+        options = {**config.superuser.options, "replication": "database"}
+        role = replace(config.superuser, options=options)
+        with suppress(Refused, Unavailable):
+            conn = await sql.connect(
+                config.local, role, timeout=2.0, dbname=slot.database, superuser=True
+            )
+            try:
+                if slot.active:
+                    self._disconnected.add(slot.name)
+                    log.info("disconnecting the consumer of %s to set failover = true", slot.name)
+                    await slot_queries.disconnect_consumer(conn, slot.name)
+                await slot_queries.set_failover(conn, slot.name)
+                return True
+            finally:
+                await sql.close(conn)
+        return False
+
+    async def finish_promotion(self, config: ServerConfig) -> None:
+        """Prepare a new primary, which clients cannot write to yet, for the consumers, unless that
+        is done. Raises Refused."""
+        if (noted := await self._files(slot_files.noted_promotion, config)) is None:
+            return
+        self.problems, (timeline, sent, accepts_loss) = (), noted
+        try:
+            conn = await log_in(config)
+            try:
+                if (await status_queries.observe(conn)).timeline == timeline:
+                    forks = await self._files(timelines.forks, config.data_dir)
+                    fork = forks[timeline].switch_lsn
+                    await self._skip_discarded(conn, config, fork, sent, accepts_loss)
+            finally:
+                await sql.close(conn)
+            await self.keep(config, timeout=1.0)
+        except (Refused, Unavailable) as error:
+            text = f"consumers of logical slots may miss commits after a promotion: {error}"
+            await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
+        await self._files(remove_file, config.state_dir / slot_files.PROMOTION)
+
+    async def _skip_discarded(
+        self, conn: sql.Connection, config: ServerConfig, fork: int, sent: int, accepts_loss: bool
+    ) -> None:
+        """Leave the LSNs unused that the old primary may have sent to consumers. A consumer that
+        has received a discarded commit asks for what follows its LSN, and would miss all commits
+        that get a lower one."""
+        slots = following(config, await slot_queries.decoding_slots(conn))
+        # The old primary may have written as much again since its last report.
+        ahead = max(0, sent - fork)
+        skipped = await slot_queries.skip_wal(conn, fork + 2 * ahead + UNREPORTED)
+        exposed = [name for name, slot in slots.items() if not (slot.failover and config.use_slots)]
+        if accepts_loss and slots:  # Even `failover` slots wait for nobody while no standby runs.
+            text = (
+                f"the operator accepted the loss of the WAL after {format_lsn(fork)}: the "
+                f"consumers of the logical slots {listed(slots)} may have received commits from "
+                "it, and may miss later ones; compare their data with the primary's"
+            )
+            await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
+        elif ahead and exposed:
+            also = "" if skipped > sent else ", and may miss later ones"
+            text = (
+                f"a failover discarded the WAL from {format_lsn(fork)} to {format_lsn(sent)}: the "
+                f"consumers of the logical slots {listed(exposed)} may have received commits from "
+                f"it{also}; compare their data with the primary's"
+            )
+            await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
+
+
+async def drop_copies_beyond_wal(conn: sql.Connection, config: ServerConfig) -> None:
+    """Drop a sealed standby's copies that begin after the end of its WAL. After the promotion they
+    would look like slots whose consumers have read on. Raises Refused, Unavailable."""
+    until = time.monotonic() + REPLAY_TIMEOUT
+    while True:
+        ended = await status_queries.startup_waits_for_wal(conn) or time.monotonic() > until
+        end = (await status_queries.observe(conn)).replay_lsn
+        slots = following(config, await slot_queries.decoding_slots(conn))
+        beyond = [name for name, slot in slots.items() if slot.restart_lsn > end]
+        if ended or not beyond:
+            break
+        await asyncio.sleep(0.01)
+    for name in beyond:
+        await slot_queries.drop_copy(conn, name)
+
+
+def are_in_use(config: ServerConfig) -> bool:
+    """Whether the cluster has logical slots, or is to have some. Blocks."""
+    return bool(config.decoding_slots or slot_files.tracked(config).names)
+
+
+def _unprotected(config: ServerConfig, names: list[str]) -> tuple[Problem, ...]:
+    remedy = "list them under `slots`, or let their consumers pause for ten seconds"
+    if config.major < FAILOVER_SINCE:
+        remedy = f"only PostgreSQL {FAILOVER_SINCE} and newer can prevent this"
+    elif not config.use_slots:
+        remedy = "set postgresql.use_slots"
+    text = (
+        f"consumers of the logical slots {listed(names)} get commits before the standbys do, so a "
+        f"failover can discard commits that they have received; {remedy}"
+    )
+    return (Problem(SLOT_UNPROTECTED, text),) if names else ()
+
+
+def _invalidated(names: list[str]) -> tuple[Problem, ...]:
+    text = (
+        f"PostgreSQL has invalidated the logical slots {listed(names)} (see "
+        "max_slot_wal_keep_size): drop them, and synchronize their consumers anew"
+    )
+    return (Problem(SLOT_LOST, text),) if names else ()
+
+
+async def _create(config: ServerConfig, name: str, timeout: float) -> None:
+    """Create a slot of the configuration. What fails is logged, and tried again later."""
+    slot = config.decoding_slots[name]
+    try:
+        conn = await log_in(config, slot.database)
+        try:
+            await slot_queries.create_decoding_slot(conn, name, slot.plugin, timeout=timeout)
+        finally:
+            await sql.close(conn)
+        log.info("created the logical slot %s", name)
+    except (Refused, Unavailable) as error:
+        log.warning("cannot create the logical slot %s: %s", name, error)
+
+
+async def log_in(config: ServerConfig, database: str = "") -> sql.Connection:
+    """A new session at this member's server. Raises Unavailable."""
+    return await sql.connect(
+        config.local, config.superuser, timeout=2.0, dbname=database, superuser=True
+    )

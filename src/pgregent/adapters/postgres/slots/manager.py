@@ -1,0 +1,85 @@
+"""Looks after all replication slots of one member, in whichever role it is."""
+
+import logging
+import time
+from dataclasses import replace
+
+from pgregent.adapters.postgres.atomic_files import Files
+from pgregent.adapters.postgres.monitor.observer import Observer
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.slots import physical, physical_copies
+from pgregent.adapters.postgres.slots.idle import IdleSlots
+from pgregent.adapters.postgres.slots.logical import LogicalSlots, are_in_use
+from pgregent.adapters.postgres.slots.logical_copies import StandbySlots
+from pgregent.core.errors import Unavailable
+from pgregent.core.types import SLOT_MISSING, PgState, Postgres, Problem
+from pgregent.ports.postgres import KeptSlots, Upstream
+
+REPORTED_AFTER = 30.0
+"""Seconds for which a streaming standby may fail to keep its copies before it reports that."""
+
+log = logging.getLogger("pgregent")
+
+
+class MemberSlots:
+    """The other members' slots, the logical slots of a primary, and a standby's copies."""
+
+    def __init__(self, observer: Observer, files: Files) -> None:
+        self._observer, self._files = observer, files
+        self._idle = IdleSlots()
+        self._physical_copies = physical_copies.PhysicalCopies(files)
+        self.logical = LogicalSlots(files)
+        self.logical_copies = StandbySlots(files)
+        self.kept = KeptSlots()
+        self._error = ""
+        """Why the copies could not be kept last time."""
+        self._failing_since = 0.0
+
+    async def keep_for_members(
+        self, config: ServerConfig, members: physical.OfMembers, standby: bool
+    ) -> None:
+        """Create, advance and drop the members' slots. Raises Refused, Unavailable."""
+        async with self._observer.connection() as conn:
+            await physical.keep(conn, config, members, self._files)
+            self.kept = await physical.kept(conn, config, members.members)
+            if standby:
+                await self._idle.drop(conn, config, set(map(config.slot_of, members.fed)))
+        await self._files(physical_copies.forget_consumers, config)
+
+    async def keep_copies(self, config: ServerConfig, origin: Upstream, publisher: Upstream) -> str:
+        """Keep a standby's copies of the physical slots of `origin` and of the logical slots of
+        `publisher`. Returns why the server has to be restarted; mostly empty. Raises Refused."""
+        restart = ""
+        try:
+            try:
+                await self._physical_copies.keep(config, origin)
+            finally:
+                restart = await self.logical_copies.keep(config, publisher)
+            self._error = ""
+        except Unavailable as error:
+            if error.reason != self._error:
+                log.warning("cannot keep the copies of the primary's slots: %s", error.reason)
+            if not self._error:
+                self._failing_since = time.monotonic()
+            self._error = error.reason
+        return restart
+
+    def add_to(self, config: ServerConfig, seen: Postgres) -> Postgres:
+        """`seen` with the usable logical slots, and the problems with slots. Blocks."""
+        if seen.state is PgState.PRIMARY:
+            self.logical_copies.report_unlisted(config)
+        if not seen.streaming:  # The primary may be down, which is no fault of the slots.
+            self._failing_since = time.monotonic()
+        if seen.state is not PgState.STANDBY:
+            found = self.logical.problems if seen.state is PgState.PRIMARY else ()
+            return replace(seen, logical_slots=self.logical.names(config), problems=found)
+        end = max(seen.replay_lsn, seen.position.lsn) if seen.position else 0
+        names, lacks, found = self.logical_copies.status(config, end)
+        fails = self._error and time.monotonic() - self._failing_since > REPORTED_AFTER
+        if fails and (config.permanent_slots or are_in_use(config)):
+            text = (
+                "cannot create or advance the copies of the primary's slots, which keep WAL here "
+                f"meanwhile: {self._error}"
+            )
+            found += (Problem(SLOT_MISSING, text),)
+        return replace(seen, logical_slots=names, lacks_slots=lacks, problems=found)

@@ -1,0 +1,111 @@
+"""Keeps copies of the operator's physical slots on a standby, so that whoever reads WAL through
+such a slot can go on at the next primary."""
+
+import time
+from contextlib import suppress
+
+from pgregent.adapters.postgres import slot_files, sql
+from pgregent.adapters.postgres.atomic_files import Files, write_file
+from pgregent.adapters.postgres.queries import slots as slot_queries
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.slots.logical import log_in
+from pgregent.adapters.postgres.standby import upstream_host
+from pgregent.ports.postgres import FOLLOWED, Upstream
+
+CONSUMERS = "slots-read-here"
+"""The file in the state directory that names the slots from which somebody has read at this site
+since it became a standby cluster."""
+CONSUMER_TIMEOUT = 20.0
+"""Seconds for which a standby cluster's leader waits for such a consumer. Then it takes an unread
+slot for a copy of the other cluster's."""
+
+
+class PhysicalCopies:
+    """The copies of one standby."""
+
+    def __init__(self, files: Files) -> None:
+        self._files = files
+        self._idle_since: dict[str, float] = {}
+
+    async def keep(self, config: ServerConfig, source: Upstream) -> None:
+        """Keep copies of the slots that `source` has: the primary, a standby cluster's leader, or
+        the cluster that this leader follows. Raises Refused, Unavailable."""
+        idle_since, self._idle_since = self._idle_since, {}
+        if not config.permanent_slots:
+            return
+        await self._files(slot_files.note_made, config, config.permanent_slots)
+        own = await log_in(config)
+        try:
+            for slot in await slot_queries.slots(own):
+                if slot.name in config.permanent_slots and slot.wal_status == "lost":
+                    await slot_queries.drop_idle(own, slot.name)
+            if source.name == FOLLOWED:
+                await self._keep_as_leader(own, config, source, idle_since)
+                return
+            async with upstream_host.session(config, source) as there:
+                await _copy(own, there, config, source.name)
+                if config.followed is not None:  # This member may lead later.
+                    await self._files(_note_consumers, config, await slot_queries.slots(there))
+        finally:
+            await sql.close(own)
+
+    async def _keep_as_leader(
+        self, own: sql.Connection, config: ServerConfig, source: Upstream, since: dict[str, float]
+    ) -> None:
+        """Both sites may list a slot whose consumer reads at whichever has the primary."""
+        for name in sorted(config.permanent_slots):
+            await slot_queries.create_slot(own, name)
+        here, now = await slot_queries.slots(own), time.monotonic()
+        unread = config.permanent_slots - await self._files(_note_consumers, config, here)
+        self._idle_since = {name: since.get(name, now) for name in unread}
+        due = [s for s in here if now - self._idle_since.get(s.name, now) > CONSUMER_TIMEOUT]
+        if due and not source.host:
+            # Nobody can tell how far the consumer is. What it lacks is in the archive.
+            replayed = (await status_queries.observe(own)).replay_lsn
+            for slot in due:
+                await slot_queries.advance(own, slot.name, max(replayed, slot.restart_lsn))
+        elif due:
+            async with upstream_host.session(config, source) as there:
+                positions = {s.name: s.restart_lsn for s in await slot_queries.slots(there)}
+            for slot in due:
+                await slot_queries.move_idle(own, slot, positions.get(slot.name, 0))
+
+
+def _note_consumers(config: ServerConfig, slots: tuple[slot_queries.Slot, ...]) -> frozenset[str]:
+    """Add those of `slots` that are in use to CONSUMERS; returns all names there."""
+    file, before = config.state_dir / CONSUMERS, frozenset[str]()
+    with suppress(FileNotFoundError):
+        before = frozenset(file.read_text().split())
+    active = config.permanent_slots & {slot.name for slot in slots if slot.active}
+    # Just after a demotion, the other site still reads through the slot that both stream by.
+    names = before | (active - {config.followed.slot if config.followed else ""})
+    if names != before:
+        write_file(file, "".join(f"{name}\n" for name in sorted(names)))
+    return names
+
+
+def forget_consumers(config: ServerConfig) -> None:
+    """Remove CONSUMERS once this is no standby cluster any more."""
+    if config.followed is None:
+        (config.state_dir / CONSUMERS).unlink(missing_ok=True)
+
+
+async def _copy(
+    own: sql.Connection, upstream: sql.Connection, config: ServerConfig, source: str
+) -> None:
+    """`source` is the name of the member that `upstream` leads to. It has no slot of its own name,
+    and a copy from its time as a standby would never move on."""
+    there = {s.name: s for s in await slot_queries.slots(upstream)}
+    here = {s.name: s for s in await slot_queries.slots(own)}
+    if (left := config.slot_of(source)) in config.permanent_slots & here.keys() - there.keys():
+        await slot_queries.drop_idle(own, left)
+    for name in sorted(config.permanent_slots & there.keys()):
+        copy, original = here.get(name), there[name]
+        if copy is None:
+            await slot_queries.create_slot(own, name)
+        elif not copy.active:
+            await slot_queries.move_idle(own, copy, original.restart_lsn)
+        elif not original.active:
+            # The consumer reads from this standby: the original would keep WAL for ever.
+            await slot_queries.move_idle(upstream, original, copy.restart_lsn)

@@ -1,0 +1,260 @@
+"""Gives a running standby WAL from the operator's archive: what its upstream has removed and, in a
+standby cluster, all that follows while the upstream cannot be reached, and before a promotion.
+
+An upstream sends no WAL that a removed segment would have to precede, so as a rule no walreceiver
+writes to the files that come into pg_wal here; one that does writes the same bytes. Recovery finds
+the files there.
+"""
+
+import asyncio
+import contextlib
+import logging
+from dataclasses import replace
+from pathlib import Path
+
+from pgregent.adapters.postgres import incidents, sql
+from pgregent.adapters.postgres.archive import restore_command
+from pgregent.adapters.postgres.atomic_files import Files
+from pgregent.adapters.postgres.monitor.observer import LOOKS_WITHIN, Observer, now
+from pgregent.adapters.postgres.queries import promotion as promotion_queries
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.queries import wal as wal_queries
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.standby import divergence, upstream_archive, upstream_host
+from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.adapters.postgres.wal.segments import format_lsn, segment_number
+from pgregent.adapters.postgres.wal.timelines import fork_point, history_files, wal_timeline_at
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types import ARCHIVE_GAP, Position, Problem
+from pgregent.ports.postgres import Upstream
+
+RETRY_S = 1.0
+POLL = 0.02
+MISSING_AFTER = 60.0
+"""Seconds for which restore_command has to fail before the archive counts as lacking a segment."""
+REPLAY_PATIENCE = 15.0
+"""Seconds without progress after which replay counts as stuck."""
+READERS_PATIENCE = 2.0
+"""Seconds without progress of replay after which, before a promotion, queries are ended."""
+LAST_COMMAND_S = 30.0
+"""Seconds that restore_command may take for one file while a promotion waits."""
+ATTEMPTS = 3
+"""How often a promotion tries an archive that fails."""
+STARTING_BATCH = 256 << 20
+"""Bytes of WAL, or two segments, that a starting server gets before it has replayed them."""
+LARGEST_GAP = 56
+"""Missing history files beyond which a promotion still looks: earlier releases did not archive
+those of skipped timelines."""
+
+log = logging.getLogger("pgregent")
+
+
+class Feeder:
+    """Puts segments from the archive into pg_wal as recovery needs them."""
+
+    def __init__(
+        self, config: ServerConfig, files: Files, observer: Observer, *, promoting: bool = False
+    ) -> None:
+        self._config, self._files, self._observer = config, files, observer
+        self._promoting = promoting
+        self._timeout = LAST_COMMAND_S if promoting else restore_command.COMMAND_S
+        self.timelines = upstream_archive.Timelines(config, self._timeout)
+        self.placed: set[str] = set()
+        """The segments that came from the archive, and that recovery may still wait in."""
+        self.archive_lacks = False
+        """Whether the archive has long failed to give a segment that the upstream has removed."""
+        self._failing_since: float | None = None
+
+    async def run(self, source: Upstream) -> None:
+        """Get what `source` has removed, whenever recovery waits for it, until `source` has the
+        rest. A standby that does not stream gets everything in this way.
+
+        Do not end this because the standby streams: a walreceiver shows that for a moment, too,
+        before it hears that the segment is gone."""
+        told, needed = "", True
+        while needed:
+            # The operator may have corrected restore_command meanwhile.
+            config = self._config = self.timelines.config = self._observer.config
+            try:
+                await self._feed_for(source)
+                needed = config.nostream
+            except Unavailable:  # The upstream, or this standby.
+                self._failing_since, self.archive_lacks = None, False
+                needed = config.followed is None or await self._feed_without_upstream()
+            except Refused as error:
+                if not config.nostream:  # Else the segment may only not be archived yet.
+                    absent = isinstance(error, restore_command.NotArchived)
+                    self._failing_since = (absent and self._failing_since) or now()
+                    self.archive_lacks = now() - self._failing_since >= MISSING_AFTER
+                    if str(error) != told:
+                        told = str(error)
+                        text = "%s has removed WAL that this standby needs: %s"
+                        log.warning(text, source.name, told)
+            await asyncio.sleep(RETRY_S)
+
+    async def _feed_for(self, source: Upstream) -> None:
+        """Get the WAL of the lineage of `source` that it no longer has."""
+        config = self._config
+        async with upstream_host.session(config, source) as conn:
+            status = await status_queries.observe(conn)
+            if status.in_recovery and config.followed is None:
+                raise Unavailable("postgres", f"{source.name} is not the primary yet")
+            timeline = upstream_host.timeline(status)
+            history = await wal_queries.history(conn, timeline)
+            size = status.wal_segment_size
+            lineage = restore_command.Lineage(status.system_identifier, timeline, history, size)
+            if config.followed is not None and await self._has_left(lineage):
+                return  # The files of that lineage would hide that this standby needs a rewind.
+            if config.nostream:
+                await self._files(restore_command.keep_history, config, config.data_dir, lineage)
+            await self._feed(lineage, None if config.nostream else conn)
+        self._failing_since, self.archive_lacks = None, False
+
+    async def _has_left(self, lineage: restore_command.Lineage) -> bool:
+        """Whether this standby's WAL has diverged from `lineage`."""
+        end = await self._end(await self.until_replayed())
+        ours = (await self._files(history_files, self._config.data_dir)).get(end.timeline, b"")
+        return divergence.left_at(end, ours, lineage.timeline, lineage.history) != 0
+
+    async def _end(self, status: status_queries.PgStatus) -> Position:
+        lsn, data_dir = status.replay_lsn, self._config.data_dir
+        return Position(await self._files(wal_timeline_at, data_dir, lsn) or status.timeline, lsn)
+
+    async def _feed_without_upstream(self) -> bool:
+        """Get all that the archive has. False if the standby streams, although its agent cannot
+        log in at the upstream."""
+        with contextlib.suppress(Refused, Unavailable):
+            async with self._observer.connection() as conn:
+                receiver = (await status_queries.observe(conn)).walreceiver
+            if receiver is not None and receiver.status == "streaming":
+                return False
+            await self.feed_to_end()
+        return True
+
+    async def feed_to_end(self) -> None:
+        """Get all WAL that follows in the archive, along the newest lineage there that this log is
+        a beginning of. Raises Refused at the first segment that it cannot get, Unavailable."""
+        status = await self.until_replayed()
+        gap = LARGEST_GAP if self._promoting else 0
+        end = await self._end(status)
+        await self._feed(await self.timelines.lineage(status.system_identifier, end, gap), None)
+
+    async def _feed(
+        self, lineage: restore_command.Lineage, upstream: sql.Connection | None
+    ) -> None:
+        """Get one segment after the other, until `upstream` can send the next one."""
+        config, number, size = self._config, -1, lineage.segment_size
+        while True:
+            wanted = (await self.until_replayed()).replay_lsn // size
+            number = max(number + 1, wanted)
+            if upstream is not None and not await _has_removed(upstream, number):
+                return
+            name = lineage.file_of(number)
+            if name in self.placed:
+                continue  # Its last record goes on in the next segment.
+            path = await restore_command.fetch(config, config.data_dir, name, timeout=self._timeout)
+            self._observer.fed = (number + 1) * size
+            await self._files(self._place, path, name, lineage)
+            self.placed = {
+                name,
+                *(n for n in self.placed if segment_number(n, size) >= wanted),
+            }
+            self._failing_since, self.archive_lacks = None, False
+
+    def _place(self, path: Path, name: str, lineage: restore_command.Lineage) -> None:
+        restore_command.keep_history(self._config, self._config.data_dir, lineage)
+        restore_command.place(self._config, path, name, lineage)
+        self._observer.fed_at, self._observer.restored = now(), name
+
+    async def until_replayed(self) -> status_queries.PgStatus:
+        """The standby's status once recovery waits for more WAL. Raises Unavailable, also if replay
+        is stuck."""
+        replayed, moved_at = 0, now()
+        while now() - moved_at < REPLAY_PATIENCE:
+            async with self._observer.connection() as conn:
+                waits = await status_queries.startup_waits_for_wal(conn)
+                status = await status_queries.observe(conn)
+                if waits:
+                    return status
+                if status.replay_lsn != replayed:
+                    replayed, moved_at = status.replay_lsn, now()
+                elif self._promoting and now() - moved_at >= READERS_PATIENCE:
+                    await promotion_queries.terminate_sessions_blocking_replay(conn)
+            await asyncio.sleep(POLL)
+        raise Unavailable("postgres", f"replay is stuck at {format_lsn(replayed)}")
+
+
+async def _has_removed(upstream: sql.Connection, number: int) -> bool:
+    """Whether a server lacks a segment that it has had: the next one may not exist yet."""
+    status = await status_queries.observe(upstream)
+    start = number * status.wal_segment_size
+    if upstream_host.wal_end(status) <= start:
+        return False
+    return not await wal_queries.has_wal(upstream, format_lsn(start + 1))
+
+
+async def feed_starting(
+    config: ServerConfig, files: Files, observer: Observer, source: Upstream, first: int
+) -> None:
+    """Get some segments from `first` on that `source` has removed, for a server that lets nobody in
+    yet. They are of its own timeline, unless its replay is surely before the fork of a newer one:
+    files of that would hide that it needs a rewind. Raises Refused, Unavailable."""
+    control = await files(controldata, config.bin_dir, config.data_dir)
+    timeline = max(control.timeline, control.min_recovery_end_timeline)
+    history = (await files(history_files, config.data_dir)).get(timeline, b"")
+    size = control.wal_segment_size
+    lineage = restore_command.Lineage(control.system_identifier, timeline, history, size)
+    async with upstream_host.session(config, source) as upstream:
+        newer = upstream_host.timeline(await status_queries.observe(upstream))
+        end = first + max(STARTING_BATCH // size, 2)
+        theirs = await wal_queries.history(upstream, newer)
+        fork = fork_point(theirs, timeline) or 0
+        if first < fork // size and control.min_recovery_end_lsn <= fork:
+            lineage = restore_command.Lineage(control.system_identifier, newer, theirs, size)
+            await files(restore_command.keep_history, config, config.data_dir, lineage)
+            end += end == fork // size  # The next batch could not tell, if it began there.
+        for number in range(first, end):
+            if not observer.is_starting() or not await _has_removed(upstream, number):
+                return
+            name = lineage.file_of(number)
+            path = await restore_command.fetch(config, config.data_dir, name)
+            observer.fed = (number + 1) * size
+            await files(restore_command.place, config, path, name, lineage)
+            observer.fed_at = now()
+
+
+async def read_to_end(config: ServerConfig, files: Files, observer: Observer) -> int:
+    """Have a sealed standby replay all WAL that the other cluster has archived; returns the newest
+    timeline in the archive, 0 if that is unknown. An archive that fails does not keep the standby
+    from being promoted, so this never raises."""
+    command = await files(upstream_archive.command, config)
+    if not command:
+        return 0
+    feeder = Feeder(replace(config, restore_command=command), files, observer, promoting=True)
+    # Until recovery has read the new configuration, it may run restore_command itself.
+    await asyncio.sleep(LOOKS_WITHIN)
+    if why := await _why_not_read(feeder):
+        text = f"promoted before the other cluster's archive was read to its end: {why}"
+        await files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
+    with contextlib.suppress(Refused, Unavailable):
+        replayed = 0
+        while feeder.placed and replayed < (lsn := (await feeder.until_replayed()).replay_lsn):
+            replayed = lsn
+            await asyncio.sleep(3 * LOOKS_WITHIN)
+    return feeder.timelines.newest
+
+
+async def _why_not_read(feeder: Feeder) -> str:
+    """Read the archive to its end; returns why that failed, else ""."""
+    why = ""
+    for attempt in range(ATTEMPTS):
+        await asyncio.sleep(RETRY_S if attempt else 0.0)
+        try:
+            await feeder.feed_to_end()
+        except restore_command.NotArchived:
+            return ""
+        except Refused as error:
+            why = str(error)
+        except Unavailable as error:
+            return str(error)
+    return why

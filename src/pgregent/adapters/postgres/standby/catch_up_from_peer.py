@@ -1,0 +1,58 @@
+"""Completes a sealed standby's log with WAL from the disk of a member whose server has stopped.
+
+Recovery looks for new WAL in pg_wal again and again. Each segment is replaced as a whole, so it
+never reads one that is half written.
+"""
+
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+
+from pgregent.adapters.postgres.atomic_files import Files, refusal
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.records import PAGE
+from pgregent.adapters.postgres.wal.segment_files import PART, NewSegment
+from pgregent.adapters.postgres.wal.segments import segment_name, segment_size
+from pgregent.adapters.postgres.wal.timelines import newest_segments
+from pgregent.core.errors import Refused
+
+Fetch = Callable[[int, int, int], Awaitable[tuple[int, bytes]]]
+"""Gets a part of a segment from the other member, given the segment's number and the part's start
+and end; also returns the segment's timeline."""
+
+
+def read(data_dir: Path, number: int, start: int, end: int) -> tuple[int, bytes]:
+    """The timeline of segment `number`, and its bytes from `start` to `end`. Raises Refused."""
+    if not 0 <= start < end <= min(segment_size(data_dir), start + PART):
+        raise Refused(f"a segment has no part from {start} to {end}")
+    found = newest_segments(data_dir).get(number)
+    if found is None:
+        raise Refused(f"there is no segment {number} in {data_dir / 'pg_wal'}")
+    timeline, path = found
+    try:
+        with open(path, "rb") as segment:
+            segment.seek(start)
+            return timeline, segment.read(end - start)
+    except OSError as error:
+        raise refusal(error, f"cannot read {path}") from error
+
+
+async def complete(config: ServerConfig, files: Files, fetch: Fetch, end: int, until: int) -> None:
+    """Add the WAL from `end`, where this standby's log ends, up to `until`. Raises Refused,
+    Unavailable."""
+    at, size = end // PAGE * PAGE, await files(segment_size, config.data_dir)
+    while at < until:
+        number, start = divmod(at, size)
+        at = min(until, (number + 1) * size)
+        stop = at - number * size
+        timeline, data = await fetch(number, start, min(start + PART, stop))
+        path = config.data_dir / "pg_wal" / segment_name(timeline, number, size)
+        with await files(NewSegment, path, config.owner) as segment:
+            if start:
+                await files(segment.copy, path, start)
+            await files(segment.write, start, data)
+            for offset in range(start + PART, stop, PART):
+                found, data = await fetch(number, offset, min(offset + PART, stop))
+                if found != timeline:
+                    raise Refused(f"the other member's log has changed while {path.name} was read")
+                await files(segment.write, offset, data)
+            await files(segment.finish, size)

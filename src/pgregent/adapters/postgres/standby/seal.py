@@ -1,0 +1,83 @@
+"""Proves that a standby whose primary_conninfo was cleared will receive no more WAL.
+
+A missing walreceiver is no proof. The startup process may not have read the new configuration yet,
+or may have asked the postmaster for a walreceiver that is still to come. Either can be frozen for
+any time, and without a password nothing else keeps that walreceiver out.
+"""
+
+import asyncio
+import contextlib
+import os
+import signal
+from typing import LiteralString
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.monitor.probe import first_word
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Unavailable
+
+TIMEOUT = 10.0
+POLL = 0.002
+
+_IDLE = "RecoveryRetrieveRetryInterval"
+"""Before this wait, recovery has withdrawn its request for a walreceiver. After it, recovery
+handles its signals."""
+_REPLAYS = ("RecoveryConflict", "RecoveryPause", "RecoveryApplyDelay", "DataFile", "Buffer")
+"""The beginnings of the wait events within the replay of a record, besides those of locks."""
+_POSITIONS = 3
+"""Recovery handles its signals before it applies a record. Of the records applied since a signal,
+the first may have been begun before it."""
+_STARTUP: LiteralString = """
+SELECT pid, wait_event_type, coalesce(wait_event, '') AS wait_event,
+       pg_last_wal_replay_lsn()::text AS replayed, current_setting('primary_conninfo') AS conninfo
+FROM pg_stat_activity WHERE backend_type = 'startup'
+"""
+_WALRECEIVER: LiteralString = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walreceiver'"
+
+
+async def until_sealed(conn: sql.Connection, config: ServerConfig) -> None:
+    """Wait until nothing writes WAL any more. Call this after the reload. Raises Unavailable."""
+    try:
+        async with asyncio.timeout(TIMEOUT):
+            await _until_no_request_follows(conn, config)
+            while not await status_queries.walreceiver_gone(conn):
+                # Recovery ends it only when it has replayed all, which a delay or a query holds up.
+                for row in await sql.fetch(conn, _WALRECEIVER, timeout=1.0):
+                    _send(row["pid"], signal.SIGTERM)
+                await asyncio.sleep(POLL)
+    except OSError:
+        raise Unavailable("postgres", f"its walreceiver has not ended in {TIMEOUT:.0f} s") from None
+
+
+async def _until_no_request_follows(conn: sql.Connection, config: ServerConfig) -> None:
+    """Wait until a walreceiver with the old primary_conninfo either runs, or never will."""
+    replayed: set[str] = set()
+    while rows := await sql.fetch(conn, _STARTUP, timeout=1.0):
+        startup = rows[0]
+        waits = str(startup["wait_event"])
+        if startup["conninfo"]:
+            pass  # The reload has not arrived, or PostgreSQL rejects the files.
+        elif not replayed:
+            # The postmaster may be stopped before it has passed the signal on to all children.
+            _send(startup["pid"], signal.SIGHUP)
+            rows = await sql.fetch(conn, _STARTUP, timeout=1.0)
+            replayed.add(rows[0]["replayed"] if rows else "")
+            continue
+        elif waits == _IDLE:
+            return
+        elif (
+            len(replayed := replayed | {startup["replayed"]}) >= _POSITIONS
+            or startup["wait_event_type"] == "Lock"
+            or waits.startswith(_REPLAYS)
+        ):
+            # Recovery handles its signals before its next request. A postmaster that answers has
+            # served an earlier one.
+            await first_word(config.local, config.superuser.user, timeout=TIMEOUT)
+            return
+        await asyncio.sleep(POLL)
+
+
+def _send(pid: int, number: signal.Signals) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(pid, number)

@@ -1,0 +1,110 @@
+"""The WAL archive of the cluster that a standby cluster follows: its command, and its timelines."""
+
+import asyncio
+import time
+
+from pgregent.adapters.postgres.archive import restore_command
+from pgregent.adapters.postgres.atomic_files import remove_file, write_file
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.standby import divergence as standby_divergence
+from pgregent.adapters.postgres.wal.segments import format_lsn, segment_size
+from pgregent.adapters.postgres.wal.timelines import (
+    history_files,
+    history_name,
+    is_stub,
+    newest_timeline,
+)
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types import STANDBY_STUCK, Position, Problem
+
+COMMAND_FILE = "standby_cluster.restore_command"
+"""This file in the state directory keeps the command for the promotion, which begins when the
+section standby_cluster is removed from the configuration."""
+GAP_SEARCH_S = 5.0
+"""Seconds for which history files are looked for beyond a missing one."""
+
+
+def remember_command(config: ServerConfig) -> None:
+    """Keep a standby cluster's restore_command; outside of one, remove it. Raises Refused."""
+    if config.followed is not None and config.restore_command:
+        write_file(config.state_dir / COMMAND_FILE, config.restore_command)
+    else:
+        remove_file(config.state_dir / COMMAND_FILE)
+
+
+def command(config: ServerConfig) -> str:
+    """The restore_command that this member has, or last had, in a standby cluster; "": none."""
+    if config.followed is not None:
+        return config.restore_command
+    try:
+        return (config.state_dir / COMMAND_FILE).read_text()
+    except OSError:
+        return ""
+
+
+def divergence(config: ServerConfig, end: Position) -> tuple[Problem, ...]:
+    """Whether a server that runs restore_command itself has replayed, up to `end`, WAL that a
+    failover discarded. PostgreSQL keeps the new history file, and stays on its timeline for ever.
+    Raises Refused."""
+    timeline, theirs = newest_timeline(config.data_dir)
+    ours = history_files(config.data_dir).get(end.timeline, b"")
+    if timeline <= end.timeline or not (
+        fork := standby_divergence.left_at(end, ours, timeline, theirs)
+    ):
+        return ()
+    text = (
+        f"this site has replayed WAL past {format_lsn(fork)}, where the archive's timeline "
+        f"{timeline} forks, and cannot follow that timeline: give standby_cluster a host, so that "
+        "its members are rewound"
+    )
+    return (Problem(STANDBY_STUCK, text),)
+
+
+class Timelines:
+    """The history files that were found in the archive so far."""
+
+    def __init__(self, config: ServerConfig, timeout: float) -> None:
+        self.config, self._timeout = config, timeout
+        self._found: dict[int, bytes] = {}
+
+    @property
+    def newest(self) -> int:
+        """The highest timeline found, of whatever branch; 0 if there is none."""
+        return max(self._found, default=0)
+
+    async def lineage(self, system_id: int, end: Position, gap: int = 0) -> restore_command.Lineage:
+        """The newest lineage of which the log that ends at `end` is a beginning. The search goes on
+        past up to `gap` missing history files in succession. Raises Refused."""
+        local = await asyncio.to_thread(history_files, self.config.data_dir)
+        await self._search(end.timeline, max(local, default=1), gap)
+        ours = local.get(end.timeline, b"")
+        size = await asyncio.to_thread(segment_size, self.config.data_dir)
+        real = {
+            number: history
+            for files in (self._found, local)
+            for number, history in files.items()
+            if number > end.timeline and not is_stub(history)
+        }
+        for number in sorted(real, reverse=True):
+            if not standby_divergence.left_at(end, ours, number, real[number]):
+                return restore_command.Lineage(system_id, number, real[number], size)
+        return restore_command.Lineage(system_id, end.timeline, ours, size)
+
+    async def _search(self, above: int, known: int, gap: int) -> None:
+        """Ask for one history file after the other. Timelines up to `known` exist, even if the
+        archive lacks their files."""
+        number, found_at = max(above, self.newest), time.monotonic()
+        while number <= max(known, above, self.newest) + gap:
+            number += 1
+            try:
+                name, config = history_name(number), self.config
+                path = await restore_command.fetch(
+                    config, config.data_dir, name, timeout=self._timeout
+                )
+                self._found[number], found_at = path.read_bytes(), time.monotonic()
+                path.unlink()
+            except (Refused, OSError):
+                if time.monotonic() - found_at > GAP_SEARCH_S:
+                    return
+            except Unavailable:
+                return

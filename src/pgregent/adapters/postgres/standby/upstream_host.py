@@ -1,0 +1,73 @@
+"""Chooses among the hosts of an upstream: standby_cluster.host may list several."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator
+from dataclasses import replace
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Unavailable
+from pgregent.ports.postgres import Upstream
+
+
+@contextlib.asynccontextmanager
+async def session(config: ServerConfig, source: Upstream) -> AsyncGenerator[sql.Connection]:
+    """A session at the host that `choose` picks. Raises Unavailable."""
+    one = await choose(config, source)
+    conn = await sql.connect(sql.Server(one.host, one.port), config.visitor, timeout=5.0)
+    try:
+        yield conn
+    finally:
+        await sql.close(conn)
+
+
+async def choose(config: ServerConfig, source: Upstream) -> Upstream:
+    """`source` with a single host: the primary, or else the standby that has the most WAL. Raises
+    Unavailable if none of several answers."""
+    names, ports = source.host.split(","), str(source.port).split(",")
+    if len(names) == 1:
+        return source
+    ports = ports * len(names) if len(ports) == 1 else ports
+    each = (replace(source, host=h.strip(), port=p) for h, p in zip(names, ports, strict=False))
+    asked = [asyncio.create_task(_ask(config, one)) for one in each]
+    standbys: list[tuple[Upstream, status_queries.PgStatus]] = []
+    reason = ""
+    try:
+        for answer in asyncio.as_completed(asked):
+            one, status = await answer
+            if isinstance(status, str):
+                reason = max(reason, status)  # The same one, in whatever order they come.
+            elif status.in_recovery:
+                standbys.append((one, status))
+            else:
+                return one
+    finally:
+        for task in asked:
+            task.cancel()
+    if not standbys:
+        raise Unavailable("postgres", reason)
+    return max(standbys, key=lambda found: (timeline(found[1]), wal_end(found[1])))[0]
+
+
+async def _ask(
+    config: ServerConfig, one: Upstream
+) -> tuple[Upstream, status_queries.PgStatus | str]:
+    """The status of one host, or why there is none."""
+    try:
+        async with session(config, one) as conn:
+            return one, await status_queries.observe(conn)
+    except Unavailable as error:
+        return one, error.reason
+
+
+def wal_end(status: status_queries.PgStatus) -> int:
+    """Up to where a primary or a standby can send WAL."""
+    return max(status.flush_lsn, status.receive_lsn, status.replay_lsn)
+
+
+def timeline(status: status_queries.PgStatus) -> int:
+    """The newest timeline that a primary or a standby is known to be on."""
+    receiver = status.walreceiver
+    return max(status.timeline, receiver.received_timeline if receiver is not None else 0)

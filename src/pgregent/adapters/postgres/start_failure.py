@@ -1,0 +1,148 @@
+"""Finds out why a server did not start, repairs what is safe, and tells whether a new copy of the
+data would help.
+
+That is so only if recovery failed, or the control file is unreadable, and nothing around the data
+explains it. Ports, files, disks and settings are looked at directly, since the log may be in any
+language.
+"""
+
+import asyncio
+import contextlib
+import logging
+import os
+import re
+import socket
+import time
+from pathlib import Path
+
+from pgregent.adapters.postgres.conf import dry_run
+from pgregent.adapters.postgres.monitor import disks
+from pgregent.adapters.postgres.monitor.server_log import Said
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.core.errors import Refused, Unavailable
+
+_ITS_OWN = re.compile(r"PG_VERSION|postgresql\.auto\.conf|base|global|pg_[a-z_]+")
+"""The names in the data directory that PostgreSQL reads whatever its settings are."""
+_SOCKET_LOCK = re.compile(r"/[^\s\"«»“”]*\.s\.PGSQL\.\d+\.lock")
+_CHILD_ENDED = re.compile(r"^(?!.*(?:HINT|postmaster \(PID)).*\(PID:? ?\d+\)", re.MULTILINE)
+"""How the postmaster names a child that failed, in nearly all translations."""
+_NOT_THE_DATA = re.compile(
+    r'"/|pg_tblspc|required WAL directory|parameter|locale|librar|could not restore file'
+    r"|out of memory|Cannot allocate|No space left|Disk quota|Read-only file system"
+    r"|Permission denied|not permitted|Too many open files"
+)
+"""Signs of a cause that a copy would meet again. PostgreSQL names its data by relative paths."""
+STALE_AFTER = 1.0
+"""Seconds after which a lock file without a pid is not one that a server is just writing."""
+
+log = logging.getLogger("pgregent")
+
+
+async def examine(config: ServerConfig, said: Said) -> tuple[str, bool]:
+    """Why a start has failed, empty if that is unknown; and whether the data may be at fault."""
+    fatal = said.last_fatal
+    if await _repair(config, said):
+        return fatal, False
+    if found := await find(config):
+        return found, False
+    if not await asyncio.to_thread(_has_control_file, config):
+        return fatal, True
+    return fatal, blames_the_data(said)
+
+
+def blames_the_data(said: Said) -> bool:
+    """Whether the log of a server that has ended leaves its data as a possible cause."""
+    fatal = said.last_fatal
+    return not fatal or (bool(_CHILD_ENDED.search(said.text)) and not _NOT_THE_DATA.search(fatal))
+
+
+def _has_control_file(config: ServerConfig) -> bool:
+    try:
+        controldata(config.bin_dir, config.data_dir)
+    except Refused:
+        return False
+    except Unavailable:
+        pass
+    return True
+
+
+async def _repair(config: ServerConfig, said: Said) -> bool:
+    """Remove what a power cut or a reboot has left in the way; returns whether there was any."""
+    locks = [config.data_dir / "postmaster.pid", *map(Path, _SOCKET_LOCK.findall(said.text))]
+    repaired = any([await asyncio.to_thread(_remove_if_blank, lock) for lock in locks])
+    if config.major < dry_run.KNOWS_ITS_MEMORY:
+        # Debian puts this directory below /run, and only its own start script creates it.
+        with contextlib.suppress(OSError, KeyError, Refused, Unavailable):
+            name = "stats_temp_directory"
+            directory = config.data_dir / (await dry_run.values(config, [name]))[name]
+            directory.mkdir(mode=0o750)
+            if config.owner is not None:
+                os.chown(directory, config.owner.uid, config.owner.gid, follow_symlinks=False)
+            log.warning("created the missing %s %s", name, directory)
+            return True
+    return repaired
+
+
+def _remove_if_blank(lock: Path) -> bool:
+    with contextlib.suppress(OSError):
+        is_stale = abs(time.time() - lock.lstat().st_mtime) > STALE_AFTER
+        if is_stale and not lock.is_symlink() and not lock.read_bytes().strip(b"\0\n "):
+            lock.unlink()
+            log.warning("removed the empty lock file %s", lock)
+            return True
+    return False
+
+
+async def find(config: ServerConfig) -> str:
+    """What is wrong with the server's surroundings or settings; empty if nothing is found."""
+    try:
+        found = await asyncio.to_thread(_around, config)
+    except OSError:
+        found = ""
+    return found or await dry_run.complaint(config, nothing_runs=True)
+
+
+def _around(config: ServerConfig) -> str:
+    return _port(config) or _owner(config) or _disk(config)
+
+
+def _port(config: ServerConfig) -> str:
+    """Why the server cannot listen on its port; empty if it can on one address, which is enough for
+    PostgreSQL to start."""
+    refused = ""
+    for host in config.listen_host.split(","):
+        name = None if host.strip() in ("*", "") else host.strip()
+        for family, kind, _, _, address in socket.getaddrinfo(
+            name, config.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        ):
+            with socket.socket(family, kind) as tried:
+                tried.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                if family == socket.AF_INET6:
+                    tried.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+                try:
+                    tried.bind(address)
+                    tried.listen(1)
+                except OSError as error:
+                    refused = f"it cannot listen on {address[0]}:{config.port}: {error.strerror}"
+                else:
+                    return ""
+    return refused
+
+
+def _owner(config: ServerConfig) -> str:
+    """What is wrong with the owner or mode of the data directory. PostgreSQL refuses a directory
+    that others may enter, and needs to read its own files. The owner of a link does not matter, nor
+    do other files in the directory."""
+    data, uid = config.data_dir, os.geteuid() if config.owner is None else config.owner.uid
+    its_own = (path for path in data.iterdir() if _ITS_OWN.fullmatch(path.name))
+    for path in (data, *its_own, *(data / "global").iterdir()):
+        if (found := path.stat().st_uid) != uid:
+            return f"{path} belongs to user {found}, and PostgreSQL runs as {uid}: change the owner"
+    mode = data.stat().st_mode & 0o777
+    return f"{data} has mode {mode:04o}: expected 0700 or 0750" if mode & 0o027 else ""
+
+
+def _disk(config: ServerConfig) -> str:
+    data = config.data_dir
+    return disks.full(data, data / "pg_wal", *(data / "pg_tblspc").glob("*"))

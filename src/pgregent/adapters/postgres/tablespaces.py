@@ -1,0 +1,228 @@
+"""Handles data directories with parts on other disks.
+
+The data directory itself, its pg_wal and its tablespaces may be symbolic links. A copy gets new
+directories on the same disks, and its own links to them. So one rename puts the whole copy in
+place, and a data directory that is set aside stays whole.
+"""
+
+import asyncio
+import contextlib
+import os
+import re
+import shutil
+import uuid
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from pathlib import Path
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.atomic_files import Owner, refusal, remove_file, write_file
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Refused
+from pgregent.ports.postgres import Upstream
+
+MARK = "pgregent-copy-"
+"""A part of the name of each directory that this module makes."""
+PLACES = "copy.places"
+"""The file in the state directory that lists the newest copy's directories on other disks."""
+_WAL = re.compile(
+    r"[0-9A-F]{24}(\.partial|\.[0-9A-F]{8}\.backup)?|[0-9A-F]{8}\.history|xlogtemp\.\d+"
+    r"|archive_status|summaries"
+)
+"""The names of what PostgreSQL keeps in pg_wal."""
+
+
+@dataclass(frozen=True, slots=True)
+class Move:
+    """A tablespace that is in the directory `there` at the source, and in `here` in the copy."""
+
+    there: str
+    here: Path
+
+
+def now_as_name() -> str:
+    """The time as a part of a directory's name; names sort by time, to the microsecond."""
+    return datetime.now().strftime("%Y%m%dT%H%M%S%f")
+
+
+def home(config: ServerConfig) -> Path:
+    """The real data directory, to which `data_dir` may be a symbolic link."""
+    data = config.data_dir
+    return data.resolve() if data.is_symlink() else data
+
+
+def irreplaceable(data_dir: Path) -> str:
+    """Why no copy can take the place of the data directory; empty if one can."""
+    if not os.path.ismount(os.path.realpath(data_dir)):
+        return ""
+    return (
+        f"postgresql.data_dir: {data_dir} is a mount point, so that the agent cannot replace it by "
+        f"a clone: use a directory below it, such as {data_dir}/data"
+    )
+
+
+async def options(config: ServerConfig, source: Upstream) -> tuple[str, ...]:
+    """Make the directories on other disks that a copy of `source` needs. Returns the options with
+    which pg_basebackup uses them. Raises Refused, Unavailable."""
+    stamp = now_as_name()
+    conn = await sql.connect(sql.Server(source.host, source.port), config.visitor, timeout=5.0)
+    try:
+        moves = [
+            await _move(config, source, conn, space)
+            for space in await status_queries.tablespaces(conn)
+        ]
+    finally:
+        await sql.close(conn)
+    return await asyncio.to_thread(_prepare, config, moves, stamp)
+
+
+def _prepare(config: ServerConfig, moves: Sequence[Move], stamp: str) -> tuple[str, ...]:
+    wal = home(config) / "pg_wal"
+    waldir = _beside(wal.resolve(), stamp) if wal.is_symlink() else None
+    made = [move.here for move in moves] + ([waldir] if waldir else [])
+    if made:
+        write_file(config.state_dir / PLACES, "".join(f"{place}\n" for place in made))
+    for place in made:
+        _make(place, config.owner)
+    mappings = (f"{_escaped(move.there)}={_escaped(str(move.here))}" for move in moves)
+    return (
+        *(f"--tablespace-mapping={mapping}" for mapping in mappings),
+        *([f"--waldir={waldir}"] if waldir else []),
+    )
+
+
+async def _move(
+    config: ServerConfig, source: Upstream, conn: sql.Connection, space: status_queries.Tablespace
+) -> Move:
+    """Where the copy of a tablespace goes: below the place where this member has the tablespace
+    already, else below the path that it has at the source. Raises Refused, Unavailable."""
+    there = _without_mark(Path(space.location))
+    here, sign = await asyncio.to_thread(_signed, config, source, space)
+    try:
+        shared = await status_queries.sees_file(conn, str(there / sign.name))
+    finally:
+        await asyncio.to_thread(sign.unlink)
+    if shared:
+        raise Refused(
+            f"{source.name} has the tablespace {space.name} in {there}, and this member would "
+            "write to the same directory: members on one machine cannot share a tablespace; give "
+            "each a machine or a mount of its own, or drop the tablespace"
+        )
+    # The name is short because pg_basebackup fails on a location of over 99 characters.
+    return Move(space.location, here / f"{MARK}{uuid.uuid4().hex[:8]}")
+
+
+def _signed(
+    config: ServerConfig, source: Upstream, space: status_queries.Tablespace
+) -> tuple[Path, Path]:
+    """The directory in which this member has, or is to have, the tablespace, and a new file in it.
+    If the source sees that file, both members use the same directory. Raises Refused."""
+    link = home(config) / "pg_tblspc" / str(space.oid)
+    here = _without_mark(Path(os.readlink(link) if link.is_symlink() else space.location))
+    if here.resolve().is_relative_to(home(config).resolve()):
+        raise Refused(
+            f"the tablespace {space.name} is in {here}, inside the data directory that a copy "
+            "replaces: move its tables to a tablespace elsewhere, and drop it"
+        )
+    if not here.is_dir():
+        raise Refused(
+            f"{source.name} has the tablespace {space.name} in {space.location}, and there is no "
+            f"directory {here} on this machine: make it, or mount its disk, and give it to "
+            "PostgreSQL's user"
+        )
+    sign = here / f".{MARK}{uuid.uuid4().hex}"
+    try:
+        sign.touch()
+    except OSError as error:
+        raise refusal(error, f"cannot write to {here}") from error
+    return here, sign
+
+
+def _without_mark(place: Path) -> Path:
+    """The location that the operator chose: a copy has its own directory below that one."""
+    return place.parent if place.name.startswith(MARK) else place
+
+
+def _beside(place: Path, stamp: str) -> Path:
+    """A new directory's path on the same disk: beside `place`, or in it if it is a mount point."""
+    place = _without_mark(place)
+    if os.path.ismount(place):
+        return place / f"{MARK}{stamp}"
+    return place.with_name(f"{place.name.split(f'.{MARK}')[0]}.{MARK}{stamp}")
+
+
+def _make(place: Path, owner: Owner | None) -> None:
+    try:
+        place.mkdir(mode=0o700)
+        if owner is not None:
+            os.chown(place, owner.uid, owner.gid)
+    except OSError as error:
+        raise refusal(error, f"cannot make {place}") from error
+
+
+def _escaped(path: str) -> str:
+    return path.replace("=", "\\=")
+
+
+def remove_abandoned(config: ServerConfig) -> None:
+    """Remove the directories of the newest copy, unless that copy was put in place."""
+    try:
+        places = (config.state_dir / PLACES).read_text().splitlines()
+    except FileNotFoundError:
+        return
+    kept = _linked(config)
+    for place in places:
+        if MARK in Path(place).name and os.path.realpath(place) not in kept:
+            shutil.rmtree(place, ignore_errors=True)
+    keep(config)
+
+
+def keep(config: ServerConfig) -> None:
+    """Keep the newest copy's directories: the copy has been put in place."""
+    remove_file(config.state_dir / PLACES)
+
+
+def remove_whole(config: ServerConfig, aside: Path) -> None:
+    """Remove a data directory that was set aside, with its WAL and with the directories that this
+    module has made for its tablespaces. What a tablespace held before the first clone is directly
+    in its location, and stays: another server on this machine may use that directory."""
+    outside = [Path(place) for place in _targets(aside)]
+    wal = Path(os.path.realpath(aside / "pg_wal")) if (aside / "pg_wal").is_symlink() else None
+    shutil.rmtree(aside, ignore_errors=True)
+    kept = _linked(config) | set(_targets(home(config).with_name(f"{home(config).name}.new")))
+    for place in outside:
+        if str(place) in kept:
+            continue
+        if MARK in place.name:
+            _remove(place)
+        elif place == wal and place.is_dir():
+            _remove_wal(place)
+
+
+def _remove_wal(place: Path) -> None:
+    """Remove PostgreSQL's files from a directory that the operator made and may use for more."""
+    for child in place.iterdir():
+        if _WAL.fullmatch(child.name):
+            _remove(child)
+    with contextlib.suppress(OSError):
+        place.rmdir()
+
+
+def _remove(path: Path) -> None:
+    if path.is_dir():
+        shutil.rmtree(path, ignore_errors=True)
+    else:
+        path.unlink(missing_ok=True)
+
+
+def _linked(config: ServerConfig) -> set[str]:
+    """The directories to which the data directory, and those that were set aside, have links."""
+    data = home(config)
+    return {p for d in (data, *data.parent.glob(f"{data.name}.aside-*")) for p in _targets(d)}
+
+
+def _targets(data_dir: Path) -> list[str]:
+    links = [data_dir / "pg_wal", *(data_dir / "pg_tblspc").glob("*")]
+    return [os.path.realpath(link) for link in links if link.is_symlink()]

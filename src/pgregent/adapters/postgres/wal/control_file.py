@@ -1,0 +1,98 @@
+"""Reads pg_control through pg_controldata."""
+
+import os
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+from pgregent.adapters.postgres.atomic_files import refusal
+from pgregent.adapters.postgres.wal.segments import parse_lsn
+from pgregent.core.errors import Refused, Unavailable
+
+
+@dataclass(frozen=True, slots=True)
+class ControlData:
+    """What pg_controldata says. LSNs and sizes in bytes; 0 where PostgreSQL has none."""
+
+    system_identifier: int
+    state: str  # PostgreSQL's words: "in production", "shut down", "shut down in recovery", …
+    timeline: int
+    checkpoint_lsn: int
+    redo_lsn: int
+    min_recovery_end_lsn: int
+    min_recovery_end_timeline: int
+    wal_segment_size: int
+    checksum_version: int
+    wal_log_hints: bool
+    max_connections: int
+    max_worker_processes: int
+    max_wal_senders: int
+    max_prepared_xacts: int
+    max_locks_per_xact: int
+    wal_level: str
+    track_commit_timestamp: str
+
+    @property
+    def shut_down(self) -> bool:
+        """Whether the server was stopped cleanly, as a primary or as a standby."""
+        return self.state in ("shut down", "shut down in recovery")
+
+
+def tool_environment() -> dict[str, str]:
+    """The environment of PostgreSQL's tools: messages in English, no secrets of this process."""
+    kept = {name: os.environ[name] for name in ("PATH", "LD_LIBRARY_PATH") if name in os.environ}
+    return kept | {"LC_ALL": "C"}
+
+
+def controldata(bin_dir: Path, data_dir: Path, timeout: float = 10.0) -> ControlData:
+    """Run pg_controldata; blocks for some milliseconds, `timeout` seconds at most.
+
+    Raises Refused (no data directory, corrupt control file), Unavailable("postgres").
+    """
+    argv = [str(bin_dir / "pg_controldata"), "-D", str(data_dir)]
+    env = tool_environment()
+    try:
+        done = subprocess.run(argv, check=False, capture_output=True, timeout=timeout, env=env)
+    except OSError as error:
+        raise refusal(error, f"cannot run {argv[0]}") from error
+    except subprocess.TimeoutExpired as error:
+        reason = f"pg_controldata did not end within {timeout:g} s"
+        raise Unavailable("postgres", reason) from error
+    text, complaint = done.stdout.decode("utf-8", "replace"), done.stderr.decode("utf-8", "replace")
+    # pg_controldata only warns about a wrong checksum (PostgreSQL 15 does so in the output), prints
+    # garbage and ends with success.
+    if done.returncode != 0 or "CRC" in text + complaint:
+        raise Refused(
+            f"pg_controldata cannot read {data_dir}: {complaint.strip() or 'wrong CRC checksum'}; "
+            "is it a data directory, and of this PostgreSQL version?"
+        )
+    return parse_controldata(text)
+
+
+def parse_controldata(text: str) -> ControlData:
+    """Parse pg_controldata's output in the C locale (PostgreSQL 14 to 18). Raises Refused."""
+    lines = (line.split(":", 1) for line in text.splitlines() if ":" in line)
+    fields = {label.strip(): value.strip() for label, value in lines}
+    try:
+        return ControlData(
+            system_identifier=int(fields["Database system identifier"]),
+            state=fields["Database cluster state"],
+            timeline=int(fields["Latest checkpoint's TimeLineID"]),
+            checkpoint_lsn=parse_lsn(fields["Latest checkpoint location"]),
+            redo_lsn=parse_lsn(fields["Latest checkpoint's REDO location"]),
+            min_recovery_end_lsn=parse_lsn(fields["Minimum recovery ending location"]),
+            min_recovery_end_timeline=int(fields["Min recovery ending loc's timeline"]),
+            wal_segment_size=int(fields["Bytes per WAL segment"]),
+            checksum_version=int(fields["Data page checksum version"]),
+            wal_log_hints=fields["wal_log_hints setting"] == "on",
+            max_connections=int(fields["max_connections setting"]),
+            max_worker_processes=int(fields["max_worker_processes setting"]),
+            max_wal_senders=int(fields["max_wal_senders setting"]),
+            max_prepared_xacts=int(fields["max_prepared_xacts setting"]),
+            max_locks_per_xact=int(fields["max_locks_per_xact setting"]),
+            wal_level=fields["wal_level setting"],
+            track_commit_timestamp=fields["track_commit_timestamp setting"],
+        )
+    except (KeyError, ValueError) as error:
+        reason = f"pg_controldata's output lacks or garbles {error}; expected PostgreSQL 14 to 18"
+        raise Refused(reason) from error

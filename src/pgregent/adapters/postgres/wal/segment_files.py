@@ -1,0 +1,82 @@
+"""Reads and writes WAL segments in parts: one may have 1 GB."""
+
+import contextlib
+import os
+from collections.abc import Generator
+from pathlib import Path
+from typing import BinaryIO
+
+from pgregent.adapters.postgres.atomic_files import Owner, fsync_dir, refusal
+
+PART = 16 << 20
+"""Bytes of a segment, at most, that are asked of another server or agent at once."""
+CHUNK = 1 << 20
+SLOWEST_RATE = 4 << 20
+"""Bytes per second that are expected of any disk, network and archive."""
+
+
+def extra_time(segment_size: int) -> float:
+    """Seconds to add to a time limit that suffices for a segment of 16 MB."""
+    return max(0, segment_size - PART) / SLOWEST_RATE
+
+
+def written_until(file: BinaryIO, end: int) -> int:
+    """The offset behind the last byte before `end` that is not zero. Raises OSError."""
+    for start in reversed(range(0, end, CHUNK)):
+        file.seek(start)
+        if written := len(file.read(min(CHUNK, end - start)).rstrip(b"\0")):
+            return start + written
+    return 0
+
+
+class NewSegment:
+    """A file that replaces `path` atomically and durably once it is finished. Leaving the `with`
+    block before that changes nothing. The methods block, and raise Refused."""
+
+    def __init__(self, path: Path, owner: Owner | None) -> None:
+        self._path, self._temporary = path, path.with_name(f".{path.name}.pgregent")
+        with self._refusing():
+            # O_EXCL on a name just removed: root must not follow a link that another user planted.
+            self._temporary.unlink(missing_ok=True)
+            fd = os.open(self._temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+            self._file = os.fdopen(fd, "wb")
+            if owner is not None:
+                os.fchown(fd, owner.uid, owner.gid)
+
+    def __enter__(self) -> "NewSegment":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if not self._file.closed:
+            with contextlib.suppress(OSError), self._file:
+                self._temporary.unlink()
+
+    @contextlib.contextmanager
+    def _refusing(self) -> Generator[None]:
+        try:
+            yield
+        except OSError as error:
+            raise refusal(error, f"cannot write {self._path}") from error
+
+    def write(self, offset: int, data: bytes) -> None:
+        """Put `data` at `offset`."""
+        with self._refusing():
+            self._file.seek(offset)
+            self._file.write(data)
+
+    def copy(self, source: Path | int, length: int) -> None:
+        """Begin with the first `length` bytes of a file, or of a descriptor, which stays open."""
+        with self._refusing(), open(source, "rb", closefd=isinstance(source, Path)) as file:
+            for start in range(0, length, CHUNK):
+                self.write(start, file.read(min(CHUNK, length - start)))
+
+    def finish(self, size: int = 0) -> None:
+        """Add zeros up to `size` bytes, and give the file its name."""
+        with self._refusing():
+            for start in range(self._file.seek(0, os.SEEK_END), size, CHUNK):
+                self._file.write(bytes(min(CHUNK, size - start)))
+            self._file.flush()
+            os.fsync(self._file.fileno())
+            self._temporary.replace(self._path)
+            self._file.close()
+            fsync_dir(self._path.parent)

@@ -1,0 +1,69 @@
+"""Reads, and where necessary corrects, the WAL and timeline history files of a data directory."""
+
+import os
+import re
+import struct
+from pathlib import Path
+
+from pgregent.adapters.postgres.atomic_files import refusal
+from pgregent.core.errors import Bug, Refused
+
+SEGMENT_NAME = re.compile(r"([0-9A-F]{8})([0-9A-F]{8})([0-9A-F]{8})")
+_LSN = re.compile(r"([0-9A-Fa-f]{1,8})/([0-9A-Fa-f]{1,8})")
+_FLOAT_FORMAT = struct.pack("=d", 1234567.0)
+"""A constant in the control file. Its offset depends on the version; what follows it does not."""
+_SIZES = struct.Struct("=12xI")
+"""Behind it: blcksz, relseg_size, xlog_blcksz and xlog_seg_size."""
+_SEGMENT_SIZES = frozenset(1 << bits for bits in range(20, 31))
+
+
+def segment_size(data_dir: Path) -> int:
+    """The bytes in a WAL segment of this cluster. Cheap, and right also while a server writes the
+    control file: this part of it never changes. Raises Refused."""
+    path = data_dir / "global" / "pg_control"
+    try:
+        sizes = path.read_bytes().partition(_FLOAT_FORMAT)[2]
+    except OSError as error:
+        raise refusal(error, f"cannot read {path}") from error
+    size: int = _SIZES.unpack_from(sizes)[0] if len(sizes) >= _SIZES.size else 0
+    if size not in _SEGMENT_SIZES:
+        raise Refused(f"{path} has no WAL segment size; is it of PostgreSQL 14 to 18, and intact?")
+    return size
+
+
+def parse_lsn(text: str) -> int:
+    """The byte position of "X/Y". Raises Refused."""
+    found = _LSN.fullmatch(text)
+    if found is None:
+        raise Refused(f"{text!r} is not an LSN; expected two hexadecimal numbers like 0/3000148")
+    return (int(found[1], 16) << 32) | int(found[2], 16)
+
+
+def format_lsn(lsn: int) -> str:
+    """PostgreSQL's text of the byte position `lsn` (0..2**64-1)."""
+    if not 0 <= lsn < 1 << 64:
+        raise Bug(f"LSN {lsn}")
+    return f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"
+
+
+def file_names(directory: Path) -> list[str]:
+    try:
+        return os.listdir(directory)
+    except OSError as error:
+        raise refusal(error, f"cannot list {directory}") from error
+
+
+def segment_name(timeline: int, number: int, size: int) -> str:
+    """The file name of a segment of `size` bytes; the first one has number 0."""
+    log, rest = divmod(number, (1 << 32) // size)
+    return f"{timeline:08X}{log:08X}{rest:08X}"
+
+
+def segment_number(name: str, size: int) -> int:
+    """The number of the segment of `size` bytes that the file `name` is of."""
+    return int(name[8:16], 16) * ((1 << 32) // size) + int(name[16:24], 16)
+
+
+def segment_names(data_dir: Path) -> list[str]:
+    """The names of all segment files. Raises Refused."""
+    return [name for name in file_names(data_dir / "pg_wal") if SEGMENT_NAME.fullmatch(name)]

@@ -1,0 +1,51 @@
+"""The cluster's key, and who may use this agent's port."""
+
+from collections.abc import Callable, Iterable
+
+from pgregent.adapters.peers.auth import derive_key
+from pgregent.adapters.peers.channel import PATH as CHANNEL
+from pgregent.agent.loop import Agent
+from pgregent.api.access import Access
+from pgregent.api.signing import SIGNED
+from pgregent.config.load import Loaded
+from pgregent.config.schema import AgentConfig
+from pgregent.core.codec import api_address
+from pgregent.core.errors import Refused
+from pgregent.ports.keyring import Keyring
+
+
+def cluster_key(config: AgentConfig) -> bytes:
+    return derive_key(config.secret, config.scope)
+
+
+def build_access(config: AgentConfig, agent: Agent, key: Keyring, hosts: list[str]) -> Access:
+    without_password = derive_key("", config.scope)
+
+    def unproven() -> frozenset[str]:
+        return SIGNED | {CHANNEL} if without_password in key.accepted() else frozenset()
+
+    return Access(config.restapi, lambda: _member_hosts(agent, hosts), SIGNED, unproven)
+
+
+def renew_key(key: Keyring, config: AgentConfig) -> None:
+    key.renew(cluster_key(config))
+
+
+def key_of_file(again: Callable[[], Loaded]) -> bytes | None:
+    try:
+        config = again().config
+    except Refused:
+        return None  # The next reload reports what is wrong with the file.
+    # A request that has passed Access must not make this agent accept a key that everybody knows.
+    return cluster_key(config) if config.secret else None
+
+
+def _member_hosts(agent: Agent, known: Iterable[str]) -> list[str]:
+    """The hosts of all known members: where their PostgreSQL and their agents listen."""
+    found = [agent.state.settings.host, *known]
+    own = api_address(agent.state.settings.api_url)
+    for record in agent.records().values():
+        found.append(record.host)
+        if (address := api_address(record.api_url)) is not None:
+            found.append(address[0])
+    return found + ([own[0]] if own else [])

@@ -1,0 +1,99 @@
+"""Checks at an agent's start, before anything is changed, that its name and scope are its own."""
+
+import ssl
+from typing import Any, cast
+
+import aiohttp
+
+from pgregent.adapters import dns, http
+from pgregent.adapters.postgres.server_config import plain_slot
+from pgregent.agent.open_dcs import keys
+from pgregent.agent.patroni_keys.reader import Entries
+from pgregent.config.schema import AgentConfig
+from pgregent.core.cluster_view import is_anothers
+from pgregent.core.codec import Keys, api_address, decode
+from pgregent.core.errors import Refused
+from pgregent.core.migration.adoption import PatronisWord, overtaken
+from pgregent.core.types import Durable, Record, Register
+
+ANSWERS_WITHIN_S = 2.0
+
+
+async def refuse_namesake(
+    name: str,
+    scope: str,
+    place: Keys,
+    entries: Entries,
+    tls: ssl.SSLContext | None,
+    *,
+    hurry: bool = False,
+) -> None:
+    """Raise Refused if an agent answers at the address in this member's key in the DCS.
+
+    This agent does not listen yet, so another one answers there: somebody has copied a file or a
+    host. If none answers, this is the same member again, or it replaces one whose host is dead.
+    With `hurry`, a slow name service is not waited for.
+    """
+    entry = entries.get(place.member(name))
+    if entry is None:
+        return
+    try:
+        url = decode(Record, entry.value, place.member(name)).api_url
+    except Refused:
+        return
+    if not hurry and (address := api_address(url)) is not None:
+        await dns.learn([address[0]])
+    if url and await _who_answers(url, tls) == (scope, name):
+        raise Refused(
+            f"there is already a node named {name!r} running, at {url}: give this one another "
+            "`name` and a data_dir of its own, or stop that one first"
+        )
+
+
+async def _who_answers(url: str, tls: ssl.SSLContext | None) -> tuple[str, str] | None:
+    """The scope and the name of the member whose agent answers at `url`; None if none does."""
+    try:
+        async with (
+            http.session(tls, ANSWERS_WITHIN_S) as session,
+            session.get(url, allow_redirects=False) as answer,
+        ):
+            told = cast(dict[str, Any], await answer.json())["patroni"]
+            return str(told["scope"]), str(told["name"])
+    except (aiohttp.ClientError, OSError, ValueError, KeyError, TypeError):
+        return None
+
+
+def refuse_shared_slot(name: str, place: Keys, entries: Entries, shown: Register | None) -> None:
+    """Raise Refused if a new member would stream through the slot of another member."""
+    if place.member(name) in entries or (shown is not None and not shown.plain_slots):
+        return
+    folder = place.member("")
+    for other in (key.removeprefix(folder) for key in entries if key.startswith(folder)):
+        if plain_slot(other) == plain_slot(name):
+            raise Refused(
+                f"name: found {name!r}, which would share the replication slot {plain_slot(name)} "
+                f"with the member {other!r}: choose another name, or `pgregent remove {other}`"
+            )
+
+
+def refuse_scope(
+    config: AgentConfig, durable: Durable, shown: Register | None, told: PatronisWord
+) -> None:
+    """Raise Refused if another cluster or Patroni has this member's scope. `shown` is the register
+    in the DCS."""
+    place, known = keys(config), shown or durable.register
+    if shown is not None:
+        refuse_other_cluster(config.name, place, durable.register, shown)
+    if shown is not None and shown.given_back:
+        raise Refused(f"the DCS key {place.register}: {shown.why}; `pgregent adopt` takes it over")
+    if known is not None and (why := overtaken(known, told, durable.promoted)):
+        raise Refused(f"the DCS keys under {config.namespace}/{config.scope}: {why}")
+
+
+def refuse_other_cluster(name: str, place: Keys, own: Register | None, shown: Register) -> None:
+    """Raise Refused if the register in the DCS is another cluster's than this member's."""
+    if own is not None and is_anothers(own, shown):
+        raise Refused(
+            f"the DCS key {place.register}: system ID mismatch, node {name} belongs to a different "
+            f"cluster: {own.system_id} != {shown.system_id}; correct the scope or the DCS's address"
+        )

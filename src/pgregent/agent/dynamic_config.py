@@ -1,0 +1,244 @@
+"""The dynamic configuration: in the DCS for all members, and a copy on each one's disk.
+
+The first member to find none in the DCS stores what its own file says under bootstrap.dcs; from
+then on that section has no effect. A DCS that was emptied gets the copy back. A configuration with
+which no agent could run is neither stored nor copied, so the copy is the last valid one. An agent
+ignores keys of a newer release in the DCS and leaves them there, but stores no key that it does not
+know.
+"""
+
+import asyncio
+import json
+import logging
+import os
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, cast
+
+from pgregent.config.bounded_json import parse_json
+from pgregent.config.dynamic import Dcs as Dynamic
+from pgregent.config.dynamic import document
+from pgregent.config.load import LoadedDynamic, parse_dynamic, parse_patronis, parse_stored
+from pgregent.config.parse_thread import off_loop
+from pgregent.config.sections.slots import SLOTS_KEYS
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.dcs import CasDone, CasResult, Dcs
+
+log = logging.getLogger("pgregent")
+
+COPY = "dynamic.json"
+STANDBY_CLUSTER = "standby_cluster"
+CAS_ATTEMPTS = 3
+"""How often to try: in ZooKeeper, the first write to a key that Patroni created conflicts."""
+
+
+Check = Callable[[Dynamic], Awaitable[None]]
+"""Raises Refused for a configuration that the schema allows, but this member could not run with."""
+
+
+async def _no_check(dynamic: Dynamic) -> None:
+    pass
+
+
+class DynamicConfig:
+    """The dynamic configuration in force; `check` examines a new one before it is stored."""
+
+    def __init__(
+        self,
+        dcs: Dcs,
+        key: str,
+        state_dir: Path,
+        bootstrap: Dynamic,
+        check: Check = _no_check,
+    ) -> None:
+        self._dcs = dcs
+        self._check = check
+        self._key = key
+        self._copy = state_dir / COPY
+        self._text = document(bootstrap)
+        self._keeping = asyncio.Lock()
+        self.in_force = bootstrap
+
+    @property
+    def document(self) -> dict[str, Any]:
+        """The last valid configuration, as JSON."""
+        found: dict[str, Any] = json.loads(self._text)
+        return found
+
+    async def read(self) -> tuple[dict[str, Any], int]:
+        """What the DCS holds, and its version there. Raises Unavailable."""
+        before, version = await self._read()
+        if not version:
+            raise Unavailable("dcs", f"{self._key} is not there yet")
+        if not isinstance(before, dict):
+            raise Unavailable("dcs", f"{self._key} is no JSON object: replace it with PUT")
+        return cast(dict[str, Any], before), version
+
+    async def _read(self) -> tuple[object, int]:
+        """What the DCS holds, and its version. The value is None if it is no JSON; the version is 0
+        if there is no such key. Raises Unavailable."""
+        entry = (await self._dcs.read(self._key)).get(self._key)
+        if entry is None:
+            return None, 0
+        try:
+            return await off_loop(parse_json, entry.value), entry.version
+        except ValueError:
+            return None, entry.version
+
+    async def patch(self, changes: Mapping[str, Any]) -> CasResult:
+        """Lay `changes` over what the DCS holds, as JSON Merge Patch does: null removes a key.
+        Raises Refused for what no agent would run with, and Unavailable; nothing changed then."""
+        before, version = await self.read()
+        after = merged(before, changes)
+        return CasDone(version) if after == before else await self.exchange(version, after)
+
+    async def change(self, changes: Mapping[str, Any]) -> None:
+        """The same, again while others change the configuration, too. Raises Refused, and
+        Unavailable."""
+        for _ in range(CAS_ATTEMPTS):
+            if isinstance(await self.patch(changes), CasDone):
+                return
+        raise Unavailable("dcs", f"{self._key} changes all the time: try again")
+
+    async def with_changes(self, changes: Mapping[str, Any]) -> LoadedDynamic:
+        """The configuration that `patch` would store for `changes`, read as one of Patroni's, which
+        may have keys in vain. Stores nothing. Raises Refused and Unavailable like `patch`."""
+        before, _ = await self.read()
+        text, where = _compact(merged(before, changes)), f"the DCS key {self._key}"
+        loaded = await off_loop(parse_patronis, text, where)
+        await self._check(loaded.dcs)
+        return loaded
+
+    async def exchange(self, version: int, document: Mapping[str, Any]) -> CasResult:
+        """Store `document` if the DCS still holds that version. Raises the errors of `patch`."""
+        text = await self._checked(document)
+        result = await self._dcs.cas(self._key, version, text.encode())
+        if isinstance(result, CasDone):
+            await self._keep(text)
+        return result
+
+    async def replace(self, document: Mapping[str, Any]) -> None:
+        """Store `document`, whatever the DCS holds. Raises Refused like `patch`, and Unavailable if
+        it is not known whether the document was stored."""
+        text = await self._checked(document)
+        await self._dcs.put(self._key, text.encode())
+        await self._keep(text)
+
+    async def _checked(self, document: Mapping[str, Any]) -> str:
+        """The document as text for the DCS. Raises the errors of `examine`."""
+        stored, _ = await self._read()
+        before = cast(dict[str, Any], stored) if isinstance(stored, dict) else {}
+        if before.get(STANDBY_CLUSTER) and not document.get(STANDBY_CLUSTER):
+            # Removing the section promotes the cluster, as in Patroni; see ends_standby_cluster.
+            document = {**document, STANDBY_CLUSTER: {}}
+        await self.examine(document)
+        return _compact(document)
+
+    async def examine(self, document: Mapping[str, Any]) -> Dynamic:
+        """The configuration that the document is. Raises Refused for what no agent would run with,
+        and Unavailable."""
+        stored, _ = await self._read()
+        text = _compact(document)
+        dynamic = (await off_loop(parse_dynamic, text, "the new configuration", stored)).dcs
+        await self._check(dynamic)
+        return dynamic
+
+    async def load(self, on_warning: Callable[[str], None]) -> Dynamic:
+        """Take the configuration from the DCS; if that is unreachable or holds a wrong one, from
+        this member's copy. Without a copy, take `bootstrap.dcs` for an unreachable DCS, but raise
+        Refused for a wrong configuration."""
+        text, where, kept = self._text, "bootstrap.dcs", False
+        with suppress(FileNotFoundError):
+            text, where, kept = self._copy.read_text("utf-8", "replace"), str(self._copy), True
+        try:
+            stored = await self._stored(text, where)
+            loaded = await off_loop(parse_stored, stored, f"the DCS key {self._key}")
+            text = stored
+        except Unavailable as error:
+            log.info("the dynamic configuration is taken from %s: %s", where, error)
+            loaded = await off_loop(parse_stored, text, where)
+        except Refused as error:
+            if not kept:
+                raise
+            loaded = await off_loop(parse_stored, text, where)
+            log.error("the dynamic configuration is taken from %s: %s", where, error)
+        if json.loads(text) != self.document:
+            for warning in loaded.warnings:
+                on_warning(warning)
+        self.in_force = loaded.dcs
+        await self._keep(text)
+        return loaded.dcs
+
+    async def watch(self, on_change: Check) -> None:
+        """Until cancelled, call `on_change` with each changed configuration, and store the last one
+        again if the DCS has lost it."""
+        told = self._text
+        async for _ in self._dcs.watch(self._key):
+            try:
+                text = await self._stored(self._text, str(self._copy))
+                if text == told:
+                    continue
+                told = text
+                loaded = await off_loop(parse_stored, text, f"the DCS key {self._key}")
+                await on_change(loaded.dcs)
+                for warning in loaded.warnings:
+                    log.warning("%s", warning)
+                self.in_force = loaded.dcs
+                await self._keep(text)
+            except Unavailable as error:
+                log.debug("cannot read the dynamic configuration: %s", error)
+            except Refused as error:
+                log.error("the dynamic configuration was changed, and is wrong: %s", error)
+            except Exception:
+                log.exception("the dynamic configuration was changed, and cannot be used")
+
+    async def _stored(self, ours: str, where: str) -> str:
+        """What the DCS holds. If that is nothing, first store `ours`, which comes from `where`."""
+        found = (await self._dcs.read(self._key)).get(self._key)
+        if found is None:
+            await off_loop(parse_stored, ours, where)
+            await self._dcs.cas(self._key, 0, ours.encode())
+            found = (await self._dcs.read(self._key)).get(self._key)
+        if found is None:
+            raise Unavailable("dcs", f"{self._key} could not be stored")
+        return found.value.decode("utf-8", "replace")
+
+    async def _keep(self, text: str) -> None:
+        self._text = text
+        async with self._keeping:
+            await asyncio.to_thread(self._write_copy, text)
+
+    def _write_copy(self, text: str) -> None:
+        new = self._copy.with_suffix(".new")
+        try:
+            new.unlink(missing_ok=True)
+            fd = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+            with open(fd, "w", encoding="utf-8") as file:
+                file.write(text)
+                file.flush()
+                # Else a power cut leaves an empty file under the name of a good one.
+                os.fsync(file.fileno())
+            new.replace(self._copy)
+        except OSError as error:
+            log.warning("cannot keep a copy of the dynamic configuration: %s", error)
+
+
+def merged(before: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:
+    """`before` with `changes` over it: mappings are merged, null removes, all else replaces. As in
+    Patroni, a new section `slots` is taken as it is: there, `NAME: null` is a physical slot."""
+    after = dict(before)
+    for key, value in changes.items():
+        if value is None:
+            after.pop(key, None)
+        elif isinstance(value, dict) and (key in before or key not in SLOTS_KEYS):
+            inner: Any = after.get(key)
+            base = cast(dict[str, Any], inner if isinstance(inner, dict) else {})
+            after[key] = merged(base, cast(dict[str, Any], value))
+        else:
+            after[key] = value
+    return after
+
+
+def _compact(document: Mapping[str, Any]) -> str:
+    return json.dumps(document, separators=(",", ":"), ensure_ascii=False)

@@ -1,0 +1,118 @@
+"""Events for people and tools: one JSON object a line, beside the data directory."""
+
+import json
+import logging
+import os
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, cast
+
+from pgregent.adapters.clock import BoottimeClock
+from pgregent.adapters.postgres.datadir import diverged_wal
+from pgregent.agent.downtime import Outage
+from pgregent.core.effects import Announce
+from pgregent.core.state import State
+
+VERSION = 1
+ROTATE_BYTES = 5_000_000
+KEPT = 100
+"""How many of the newest events are kept in memory."""
+_TAIL_BYTES = 50_000
+
+
+class EventLog:
+    """Appends to a file; `up` and people read it. The file before the current one is kept."""
+
+    def __init__(self, path: Path, member: str, epoch: Callable[[], float]) -> None:
+        self._path = path
+        self._member = member
+        self._epoch = epoch
+        self._newest = deque(_tail(path), KEPT)
+
+    def write(self, effect: Announce, parts: Mapping[str, int]) -> None:
+        """Append an event that the core announced. `parts`: the milliseconds for each part of the
+        outage that ends with it."""
+        fields: dict[str, Any] = {"why": effect.why, "term": effect.term}
+        if effect.how:
+            fields["how"] = effect.how
+        if effect.event == "primary":
+            fields["outage_ms"] = round(effect.outage * 1000)
+            if parts:
+                fields["parts_ms"] = dict(parts)
+        self._append(effect.event, fields)
+
+    def set_aside(self, path: Path, size: int) -> None:
+        """Append that a replaced data directory, or WAL that a rewind took away, was kept."""
+        why = f"the data directory that was replaced is kept in {path}"
+        if diverged_wal.MARK in path.name:
+            why = f"WAL that only this member had is kept in {path}: see pg_waldump"
+        self._append("set_aside", {"why": why, "path": str(path), "bytes": size})
+
+    def newest(self) -> Sequence[Mapping[str, Any]]:
+        """The newest events, the oldest of them first."""
+        return tuple(self._newest)
+
+    def _append(self, event: str, fields: dict[str, Any]) -> None:
+        line = {
+            "v": VERSION,
+            "ts": round(self._epoch(), 3),
+            "event": event,
+            "member": self._member,
+            **fields,
+        }
+        self._newest.append(line)
+        try:
+            if self._path.exists() and self._path.stat().st_size > ROTATE_BYTES:
+                self._path.rename(self._path.with_suffix(".old.jsonl"))
+            with self._path.open("a", encoding="utf-8") as file:
+                file.write(json.dumps(line) + "\n")
+        except OSError:
+            # A full disk must not stop the agent; the log has the event, too.
+            return
+
+
+def _tail(path: Path) -> Iterator[Mapping[str, Any]]:
+    """The events at the end of the file."""
+    try:
+        with path.open("rb") as file:
+            start = max(0, file.seek(0, os.SEEK_END) - _TAIL_BYTES)
+            file.seek(start)
+            lines = file.read().splitlines()
+    except OSError:
+        return
+    for line in lines:
+        try:
+            event: object = json.loads(line)
+        except ValueError:
+            continue  # The first line is cut off, or the machine lost its power during the last.
+        if isinstance(event, dict):
+            yield cast(dict[str, Any], event)
+
+
+log = logging.getLogger("pgregent")
+
+
+class Announcer:
+    """Writes what happens to the log and to the file of events."""
+
+    def __init__(self, name: str, file: Path, clock: BoottimeClock) -> None:
+        self._name = name
+        self._events = EventLog(file, name, clock.epoch)
+        self.outage = Outage()
+        self.newest = self._events.newest
+
+    def look(self, state: State) -> None:
+        """Follow an outage. A mistake in that must not end an agent."""
+        try:
+            self.outage.look(state)
+        except Exception:
+            log.exception("cannot tell the parts of this outage")
+
+    def announce(self, effect: Announce) -> None:
+        log.info("%s: %s (term %d): %s", self._name, effect.event, effect.term, effect.why)
+        self._events.write(effect, self.outage.parts(effect.outage))
+
+    def set_aside(self, path: Path, size: int) -> None:
+        log.info("set_aside: %s, %d bytes", path, size)
+        self._events.set_aside(path, size)

@@ -1,0 +1,41 @@
+"""Tells an operator which commits may be lost if this member becomes the primary."""
+
+from typing import Any
+
+from pgregent.api.node import lsn_text
+from pgregent.core.operations.accepted_loss import (
+    Missing,
+    missing_members,
+    unsatisfied_rules,
+    why_no_loss,
+)
+from pgregent.core.state import State
+from pgregent.core.types import Position
+
+
+def loss(state: State) -> dict[str, Any] | None:
+    """What would be lost, as far as this member knows; None if there is no cluster yet."""
+    register, own = state.register, state.postgres.position
+    if register is None or register.term == 0:
+        return None
+    return {
+        "refusal": why_no_loss(state),
+        "under_way": state.accepted_loss is not None,
+        "given_up": state.loss_given_up,
+        **_position(own),
+        "replayed_at": state.postgres.replayed_at or None,
+        "rules": [f"{r.writer.name}: {r}" for r in unsatisfied_rules(state, register)],
+        "missing": [_missing(m, own) for m in missing_members(state, register)],
+    }
+
+
+def _position(position: Position | None) -> dict[str, Any]:
+    timeline = position.timeline if position is not None else None
+    return {"timeline": timeline, "lsn": lsn_text(position.lsn if position is not None else None)}
+
+
+def _missing(missing: Missing, own: Position | None) -> dict[str, Any]:
+    end = missing.position
+    more = None if end is None or own is None else max(0, end.lsn - own.lsn)
+    seconds = None if missing.seconds is None else round(missing.seconds, 1)
+    return {"name": missing.name, "seconds": seconds, "more": more, **_position(missing.position)}

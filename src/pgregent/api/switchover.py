@@ -1,0 +1,234 @@
+"""/switchover, /failover and /reload, with Patroni's codes and texts."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Any
+
+from aiohttp import web
+
+from pgregent.api.body import read_object
+from pgregent.api.schedule import ScheduledSwitchover, SwitchoverSchedule, due_time
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.events import Event, Switchover
+from pgregent.core.operations.switchover import switchover_refusal
+from pgregent.core.publish import serving
+from pgregent.core.state import State
+from pgregent.core.types import Register
+
+SWITCHOVER = "/switchover"
+FAILOVER = "/failover"
+RELOAD = "/reload"
+WAIT_S = 20.0
+"""How long a request waits for the new primary, as in Patroni."""
+_POLL_S = 0.05
+
+AskPrimary = Callable[[str, Switchover], Awaitable[None]]
+"""Has the agent at an API URL begin a switchover. Raises Refused with the agent's reason, and
+Unavailable."""
+
+
+@dataclass(frozen=True, slots=True)
+class Asked:
+    """A request. `action` is "switchover" or "failover", `leader` and `candidate` empty where they
+    were not given."""
+
+    action: str
+    leader: str
+    candidate: str
+
+    @property
+    def done(self) -> str:
+        """As in "failed over"."""
+        return f"{self.action.removesuffix('over')}ed over"
+
+
+def asked_of(body: dict[str, Any], action: str) -> Asked:
+    """The request in the body. Raises HTTPBadRequest for what is no name."""
+    return Asked(
+        # Patroni takes a failover with a leader for a switchover.
+        "switchover" if body.get("leader") else action,
+        _name(body, "leader"),
+        _name(body, "candidate") or _name(body, "member"),
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class Actions:
+    """The endpoints. `post` gives this member's core an event, `reload` has the configuration read
+    again, and `later` keeps a switchover until its time has come."""
+
+    state: State
+    post: Callable[[Event], None]
+    ask_primary: AskPrimary
+    reload: Callable[[], None]
+    later: SwitchoverSchedule
+
+    def routes(self) -> list[web.RouteDef]:
+        """What the agent's web application mounts."""
+        handlers = {
+            SWITCHOVER: self._switchover,
+            FAILOVER: self._failover,
+            RELOAD: self._reload,
+        }
+        return [
+            web.post(spelt, handler)
+            for path, handler in handlers.items()
+            for spelt in (path, f"{path}/")
+        ] + [web.delete(spelt, self._withdraw) for spelt in (SWITCHOVER, f"{SWITCHOVER}/")]
+
+    async def _reload(self, request: web.Request) -> web.Response:
+        await read_object(request, optional=True)
+        self.reload()
+        return web.Response(status=202, text="reload scheduled")
+
+    async def _switchover(self, request: web.Request) -> web.Response:
+        return await self._change_primary(request, "switchover")
+
+    async def _failover(self, request: web.Request) -> web.Response:
+        return await self._change_primary(request, "failover")
+
+    async def _change_primary(self, request: web.Request, action: str) -> web.Response:
+        body = await read_object(request)
+        scheduled = body.get("scheduled_at")
+        asked = asked_of(body, action)
+        if action == "failover" and not asked.candidate:
+            return _answer(400, "Failover could be performed only to a specific candidate")
+        if action == "switchover" and not asked.leader:
+            return _answer(400, "Switchover could be performed only from a specific leader")
+        if scheduled and action == "failover":
+            return _answer(400, "Failover can't be scheduled")
+        if asked.leader == asked.candidate:
+            return _answer(400, "Switchover target and source are the same")
+        if scheduled:
+            return await self.schedule(asked, scheduled)
+        if impossible := self._impossible(asked):
+            return _answer(412, impossible)
+        return await self._carry_out(asked)
+
+    async def schedule(self, asked: Asked, scheduled_at: object) -> web.Response:
+        """Note the switchover for that time. Only then it turns out whether it is possible."""
+        if self.state.settings.paused:
+            return _answer(400, "Can't schedule switchover in the paused state")
+        at = due_time(scheduled_at, "switchover")
+        if isinstance(at, web.Response):
+            return at
+        register = self.state.register
+        primary = register.primary.name if register is not None and _leads(register) else "nobody"
+        if asked.leader != primary:
+            return _answer(412, f"leader name does not match: {primary} is the leader")
+        try:
+            await self.later.schedule(ScheduledSwitchover(at, asked.leader, asked.candidate))
+        except Unavailable as unavailable:
+            return _answer(503, f"failed to write failover key into DCS: {unavailable}")
+        return _answer(202, "Switchover scheduled")
+
+    async def _withdraw(self, request: web.Request) -> web.Response:
+        try:
+            withdrawn = await self.later.withdraw()
+        except Refused as refused:
+            return _answer(409, str(refused))
+        except Unavailable as unavailable:
+            return _answer(503, str(unavailable))
+        if withdrawn:
+            return _answer(200, "scheduled switchover deleted")
+        return _answer(404, "no switchover is scheduled")
+
+    def _impossible(self, asked: Asked) -> str:
+        """Why this agent refuses the request itself; empty if the primary has to decide."""
+        state, register = self.state, self.state.register
+        if register is None or not _leads(register) or register.electing:
+            return f"{asked.action} is not possible: there is no primary now: {state.why}"
+        if asked.leader and asked.leader != register.primary.name:
+            return f"leader name does not match: {register.primary.name} is the leader"
+        known = {state.me.name, *(n for n, p in state.peers.items() if p.record is not None)}
+        if asked.candidate and asked.candidate not in known:
+            return f"candidate does not exists: {', '.join(sorted(known))} do"
+        if asked.candidate == register.primary.name:
+            return f"{asked.action} is not possible: {asked.candidate} is the leader already"
+        return ""
+
+    async def _carry_out(self, asked: Asked) -> web.Response:
+        register = self.state.register
+        assert register is not None
+        event, ended = Switchover(register.term, asked.candidate), self.state.switchovers_ended
+        try:
+            await self._begin(register, event)
+        except Refused as refused:
+            return _answer(412, f"{asked.action} is not possible: {refused}")
+        except Unavailable as unavailable:
+            return _answer(503, f"{asked.action} is not possible: {unavailable}")
+        return await self._outcome(register, asked, ended)
+
+    async def _begin(self, register: Register, event: Switchover) -> None:
+        if register.primary.name == self.state.me.name:
+            if refusal := switchover_refusal(self.state, event):
+                raise Refused(refusal)
+            self.post(event)
+            return
+        name = register.primary.name
+        peer = self.state.peers.get(name)
+        if peer is None or peer.record is None:
+            raise Unavailable("peer", f"the address of {name} is not known yet")
+        await self.ask_primary(peer.record.api_url, event)
+
+    async def _outcome(self, before: Register, asked: Asked, ended: int) -> web.Response:
+        """Wait for the new primary, and answer. `ended`: how many switchovers had ended on this
+        member before the request."""
+        loop = asyncio.get_running_loop()
+        began = loop.time()
+        stopped = False
+        while loop.time() - began < WAIT_S:
+            await asyncio.sleep(_POLL_S)
+            serves = self._serving()
+            if serves is None:
+                stopped = True
+                continue
+            if serves.term > before.term or (serves.follows and serves.primary != before.primary):
+                return _changed(asked, serves.primary.name)
+            if self.state.switchovers_ended > ended:
+                return _answer(
+                    503, f"{asked.action.title()} failed: {self.state.switchover_failure}"
+                )
+            if stopped:
+                return _answer(503, f"{asked.action.title()} failed: {self.state.why}")
+        why = f"{asked.action.title()} status unknown after {WAIT_S:g} seconds"
+        return _answer(503, f"{why}: {self.state.why}")
+
+    def _serving(self) -> Register | None:
+        """The register, if its primary serves, or if this is a standby cluster."""
+        state, register = self.state, self.state.register
+        if register is None or register.electing:
+            return None
+        if register.follows:
+            return register
+        if state.is_primary:
+            return register if serving(state) else None
+        peer = state.peers.get(register.primary.name)
+        record = peer.record if peer is not None else None
+        known = record is not None and record.incarnation == register.primary
+        return register if known and record is not None and record.serving else None
+
+
+def _leads(register: Register) -> bool:
+    """Whether the register's primary leads a cluster, if only a standby cluster."""
+    return register.term > 0 or register.follows
+
+
+def _changed(asked: Asked, name: str) -> web.Response:
+    if asked.candidate in ("", name):
+        return _answer(200, f'Successfully {asked.done} to "{name}"')
+    return _answer(200, f'{asked.done.capitalize()} to "{name}" instead of "{asked.candidate}"')
+
+
+def _name(body: dict[str, Any], key: str) -> str:
+    value = body.get(key)
+    if value is None:
+        return ""
+    if not isinstance(value, str):
+        raise web.HTTPBadRequest(reason=f"{key}: expected a member's name")
+    return value
+
+
+def _answer(status: int, text: str) -> web.Response:
+    return web.Response(status=status, text=text)

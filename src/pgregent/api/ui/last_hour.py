@@ -1,0 +1,72 @@
+"""How much was written and how far each standby was behind, over the last hour."""
+
+from collections import deque
+from typing import NamedTuple
+
+from pgregent.api.node import Node, is_silent
+from pgregent.core import explain
+from pgregent.core.publish import record_of
+
+EVERY = 5
+"""Seconds between two readings that are kept."""
+KEPT = 3600 // EVERY
+
+
+class Reading(NamedTuple):
+    """`at`: seconds since 1970. `written`: bytes of WAL a second. `lag`: the bytes that each
+    standby has yet to replay."""
+
+    at: int
+    written: int | None
+    lag: dict[str, int]
+
+
+class _Look(NamedTuple):
+    now: float
+    end: int | None
+    lag: dict[str, int]
+
+
+class Hour:
+    """Has to look once a second, whether a page is open or not."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._looks = deque[_Look](maxlen=EVERY + 1)
+        self._since_kept = 0
+        self.readings = deque[Reading](maxlen=KEPT)
+
+    def look(self) -> Reading:
+        """Read the cluster's positions; every fifth reading is kept. Members tell their positions
+        at moments of their own, so a reading is made from the last five seconds."""
+        node = self._node
+        self._looks.append(_Look(node.clock(), node.primary_lsn, _lags(node)))
+        first, last = self._looks[0], self._looks[-1]
+        written = None
+        if first.end is not None and last.end is not None and last.now > first.now:
+            written = max(0, round((last.end - first.end) / (last.now - first.now)))
+        lag = {
+            name: min(look.lag.get(name, behind) for look in self._looks)
+            for name, behind in last.lag.items()
+        }
+        reading = Reading(round(node.state.epoch), written, lag)
+        self._since_kept += 1
+        if self._since_kept == EVERY:
+            self._since_kept = 0
+            self.readings.append(reading)
+        return reading
+
+
+def _lags(node: Node) -> dict[str, int]:
+    """How many bytes each standby has yet to replay, as far as that is known."""
+    state, end = node.state, node.primary_lsn
+    if end is None or state.register is None:
+        return {}
+    records = explain.all_records(state, record_of(state))
+    return {
+        name: max(0, end - record.replay_lsn)
+        for name, record in sorted(records.items())
+        if record.incarnation != state.register.primary
+        and record.replay_lsn
+        and not is_silent(state, record)
+    }

@@ -1,0 +1,70 @@
+"""What the page asks of one member, whichever agent serves the page."""
+
+from collections.abc import Mapping
+
+from aiohttp import web
+
+from pgregent.api.ask_members import ask_others
+from pgregent.api.body import read_object
+from pgregent.api.forward import Forward
+from pgregent.api.node import Node
+from pgregent.api.signing import REINITIALIZE, RESTART
+from pgregent.api.status import started_at
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.publish import record_of
+from pgregent.core.types import Record
+
+
+class Upkeep:
+    """Two endpoints: a member's PostgreSQL is restarted, or gets a new copy of the primary's data.
+
+    Answers 202 once the work has begun, 409 with the member's reason for a refusal, and 503 if the
+    member does not answer.
+    """
+
+    def __init__(self, node: Node, forward: Forward) -> None:
+        self._node, self._forward = node, forward
+
+    def routes(self) -> list[web.RouteDef]:
+        """What the agent's web application mounts."""
+        return [
+            web.post("/ui/restart", self._restart),
+            web.post("/ui/reinitialize", self._reinitialize),
+        ]
+
+    async def _restart(self, request: web.Request) -> web.Response:
+        member = await self._member(request)
+        fields = {"started_at": await self._started_at(member.incarnation.name)}
+        return await self._ask(member, RESTART, fields)
+
+    async def _reinitialize(self, request: web.Request) -> web.Response:
+        member = await self._member(request)
+        return await self._ask(member, REINITIALIZE, {"incarnation": member.incarnation.id})
+
+    async def _member(self, request: web.Request) -> Record:
+        """The newest record of the member that the request names."""
+        if request.content_type != "application/json":
+            # A browser lets other sites' pages send only simpler types without asking.
+            raise web.HTTPUnsupportedMediaType(reason="expected application/json")
+        name, state = (await read_object(request)).get("member"), self._node.state
+        if name == state.me.name:
+            return record_of(state)
+        peer = state.peers.get(name) if isinstance(name, str) else None
+        if peer is None or peer.record is None:
+            raise web.HTTPNotFound(reason=f"member: expected a member's name, found {name!r}")
+        return peer.record
+
+    async def _started_at(self, name: str) -> str:
+        if name == self._node.state.me.name:
+            return started_at(self._node.state)
+        told = await ask_others(self._node, self._forward.tls, "/pgregent/status")
+        return str(told.get(name, {}).get("started_at", ""))
+
+    async def _ask(self, member: Record, path: str, fields: Mapping[str, object]) -> web.Response:
+        try:
+            await self._forward.ask(member.api_url, path, fields)
+        except Refused as refused:
+            return web.json_response({"error": str(refused)}, status=409)
+        except Unavailable as unavailable:
+            return web.json_response({"error": str(unavailable)}, status=503)
+        return web.json_response({"begun": True}, status=202)

@@ -1,0 +1,117 @@
+"""Finds all that keeps an agent from starting with a configuration file, each with its line."""
+
+import asyncio
+import os
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, cast
+
+from pgregent.adapters.postgres import preflight
+from pgregent.adapters.postgres.conf import log_files
+from pgregent.adapters.postgres.process import installation
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.agent.settings import custom_conf_of, dcs_of_new_cluster, lacks_watchdog, server_of
+from pgregent.config.initdb_hba import initdb_hba
+from pgregent.config.load import Read, read
+from pgregent.config.schema import AgentConfig
+from pgregent.config.sections.base import NO_EFFECT
+from pgregent.config.yaml_document import Document, Finding, Keys
+from pgregent.core.errors import Refused
+
+_SECTIONS: tuple[Keys, ...] = (("postgresql",), ("bootstrap", "dcs", "postgresql"), ("bootstrap",))
+_PARAMETER = re.compile(r'^postgresql\.parameters\.([\w.]+)|parameter "([\w.]+)"')
+_ENTRY = re.compile(r"entry (\d+) of (pg_hba|pg_ident)")
+_KEY = re.compile(r"^postgresql\.\w+")
+
+
+@dataclass(frozen=True, slots=True)
+class Examined:
+    """What was found in a member's file. `tried` says whether PostgreSQL was started with it."""
+
+    found: Read
+    mistakes: tuple[Finding, ...]
+    remarks: tuple[Finding, ...]
+    unknown: frozenset[str]
+    """The parameters that the installed PostgreSQL does not know."""
+    tried: str
+
+
+def examine(file: str, environ: Mapping[str, str]) -> Examined:
+    """Read the file, and check it as an agent does at its start. Even in a file with mistakes the
+    rest is checked. Raises Refused for a file that cannot be read."""
+    found = read(Path(file), environ)
+    mistakes, remarks = list(found.document.mistakes), list(found.warnings)
+    config, tried, unknown = found.right, "", frozenset[str]()
+    if config is not None:
+        try:
+            server, on_its_host, tried = _server(config)
+            said = asyncio.run(preflight.complaints(server, on_its_host=on_its_host))
+            unknown = asyncio.run(preflight.unknown_parameters(server))
+            remarks += (_unknown(found.document, name) for name in sorted(unknown))
+            remarks[:0] = _keeps_members_out(found.document, server)
+            if on_its_host and (lacking := lacks_watchdog(config)):
+                remarks.append(found.document.finding(("watchdog", "device"), lacking))
+            if on_its_host and (why := log_files.unusable(server)):
+                remarks.append(_placed(found.document, why, 0))
+        except Refused as refused:
+            said = str(refused).splitlines()
+        before = len(initdb_hba(())) if config.uses_initdb_hba else 0
+        mistakes += (_placed(found.document, text, before) for text in said)
+    return Examined(found, tuple(mistakes), tuple(remarks), unknown, tried)
+
+
+def _server(config: AgentConfig) -> tuple[ServerConfig, bool, str]:
+    """The settings of a new cluster's server, whether this is the member's own host, and whether
+    PostgreSQL is tried with them. Raises Refused for a custom_conf that cannot be read."""
+    dcs, data_dir = dcs_of_new_cluster(config), config.postgresql.data_dir
+    try:
+        bin_dir = installation.find_bin_dir(config.postgresql.bin_dir, data_dir=data_dir)
+    except Refused as refused:
+        return server_of(config, dcs, Path("/"), None), False, f"not tried: {refused}"
+    if not os.access(data_dir.parent, os.W_OK | os.X_OK):
+        tried = f"not tried: this user cannot write to {data_dir.parent} here"
+        return server_of(config, dcs, bin_dir, None), False, tried
+    server = server_of(config, dcs, bin_dir, custom_conf_of(config))
+    return server, True, "would start with these settings"
+
+
+def _keeps_members_out(document: Document, server: ServerConfig) -> Iterator[Finding]:
+    """An agent starts with such a pg_hba, as Patroni does: a single member needs no more."""
+    try:
+        preflight.check_members_login(server)
+    except Refused as refused:
+        yield _placed(document, str(refused), 0)
+
+
+def _unknown(document: Document, name: str) -> Finding:
+    text = f"{NO_EFFECT}: the installed PostgreSQL does not know it"
+    return document.finding(next(_parameters(document, name), ("postgresql", "parameters")), text)
+
+
+def _placed(document: Document, text: str, of_initdb: int) -> Finding:
+    """A complaint, which names its key, with the line of that key. `of_initdb`: how many lines of
+    pg_hba.conf come before the file's."""
+    if named := _PARAMETER.search(text):
+        places = _parameters(document, named[1] or named[2])
+    elif entry := _ENTRY.search(text):
+        n = int(entry[1]) - 1 - of_initdb
+        places = ((*section, entry[2], n) for section in _SECTIONS)
+        places = (keys for keys in places if keys in document.lines)
+    elif text.startswith("pg_hba"):
+        places = ((*section, "pg_hba") for section in _SECTIONS)
+    else:
+        named = _KEY.match(text)
+        places = iter([tuple(named[0].split("."))] if named else [])
+    keys = next((keys for keys in places if document.has(keys) or keys in document.lines), ())
+    return replace(document.finding(keys, text), key="")
+
+
+def _parameters(document: Document, name: str) -> Iterator[Keys]:
+    """Where the file sets the parameter."""
+    for section in _SECTIONS:
+        given = document.at((*section, "parameters"))
+        for key in cast(dict[Any, Any], given) if isinstance(given, dict) else ():
+            if str(key).lower() == name.lower():
+                yield (*section, "parameters", key)

@@ -1,0 +1,54 @@
+"""Tells which Patronis have ended though their keys are still in the DCS, as they are in etcd."""
+
+import asyncio
+import ipaddress
+import json
+from collections.abc import Collection
+from contextlib import suppress
+from typing import Any, cast
+from urllib.parse import urlsplit
+
+from pgregent.agent.patroni_keys.reader import Entries
+
+ANSWER_S = 2.0
+
+
+async def ended(entries: Entries, base: str, members: Collection[str]) -> frozenset[str]:
+    """Those of `members` whose hosts refuse connections to Patroni's REST port. A host that does
+    not answer proves nothing."""
+    keys = {name: f"{base}/members/{name}" for name in members}
+    refused = await asyncio.gather(*(_has_ended(entries, key) for key in keys.values()))
+    return frozenset(name for name, so in zip(keys, refused, strict=True) if so)
+
+
+async def _has_ended(entries: Entries, key: str) -> bool:
+    """Whether nobody listens where this key says that Patroni does."""
+    with suppress(KeyError, ValueError, RecursionError, AttributeError):
+        told = cast(dict[str, Any], json.loads(entries[key].value))
+        rest, postgres = urlsplit(str(told["api_url"])), urlsplit(str(told.get("conn_url")))
+        if rest.hostname and rest.port and postgres.hostname:
+            # A name or address may lead to this machine, and Patroni listen on another address.
+            here = await _is_loopback(rest.hostname) and not await _is_loopback(postgres.hostname)
+            return not here and await _refuses(rest.hostname, rest.port)
+    return False
+
+
+async def _is_loopback(host: str) -> bool:
+    """Whether one of the host's addresses is this machine's own; also if it has none."""
+    try:
+        found = await asyncio.get_running_loop().getaddrinfo(host, None)
+    except OSError:
+        return True
+    return any(ipaddress.ip_address(str(address[4][0])).is_loopback for address in found)
+
+
+async def _refuses(host: str, port: int) -> bool:
+    try:
+        async with asyncio.timeout(ANSWER_S):
+            _, writer = await asyncio.open_connection(host, port)
+    except ConnectionRefusedError:
+        return True
+    except OSError:  # TimeoutError is one, too.
+        return False
+    writer.close()
+    return False

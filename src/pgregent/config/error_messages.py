@@ -1,0 +1,69 @@
+"""What pydantic finds wrong, in words: where, what was found, what was expected."""
+
+from typing import Any
+
+from pydantic import BaseModel
+
+from pgregent.config.misspelt_keys import meant
+from pgregent.config.schema import ANY_OTHER
+from pgregent.config.sections.base import key_names, spellings
+from pgregent.config.unsupported_keys import LATER
+from pgregent.config.yaml_document import Document, Finding, Keys, dotted, shown
+
+
+def worded(document: Document, error: Any, model: type[BaseModel], section: str) -> Finding:
+    """Word one of pydantic's errors about `model`, which stands at `section` of the schema."""
+    loc: Keys = tuple(part for part in error["loc"] if part not in ("[key]", ANY_OTHER))
+    context: dict[str, Any] = error.get("ctx", {})
+    match error["type"]:
+        case "across_keys":
+            loc = (*loc, *context["keys"])
+            found = document.at(loc)
+            text = f"expected {context['expected']}"
+            text = text if found is None else f"found {shown(loc, found)}, {text}"
+        case "missing":
+            text = f"missing, expected {_description(model, loc)}"
+        case "extra_forbidden":
+            text = unknown_key(model, section, loc)
+        case "value_error":
+            text = f"found {shown(loc, error['input'])}, expected {context['error']}"
+        case "model_type" | "dict_type" | "mapping_type":
+            text = f"found {shown(loc, error['input'])}, expected a mapping of keys"
+        case "invalid_key":
+            text = "this key is not text: put it in quotes"
+        case "string_type" if "[key]" in error["loc"]:
+            text = "this key is not text: put it in quotes"
+        case "string_type":
+            text = f"found {shown(loc, error['input'])}, expected a name (put it in quotes)"
+        case _:
+            text = f"found {shown(loc, error['input'])}: {error['msg']}"
+    return document.finding(loc, text)
+
+
+def unknown_key(model: type[BaseModel], section: str, loc: Keys) -> str:
+    """The message about the key at `loc`, which the schema `model` does not have."""
+    whole: Keys = (*filter(None, section.split(".")), *loc)
+    if instead := LATER.get(dotted(whole[:-1]), {}).get(str(loc[-1])):
+        return f"not supported yet (a key of Patroni's): {instead}"
+    there = _section_at(model, loc[:-1])
+    if there is not None and loc[-1] in key_names(there):
+        return "an older name of a key that is given too: remove one of the two"
+    known = meant(whole, guess=True)
+    if known is None:
+        return "unknown key"
+    name = dotted(known[-1:] if known[:-1] == whole[:-1] else known)
+    return f'unknown key; did you mean "{name}"?'
+
+
+def _section_at(model: type[BaseModel] | None, loc: Keys) -> type[BaseModel] | None:
+    for part in loc:
+        model = key_names(model).get(str(part)) if model else None
+    return model
+
+
+def _description(model: type[BaseModel], loc: Keys) -> str:
+    section = _section_at(model, loc[:-1])
+    for name, info in section.model_fields.items() if section else ():
+        if loc[-1] in spellings(name, info) and info.description:
+            return info.description
+    return "a value"

@@ -1,0 +1,113 @@
+"""Takes the keys out of a configuration that Patroni ignores, or that have no effect here, with a
+remark for each that says what holds instead."""
+
+from collections.abc import Mapping
+
+from pydantic import BaseModel
+
+from pgregent.config.misspelt_keys import meant
+from pgregent.config.schema import AgentConfig
+from pgregent.config.sections.base import NO_EFFECT, section_in, unknown_keys
+from pgregent.config.unsupported_keys import LATER
+from pgregent.config.yaml_document import Document, Keys, dotted
+
+_CLONED = "such a member is cloned, and its old data directory set aside"
+_REWIND = "pg_rewind gets no options of yours"
+_OF_ALL = "what counts is bootstrap.dcs.postgresql.{}, for all members"
+_ASYNCHRONOUS = (
+    "as with Patroni, a new cluster replicates asynchronously, and a failover can lose commits; "
+    'move this key to "bootstrap.dcs.synchronous_mode"'
+)
+
+IN_VAIN: Mapping[str, str] = {
+    "bootstrap.users": "no roles are created, as in Patroni since 4.0: create them with SQL, for "
+    "instance in bootstrap.post_bootstrap",
+    "postgresql.use_pg_rewind": _OF_ALL.format("use_pg_rewind"),
+    "postgresql.use_slots": _OF_ALL.format("use_slots"),
+    "postgresql.pg_rewind": "pg_rewind logs in as postgresql.authentication.rewind, or as the "
+    "superuser",
+    **{
+        f"{section}.{key}": text
+        for section in ("postgresql", "bootstrap.dcs.postgresql")
+        for key, text in {
+            "remove_data_directory_on_rewind_failure": _CLONED,
+            "remove_data_directory_on_diverged_timelines": _CLONED,
+            "rewind": _REWIND,
+        }.items()
+    },
+}
+"""Patroni's keys without an effect here, each with what holds instead."""
+
+_OURS = ("pgregent", "local", "tags")
+"""The sections in which every unknown key is a mistake, or a key of the operator's own."""
+_DANGEROUS = frozenset(
+    f"{section}.{key}"
+    for section, keys in {
+        "bootstrap.dcs": "synchronous_mode synchronous_mode_strict synchronous_node_count slots "
+        "ignore_slots standby_cluster",
+        "restapi": "authentication allowlist verify_client certfile",
+        "restapi.authentication": "username password",
+        "postgresql": "callbacks",
+        "postgresql.callbacks": "on_role_change",
+        "etcd3": "protocol cacert",
+        "zookeeper": "use_ssl cacert set_acls auth_data",
+    }.items()
+    for key in keys.split()
+)
+"""Without these keys commits could be lost, strangers get in, or clients lose the primary. Who has
+misspelt one, or put it into a wrong section, has to know before the agent starts. A misplaced
+`synchronous_mode` only gets a remark: clusters run with such files, asynchronously."""
+
+
+def take_out(document: Document, model: type[BaseModel] = AgentConfig, section: Keys = ()) -> None:
+    """Take the keys out that are in vain. `model` is the schema of the document, which stands at
+    `section` of an agent's file. Keys that have to be refused stay, for the schema to refuse."""
+    for keys in list(unknown_keys(model, document.value)):
+        whole = (*section, *keys)
+        if whole[0] in _OURS:
+            continue
+        if dotted(whole[-1:]) in LATER.get(dotted(whole[:-1]), {}):
+            if not document.at(keys):
+                document.take(keys)  # Switched off, or empty.
+            continue
+        known = meant(whole)
+        if dotted(whole) in IN_VAIN:
+            document.remark(keys, f"{NO_EFFECT}: {IN_VAIN[dotted(whole)]}")
+        elif known is not None and _is_missed(document, known, section):
+            if whole[-1] != "synchronous_mode":
+                continue
+            document.remark(keys, f"{NO_EFFECT}: {_ASYNCHRONOUS}")
+        else:
+            hint = _hint(whole, known, document.at(keys))
+            document.remark(keys, f"{NO_EFFECT}: an unknown key, as for Patroni{hint}")
+        document.take(keys)
+
+
+def _is_missed(document: Document, known: Keys, section: Keys) -> bool:
+    """Whether `known` is a key that the configuration needs and does not have."""
+    is_here = known[: len(section)] == section
+    if is_here and document.has(known[len(section) :]):
+        return False
+    return dotted(known) in _DANGEROUS or (is_here and _is_required(known))
+
+
+def _is_required(keys: Keys) -> bool:
+    model: type[BaseModel] = AgentConfig
+    for key in keys[:-1]:
+        info = model.model_fields.get(str(key))
+        inner = section_in(info) if info is not None else None
+        if info is None or inner is None or info.default is None:
+            return False
+        model = inner
+    info = model.model_fields.get(str(keys[-1]))
+    return info is not None and info.is_required()
+
+
+def _hint(keys: Keys, known: Keys | None, value: object) -> str:
+    if known is not None and known[-1] == "pg_hba":
+        return f'; did you mean "{dotted(known)}"? Without any, all roles may log in by password'
+    if known is not None:
+        return f'; did you mean "{dotted(known)}"?'
+    if keys[-2:-1] == ("postgresql",) and not isinstance(value, dict | list):
+        return "; PostgreSQL's parameters stand below `parameters`"
+    return ""

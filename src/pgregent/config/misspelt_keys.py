@@ -1,0 +1,49 @@
+"""Finds the key that a wrong one probably stands for: a misspelt one, or one of another section."""
+
+from collections.abc import Iterator, Mapping
+from functools import cache
+
+from pydantic import BaseModel
+
+from pgregent.config.schema import ANY_OTHER, AgentConfig
+from pgregent.config.sections.base import key_names
+from pgregent.config.suggest import nearest
+from pgregent.config.unsupported_keys import LATER
+from pgregent.config.yaml_document import Keys
+
+_ALIKE = 0.7
+
+
+def meant(keys: Keys, *, guess: bool = False) -> Keys | None:
+    """The known key that the unknown key `keys` of an agent's file resembles in its own section;
+    else the one of the same name in the nearest other section; None where there is neither. With
+    `guess`, a fainter resemblance is enough at last."""
+    around, name = keys[:-1], str(keys[-1])
+    siblings = {known[-1]: known for known in _known() if known[:-1] == around}
+    if match := nearest(name, map(str, siblings), _ALIKE):
+        return siblings[match]
+    if namesakes := [known for known in _known() if known[-1] == name]:
+        return max(namesakes, key=lambda known: (_shared(known, keys), -len(known)))
+    faint = nearest(name, map(str, siblings)) if guess else None
+    return siblings[faint] if faint is not None else None
+
+
+def _shared(one: Keys, other: Keys) -> int:
+    """How many sections two keys have in common."""
+    pairs = list(zip(one, other, strict=False))
+    return next((n for n, (a, b) in enumerate(pairs) if a != b), len(pairs))
+
+
+@cache
+def _known() -> tuple[Keys, ...]:
+    later = ((*filter(None, s.split(".")), key) for s, keys in LATER.items() for key in keys)
+    return (*_below(AgentConfig, ()), *later)
+
+
+def _below(model: type[BaseModel], around: Keys) -> Iterator[Keys]:
+    names: Mapping[str, type[BaseModel] | None] = key_names(model)
+    for name, section in names.items():
+        if name != ANY_OTHER:
+            yield (*around, name)
+        if section is not None:
+            yield from _below(section, (*around, name))

@@ -1,0 +1,56 @@
+"""The section `postgresql.callbacks`: scripts that are run when something has happened."""
+
+import shlex
+from collections.abc import Mapping
+from typing import Annotated
+
+from pydantic import BeforeValidator, Field
+
+from pgregent.config.sections.base import Section
+
+
+def _command(value: object) -> str:
+    expected = "a command, as in `/etc/pgregent/moved.sh --quiet`"
+    if not isinstance(value, str) or "\0" in value:
+        raise ValueError(expected)
+    try:
+        words = shlex.split(value)
+    except ValueError as error:
+        raise ValueError(f"{expected} ({str(error).lower()})") from None
+    if not words:
+        raise ValueError(expected)
+    return value
+
+
+Command = Annotated[str | None, BeforeValidator(_command)]
+
+
+class Callbacks(Section):
+    """Commands to run after events. Each gets three more arguments: action, role and scope."""
+
+    on_start: Command = Field(
+        default=None,
+        description="a command to run after PostgreSQL has started",
+    )
+    on_stop: Command = Field(
+        default=None, description="a command to run after PostgreSQL has stopped"
+    )
+    on_role_change: Command = Field(
+        default=None,
+        description="a command to run after the member has become the primary, the leader of a "
+        "standby cluster, or a replica again",
+    )
+    on_reload: Command = Field(
+        default=None,
+        description="a command to run after PostgreSQL has read a changed configuration",
+    )
+    on_restart: Command = Field(
+        default=None,
+        description="a command to run after a restart on request, instead of on_stop and on_start",
+    )
+
+    @property
+    def commands(self) -> Mapping[str, tuple[str, ...]]:
+        """The words of each configured command, by its action (`on_start`)."""
+        given = {name: getattr(self, name) for name in type(self).model_fields}
+        return {name: tuple(shlex.split(text)) for name, text in given.items() if text}

@@ -1,0 +1,90 @@
+"""Patroni's ways to make a replica: pg_basebackup, and commands of the operator's own."""
+
+import shlex
+from collections.abc import Collection, Mapping
+from typing import Annotated, Any, cast
+
+from pydantic import PlainValidator
+
+from pgregent.config.sections.base import NO_EFFECT
+from pgregent.config.yaml_document import Document, Keys
+from pgregent.ports.postgres import ReplicaMethod
+
+KEY = "create_replica_methods"
+_OWN: Keys = ("postgresql",)
+_SHARED: Keys = ("bootstrap", "dcs", "postgresql")
+_BASEBACKUP = "basebackup"
+_TOLD = ("scope", "role", "datadir", "connstring")
+"""The parameters that every command gets, unless `no_params` is set."""
+_NOT_TOLD = ("no_params", "no_leader", "keep_data")
+"""The keys that Patroni leaves out of a command's parameters where `no_params` is set."""
+
+
+def gather(document: Document) -> None:
+    """Put the section of each method, such as `postgresql.pgbackrest`, with the method's name."""
+    key = (*_OWN, KEY)
+    for section in (_OWN, _SHARED):
+        older = (*section, "create_replica_method")
+        if document.has(older) and not document.has(key):
+            document.move(older, key)
+    given = document.at(key)
+    if isinstance(given, str | list | dict):
+        names = cast(list[Any], [given] if isinstance(given, str) else list(cast(Any, given)))
+        document.put(key, [(name, _take_section(document, name)) for name in names], of=key)
+
+
+def _take_section(document: Document, name: object) -> object:
+    if not isinstance(name, str) or name == _BASEBACKUP:
+        return None
+    shared = document.take((*_SHARED, name))
+    return document.take((*_OWN, name)) or shared
+
+
+def leave_to_members(document: Document) -> None:
+    """Take the methods out of a whole dynamic configuration of Patroni's."""
+    if document.has((*_OWN, KEY)):
+        document.remark((*_OWN, KEY), f"{NO_EFFECT}: each member's file says this for itself")
+        document.take((*_OWN, KEY))
+
+
+def _methods(value: object) -> tuple[ReplicaMethod, ...]:
+    if not isinstance(value, list):
+        raise ValueError("a list of methods, as in `[pgbackrest, basebackup]`")
+    return tuple(_method(*pair) for pair in cast(list[tuple[object, object]], value))
+
+
+def _method(name: object, section: object) -> ReplicaMethod:
+    """One method as Patroni reads it. Without a section, the name is the command."""
+    if not isinstance(name, str) or not name.strip():
+        raise ValueError("names of methods, as in `[pgbackrest, basebackup]`")
+    if name == _BASEBACKUP:
+        return ReplicaMethod(name)
+    expected = f"in postgresql.{name} `command: /a/script`, and the script's parameters"
+    if not isinstance(section, dict | None):
+        raise ValueError(expected)
+    options = {**cast(dict[object, object], section or {})}
+    command, told = options.pop("command", name), not options.get("no_params")
+    try:
+        words = command_words(command, options, left_out=_TOLD if told else _NOT_TOLD)
+    except ValueError as error:
+        raise ValueError(f"{expected} ({error})") from None
+    return ReplicaMethod(name, words, told, bool(options.get("no_leader")))
+
+
+def command_words(
+    command: object, options: Mapping[object, object], *, left_out: Collection[str]
+) -> tuple[str, ...]:
+    """The words of a command, and the other keys of its section as `--key=value`. Raises
+    ValueError."""
+    if not isinstance(command, str):
+        raise ValueError("it is no text")
+    try:
+        words = shlex.split(command)
+    except ValueError as error:
+        raise ValueError(str(error).lower()) from None
+    if not words or "\0" in command:
+        raise ValueError("it is empty, or has a NUL byte")
+    return (*words, *(f"--{key}={text}" for key, text in options.items() if key not in left_out))
+
+
+Methods = Annotated[tuple[ReplicaMethod, ...], PlainValidator(_methods)]

@@ -1,0 +1,84 @@
+"""The section `standby_cluster` of the dynamic configuration: which cluster this one follows."""
+
+import re
+from collections.abc import Mapping
+from typing import Annotated, Self
+
+from pydantic import BeforeValidator, Field, model_validator
+
+from pgregent.config.sections.base import Lines, Section, Text, mistake
+
+_PORTS = re.compile(r"[0-9]{1,5}(,[0-9]{1,5})*")
+_RECOVERY = ("restore_command", "archive_cleanup_command", "recovery_min_apply_delay")
+
+
+def _ports(value: object) -> str:
+    text = str(value).replace(" ", "") if type(value) in (str, int) else ""
+    if not _PORTS.fullmatch(text) or not all(1 <= int(port) <= 65535 for port in text.split(",")):
+        raise ValueError("a port from 1 to 65535, or one for each host as in `5432,5433`")
+    return text
+
+
+def _hosts(value: object) -> str:
+    hosts = [host.strip() for host in value.split(",")] if isinstance(value, str) else []
+    if not hosts or not all(re.fullmatch(r"[^\s,/@]+", host) for host in hosts):
+        raise ValueError("a host, or all of the other cluster's as in `db1,db2`")
+    return ",".join(hosts)
+
+
+def _slot(value: object) -> str:
+    if not isinstance(value, str) or not re.fullmatch("[a-z0-9_]{1,63}", value):
+        raise ValueError("the name of a slot: 1 to 63 of a-z, 0-9 and _")
+    return value
+
+
+class StandbyCluster(Section):
+    """Another cluster, which this one follows. It counts if there is a host or a
+    restore_command."""
+
+    host: Annotated[str, BeforeValidator(_hosts)] | None = Field(
+        default=None,
+        description="the other cluster's primary, or all of its members, as in `db1,db2`: this "
+        "cluster is a standby cluster then, and only reads",
+    )
+    port: Annotated[str, BeforeValidator(_ports)] = Field(
+        default="5432", description="the port of its PostgreSQL, or one for each host"
+    )
+    primary_slot_name: Annotated[str, BeforeValidator(_slot)] | None = Field(
+        default=None,
+        description="a physical slot that the other cluster keeps (`slots`); without it, its "
+        "wal_keep_size or an archive has to suffice",
+    )
+    create_replica_methods: Lines = Field(
+        default=(),
+        description="those of each member's postgresql.create_replica_methods that clone it while "
+        "this is a standby cluster",
+    )
+    restore_command: Text | None = Field(
+        default=None,
+        description="gets WAL from the other cluster's archive; without host, all of it",
+    )
+    archive_cleanup_command: Text | None = Field(
+        default=None, description="as in postgresql.recovery_conf"
+    )
+    recovery_min_apply_delay: Text | None = Field(
+        default=None, description="as in postgresql.recovery_conf"
+    )
+
+    @model_validator(mode="after")
+    def _each_host_has_a_port(self) -> Self:
+        ports = self.port.count(",") + 1
+        if ports not in (1, (self.host or "").count(",") + 1):
+            raise mistake("port", "one port, or one for each host")
+        return self
+
+    @property
+    def counts(self) -> bool:
+        """Whether the section names another cluster."""
+        return self.host is not None or self.restore_command is not None
+
+    @property
+    def recovery(self) -> Mapping[str, str]:
+        """The parameters of recovery that it sets."""
+        given = {name: getattr(self, name) for name in _RECOVERY}
+        return {name: str(text) for name, text in given.items() if text is not None}

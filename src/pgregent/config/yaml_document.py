@@ -1,0 +1,201 @@
+"""A YAML text as plain values, and the line in which each key stands."""
+
+import json
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, TypeVar, cast
+
+import yaml
+
+_DEPTH_MAX = 30
+_NO_BREAK_SPACE = "\xa0"
+
+T = TypeVar("T")
+Keys = tuple[str | int, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """One mistake or warning about a configuration.
+
+    `line` counts from 1; 0 means no particular line. `variable` is the environment variable that
+    the value came from, "" for the file. `file` is set if the configuration has several files.
+    """
+
+    line: int
+    key: str
+    text: str
+    variable: str = ""
+    file: str = ""
+
+    def worded(self, where: str) -> str:
+        """The finding as one line; `where` names the configuration, for instance its file."""
+        if self.variable:
+            of = f" ({self.key})" if self.key else ""
+            return f"{self.variable}{of}: {self.text}"
+        where = self.file or where
+        place = f"{where}:{self.line}" if self.line else where
+        return f"{place}: {self.key}: {self.text}" if self.key else f"{place}: {self.text}"
+
+
+@dataclass(slots=True)
+class Document:
+    """A configuration as it was read. `variables` has the environment variable that a value comes
+    from, `files` the file that a line is in if there are several. `doubles` are keys that stand
+    twice in a section, where the last one counts."""
+
+    value: Any = None
+    lines: dict[Keys, int] = field(default_factory=dict[Keys, int])
+    files: dict[Keys, str] = field(default_factory=dict[Keys, str])
+    mistakes: list[Finding] = field(default_factory=list[Finding])
+    doubles: list[Finding] = field(default_factory=list[Finding])
+    remarks: list[Finding] = field(default_factory=list[Finding])
+    variables: dict[Keys, str] = field(default_factory=dict[Keys, str])
+
+    def finding(self, keys: Keys, text: str) -> Finding:
+        """A finding at the line, or the variable, of the key or of the section around it."""
+        if variable := _nearest_around(self.variables, keys):
+            return Finding(0, dotted(keys), text, variable)
+        line, file = _nearest_around(self.lines, keys), _nearest_around(self.files, keys)
+        return Finding(line or 0, dotted(keys), text, file=file or "")
+
+    def at(self, keys: Keys) -> Any:
+        """The value at the path `keys`, or None."""
+        value = self.value
+        for key in keys:
+            value = value.get(key) if isinstance(value, dict) else None  # pyright: ignore
+        return value  # pyright: ignore[reportUnknownVariableType]
+
+    def has(self, keys: Keys) -> bool:
+        """Whether the document has this key, even with an empty value."""
+        around = self.at(keys[:-1])
+        return isinstance(around, dict) and keys[-1] in around
+
+    def remark(self, keys: Keys, text: str) -> None:
+        """Add a finding to the remarks."""
+        self.remarks.append(self.finding(keys, text))
+
+    def take(self, keys: Keys) -> Any:
+        """Remove the key `keys`; returns its value, or None."""
+        return self.at(keys[:-1]).pop(keys[-1]) if self.has(keys) else None
+
+    def put(self, keys: Keys, value: Any, of: Keys) -> None:
+        """Set the value at the path `keys`. Findings about it name the place where the key `of`
+        stands. Sections around it that are missing or empty are made."""
+        section = cast(dict[Any, Any], self.value)
+        for key in keys[:-1]:
+            if section.get(key) is None:
+                section[key] = {}
+            if not isinstance(section[key], dict):
+                return  # The section is a mistake, which the schema reports.
+            section = section[key]
+        section[keys[-1]] = value
+        _copy_below(self.lines, of, keys)
+        _copy_below(self.files, of, keys)
+        _copy_below(self.variables, of, keys)
+
+    def move(self, old: Keys, new: Keys) -> None:
+        """Give the key `old` another path."""
+        self.put(new, self.take(old), old)
+
+
+def _nearest_around(known: Mapping[Keys, T], keys: Keys) -> T | None:
+    while keys and keys not in known:
+        keys = keys[:-1]
+    return known.get(keys)
+
+
+def _copy_below(places: dict[Keys, T], old: Keys, new: Keys) -> None:
+    if (around := _nearest_around(places, old)) is not None:
+        places[new] = around
+    below = {new + keys[len(old) :]: at for keys, at in places.items() if keys[: len(old)] == old}
+    places |= below
+
+
+def dotted(keys: Keys) -> str:
+    """The path as messages write it: `postgresql.listen`."""
+    return ".".join(str(key) for key in keys)
+
+
+def parse_yaml(text: str) -> Document:
+    """The text as a document; errors in the YAML are among its `mistakes`."""
+    document = Document()
+    loader = yaml.SafeLoader(text)
+    try:
+        node = loader.get_single_node()  # pyright: ignore[reportUnknownMemberType, reportUnknownVariableType]
+        if node is None:
+            document.mistakes.append(Finding(0, "", "the file is empty"))
+            return document
+        _note_lines(document, node, ())  # pyright: ignore[reportUnknownArgumentType]
+        document.value = loader.construct_document(node)  # pyright: ignore
+    except yaml.MarkedYAMLError as error:
+        mark = error.problem_mark or error.context_mark
+        line = mark.line + 1 if mark else 0
+        why = f"not valid YAML: {error.problem}{_look_alike(text, line)}"
+        document.mistakes.append(Finding(line, "", why))
+    except (yaml.YAMLError, ValueError, RecursionError) as error:
+        reason = "nested too deeply" if isinstance(error, RecursionError) else str(error)
+        document.mistakes.append(Finding(0, "", f"not valid YAML: {reason}"))
+    finally:
+        loader.dispose()  # pyright: ignore[reportUnknownMemberType]
+    if not document.mistakes and not isinstance(document.value, dict):
+        kind = "a list" if isinstance(document.value, list) else "a single value"
+        text = f"found {kind}, expected a mapping of sections"
+        document.mistakes.append(Finding(1, "", text))
+    return document
+
+
+def _look_alike(text: str, line: int) -> str:
+    """The likely cause of a mistake in YAML at `line`, if a line up to there was pasted from a web
+    page."""
+    lines = [n for n, one in enumerate(text.splitlines()[:line], 1) if _NO_BREAK_SPACE in one]
+    if not lines:
+        return ""
+    return f"; line {lines[-1]} has a no-break space, which only looks like a blank: replace it"
+
+
+def _note_lines(document: Document, node: yaml.Node, path: Keys) -> None:
+    if len(path) > _DEPTH_MAX:
+        raise RecursionError
+    if isinstance(node, yaml.SequenceNode):
+        for i, item in enumerate(node.value):
+            document.lines[(*path, i)] = item.start_mark.line + 1
+            _note_lines(document, item, (*path, i))
+    if not isinstance(node, yaml.MappingNode):
+        return
+    seen: dict[str, int] = {}
+    for key, value in node.value:
+        name, line = str(key.value), key.start_mark.line + 1
+        if name in seen and name != "<<":
+            text = f"given twice, first in line {seen[name]}"
+            document.doubles.append(Finding(line, dotted((*path, name)), text))
+        seen[name] = line
+        document.lines[(*path, name)] = line
+        _note_lines(document, value, (*path, name))
+
+
+def shown(loc: Keys, value: object) -> str:
+    """The value as a message may show it: secrets are hidden, long texts are cut."""
+    match value:
+        case None:
+            return "nothing"
+        case bool():
+            return "true" if value else "false"
+        case dict():
+            return "a mapping"
+        case list() | tuple():
+            return "a list"
+        case _ if loc[:2] == ("pgregent", "key") or any(_SECRET.search(str(part)) for part in loc):
+            return "a value that is not shown"
+        case str():
+            short = value if len(value) <= _SHOWN_MAX else value[:_SHOWN_MAX] + "…"
+            return json.dumps(short, ensure_ascii=False)
+        case _:
+            return str(value)[:_SHOWN_MAX]
+
+
+_SHOWN_MAX = 60
+_SECRET = re.compile(
+    r"password|secret|token|authentication|authorization|auth_data|^auth$|^url$", re.IGNORECASE
+)

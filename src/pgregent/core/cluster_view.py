@@ -1,0 +1,270 @@
+"""Takes in what the DCS and the peers show: the newest register, grants, and lost data."""
+
+from dataclasses import replace
+
+from pgregent.core.agent_restart import awaited_term
+from pgregent.core.cascading import streams_from_primary
+from pgregent.core.events import CasAnswer, PeerClosed, Probed
+from pgregent.core.failover.asynchronous import note_told
+from pgregent.core.operations.removal import forget_removed
+from pgregent.core.rejoin import MAX_TERMS
+from pgregent.core.state import Peer, State
+from pgregent.core.types import PgState, Record, Register, Stage
+from pgregent.core.wal_high_water import note_proved
+
+SPEAKS_EVERY = 0.5
+"""Seconds within which a living agent is heard at least once, even if another agent with the same
+name interrupts its channel."""
+
+
+def see(state: State, register: Register) -> None:
+    """Keep `register` as the newest one, if it is newer than the one known."""
+    known = state.register
+    if known is not None and register.seq <= known.seq:
+        return
+    if is_anothers(known, register):
+        return
+    created = known is not None and known.term == 0 and not known.follows
+    claimed = created and state.is_primary
+    taken_over = not register.term and register.primary != state.me
+    by_another = register.term and not _may_have_created(state, register)
+    by_another = by_another or (taken_over and state.durable.promoted > 0)
+    if claimed and (by_another or state.postgres.system_id not in ("", register.system_id)):
+        # Another member created the cluster first: this member's new data directory is of no use.
+        state.durable = replace(state.durable, stage=Stage.CLONE)
+    changed = known is None or (known.term, known.round, known.electing) != (
+        register.term,
+        register.round,
+        register.electing,
+    )
+    state.durable = replace(state.durable, register=register)
+    state.seq_seen_at = state.now
+    state.register_absent = False
+    _restored(state, register)
+    if changed:
+        state.register_seen_at = state.now
+        state.announce("election" if register.electing else "register", register.why)
+    if register.electing or register.primary != state.me:
+        state.server.opened = state.server.opened and register.primary == state.me
+        state.suspicion = None
+
+
+def _may_have_created(state: State, register: Register) -> bool:
+    """Whether the cluster can be the one that this member was creating when it was last seen. The
+    register lists who wrote the newest MAX_TERMS terms."""
+    forgotten = len(register.terms) >= MAX_TERMS
+    listed = any(term.writer == state.me for term in register.terms)
+    return state.durable.promoted > 0 and (listed or forgotten)
+
+
+def register_read(
+    state: State, register: Register | None, asked_at: float, members: tuple[Record, ...]
+) -> None:
+    """Take in what a linearizable read of the DCS showed."""
+    if state.put_failure and not state.dcs_reads:
+        state.put_at = float("-inf")  # The DCS is back: see at once whether it takes writes.
+    state.dcs_reads, state.dcs_foreign = True, False
+    state.dcs_ok, state.dcs_why = not state.put_failure, state.put_failure
+    state.stored = next((r for r in members if r.incarnation.name == state.me.name), None)
+    known = state.register
+    if register is None:
+        if known is None and not state.register_absent:
+            state.register_absent, state.absent_since = True, state.now
+        if known is not None and asked_at > state.seq_seen_at:
+            _lost(state, 0)
+    elif is_anothers(known, register):
+        state.dcs_ok, state.dcs_foreign = False, True
+        state.dcs_why = (
+            "it shows the register of another cluster: point this member at its own DCS and scope"
+        )
+    else:
+        see(state, register)
+        newest = state.register
+        if newest is None:
+            return
+        if register.is_copy_of(newest):
+            _restored(state, newest)
+            if register != newest:
+                # This copy came from a member of an older release, and lacks the newer fields.
+                state.durable = replace(state.durable, register=register)
+            state.read_at = max(state.read_at, asked_at)
+            if not register.electing:
+                state.confirmed_at = max(state.confirmed_at, asked_at)
+        elif register.seq <= newest.seq and asked_at > state.seq_seen_at:
+            _lost(state, register.seq)
+    for record in members:
+        _member_read(state, record)
+    forget_removed(state, {record.incarnation.name for record in members})
+
+
+def member_put(state: State, failure: str) -> None:
+    """Note whether the DCS takes writes. One that is full, for instance, still answers reads."""
+    state.put_failure = f"it takes no writes: {failure}" if failure else ""
+    if state.dcs_reads and not state.dcs_foreign:
+        state.dcs_ok, state.dcs_why = not failure, state.put_failure
+
+
+def is_anothers(known: Register | None, shown: Register) -> bool:
+    """Whether `shown` is the register of another cluster than `known`."""
+    if known is None or not known.system_id:
+        return False
+    return shown.system_id not in ("", known.system_id)
+
+
+def _lost(state: State, shown: int) -> None:
+    if not state.register_lost:
+        state.announce("dcs_lost", "the DCS shows less than this member has seen")
+        state.lost_beat = state.beat + 1
+    state.register_lost, state.lost_seq = True, shown
+
+
+def _restored(state: State, register: Register) -> None:
+    """Note that the DCS has the newest register, again if it was lost there."""
+    if state.register_lost:
+        state.announce("dcs_restored", register.why)
+    state.register_lost = False
+
+
+def _is_somebody_else(state: State, record: Record) -> bool:
+    """Whether the record is from another agent than the member whose name it has: from a member of
+    another cluster in the same scope, or from a second agent that uses the name while the first one
+    is heard."""
+    if record.register is not None and is_anothers(state.register, record.register):
+        return True
+    peer = state.peer(record.incarnation.name)
+    known = peer.record
+    if known is None or _place(known) == _place(record) or known.agent_restarts:
+        return False
+    if peer.closed or state.now - peer.heard_at > SPEAKS_EVERY:
+        return False
+    # This may also be the member's next agent. Then the one before is not heard again.
+    peer.namesake = _where(record)
+    return True
+
+
+def _tell_of_namesake(state: State, peer: Peer, record: Record) -> None:
+    """Announce that two agents use one name, if another one was heard since this agent was."""
+    same = peer.record is not None and _place(peer.record) == _place(record)
+    # The DCS may have shown meanwhile that the supposed second agent is the member's next one.
+    another = peer.namesake not in ("", _where(record))
+    if another and same and peer.namesake != peer.namesake_told:
+        peer.namesake_told = peer.namesake
+        state.announce(
+            "refused",
+            f"there are two agents named {record.incarnation.name}, at {_where(record)} and at "
+            f"{peer.namesake}: the second one is ignored; stop it, and give it a name and a "
+            "data_dir of its own",
+        )
+    peer.namesake = ""
+
+
+def _where(record: Record) -> str:
+    return f"{record.api_url} (process {record.agent_pid})"
+
+
+def _place(record: Record) -> tuple[str, int, str, int]:
+    return record.host, record.port, record.api_url, record.agent_pid
+
+
+def _member_read(state: State, record: Record) -> None:
+    if record.incarnation.name == state.me.name:
+        note_proved(state, record)
+        return
+    peer = state.peer(record.incarnation.name)
+    is_news = peer.record is None or record.beat > peer.record.beat
+    if is_news and _is_somebody_else(state, record):
+        return
+    # How far a log has reached stays true, also if an earlier agent of the member said so.
+    note_proved(state, record)
+    note_told(state, record)
+    if record.beat != peer.beat_seen:
+        peer.beat_seen, peer.beat_changed_at = record.beat, state.now
+    if is_news:
+        peer.keep(record, state.now)
+        # The DCS may show that the next agent is back before there is a channel to it. Until there
+        # is, the restart counts as under way.
+        peer.agent_restarts = record.agent_restarts or peer.agent_restarts
+
+
+def cas_answered(state: State, answer: CasAnswer) -> None:
+    """Note that a CAS was stored, that it was not, or that its outcome is unknown."""
+    if state.cas != answer.effect:
+        return
+    state.cas = None
+    if answer.done:
+        _restored(state, answer.effect.register)
+        see(state, answer.effect.register)
+        state.server.written_seq = answer.effect.register.seq
+        if state.register is not None and state.register.is_copy_of(answer.effect.register):
+            state.read_at = max(state.read_at, answer.asked_at)
+            if not answer.effect.register.electing:
+                state.confirmed_at = max(state.confirmed_at, answer.asked_at)
+    else:
+        state.cas_failed_at = state.now
+        # The DCS may have changed, and others may have acted on that: only newer answers count.
+        state.lost_beat = state.beat + 1
+        if answer.done is None:
+            state.dcs_why = f"the outcome of a write is unknown: {answer.reason}"
+
+
+def peer_heard(state: State, record: Record) -> None:
+    """Take in a peer's record that came over the channel."""
+    if _is_somebody_else(state, record):
+        return
+    peer = state.peer(record.incarnation.name)
+    _tell_of_namesake(state, peer, record)
+    if peer.record is not None and peer.record.incarnation != record.incarnation:
+        peer.granted_at, peer.granted_term = float("-inf"), 0
+        peer.awaited_at = float("-inf")
+    if (last := peer.record) is not None and (
+        record.replay_lsn > last.replay_lsn or record.promotion_steps > last.promotion_steps
+    ):
+        peer.not_primary_since = state.now
+    peer.keep(record, state.now)
+    peer.heard_at, peer.closed = state.now, False
+    peer.agent_restarts = record.agent_restarts
+    if record.register is not None:
+        see(state, record.register)
+    note_proved(state, record)
+    note_told(state, record)
+    running = record.state is PgState.PRIMARY
+    peer.not_primary_since = float("inf") if running else min(peer.not_primary_since, state.now)
+    register = state.register
+    if register is not None and record.serving and record.incarnation == register.primary:
+        state.served_at = state.now
+    sent = state.sent_at.get(record.heard.get(state.me.name, -1))
+    if sent is not None and record.grant:
+        if peer.granted_term != record.grant:
+            peer.granted_at, peer.awaited_at = sent, float("-inf")
+        if record.awaits == record.grant:
+            peer.awaited_at = max(peer.awaited_at, sent)
+        peer.granted_at, peer.granted_term = max(peer.granted_at, sent), record.grant
+
+
+def _wal_comes(state: State) -> bool:
+    return state.register is not None and streams_from_primary(state, state.register)
+
+
+def peer_evidence(state: State, event: PeerClosed | Probed) -> None:
+    peer = state.peer(event.name)
+    match event:
+        case PeerClosed(_, positive):
+            if positive:
+                peer.closed, peer.closed_at = True, state.now
+        case Probed(_, answered, refused, asked_at):
+            peer.probing = False
+            if answered:
+                peer.probed_ok_at = asked_at
+                _note_serving_without_agent(state, peer, asked_at)
+            elif refused or not (_wal_comes(state) or awaited_term(state)):
+                # Mere slowness is no evidence against a server that WAL still comes from.
+                peer.probed_bad_at = asked_at
+
+
+def _note_serving_without_agent(state: State, peer: Peer, at: float) -> None:
+    """A primary whose agent is gone takes writes until its guard ends it: that is no downtime."""
+    register, record = state.register, peer.record
+    if register is None or record is None or register.electing:
+        return
+    if peer.closed and record.serving and record.incarnation == register.primary:
+        state.served_at = max(state.served_at, at)

@@ -1,0 +1,116 @@
+"""A DCS that shows nothing, or less than this member has seen: who may write the register again.
+
+Members save a register before they act on it, so their copies show all that anybody acted on. The
+primary of the newest copy writes the register again once enough members of its rule say that they
+see the loss, too, and hold the same copy: the others alone could not have elected another primary.
+Only the last rule counts, since the write that drops the older ones may have taken effect without
+an answer. A primary that acknowledges alone needs nobody's word.
+
+If the newest copy is from an election or a handover, there may be a new primary that no answering
+member knows of. Then, and if members are missing, only the operator can say that nothing is lost,
+or accept the loss.
+
+The argument as a model that can be run: tests/model/amnesia.py.
+"""
+
+from dataclasses import replace
+
+from pgregent.core.effects import WriteRegister
+from pgregent.core.requests import CAS_RETRY
+from pgregent.core.restored_backup import is_restored, others_have_no_data, serving_backup
+from pgregent.core.state import State
+from pgregent.core.types import NOBODY, Incarnation, Postgres, Register, Term
+
+JUMP = 10
+"""A register that is written again has a seq and round that are higher by at least this much, or
+the time in milliseconds if that is more. No earlier election may have had the same round: its votes
+would count."""
+BURNED_TERMS = 16
+"""Terms that are skipped if the operator has a copy written again: an unknown primary may have had
+them."""
+
+
+def plan_restore(state: State) -> None:
+    """Write the register again, if this member may."""
+    register = state.register
+    if register is None or state.cas is not None or state.now - state.cas_failed_at < CAS_RETRY:
+        return
+    if state.postgres == Postgres() and state.now - state.started_at < state.settings.startup_grace:
+        return  # Its data directory has not been looked at yet, and may hold a restored backup.
+    if is_restored(state, register):
+        state.lost_why = "waiting until all other members answer with empty data directories"
+        if state.postgres.disk_timeline > register.term and others_have_no_data(state, register):
+            begun = serving_backup(state, register)
+            _write(state, begun, begun.why)
+        return
+    state.lost_why = _why_not(state, register)
+    if not state.lost_why and register.term == 0:
+        # The cluster was not created yet. A member that knows more has a newer copy.
+        state.cas = WriteRegister(state.lost_seq, register)
+        state.out.append(state.cas)
+    elif not state.lost_why:
+        _write(state, register, "the DCS was emptied or restored: written again from the copies")
+
+
+def restore_by_operator(state: State, seq: int) -> None:
+    """The operator accepts that what only missing members know is lost. Nothing happens unless
+    the register is lost and this member's copy is the one (`seq`) that the operator was shown."""
+    register = state.register
+    if register is None or register.seq != seq or not state.register_lost or state.cas is not None:
+        return
+    why = "the DCS was emptied or restored: the operator had this copy written again"
+    newest = max([register.term, *(t.term for t in register.terms)])
+    # A primary that is missing may have acknowledged commits alone: its log must not be rewound.
+    primary, end = state.heard_lately(register.primary.name), state.postgres.position
+    is_there = state.is_primary or (primary is not None and primary.incarnation == register.primary)
+    lost_from = 0 if is_there else end.lsn if end is not None else 1
+    burned = Term(newest + BURNED_TERMS, NOBODY, 0, lost_from, why, state.epoch)
+    _write(state, replace(register, terms=(*register.terms, burned)), why)
+
+
+def _write(state: State, register: Register, why: str) -> None:
+    known = max(register.seq, register.round, state.durable.rewritten)
+    fresh = max(known + JUMP, int(state.epoch * 1000))
+    state.durable = replace(state.durable, rewritten=fresh)
+    again = replace(register, seq=fresh, round=fresh, electing=False, why=why)
+    state.cas = WriteRegister(state.lost_seq, again)
+    state.out.append(state.cas)
+
+
+def _why_not(state: State, register: Register) -> str:
+    """Empty if this member may write the register again."""
+    primary = register.primary
+    if register.term == 0:
+        return "" if primary == state.me else f"{primary.name} has to create the cluster"
+    if register.electing:
+        return (
+            "an election was under way, and only other members may know who won: "
+            "see `pgregent dcs restore`"
+        )
+    if state.durable.handing == register.seq:
+        return (
+            "this member was handing over, and only others may know who is the primary now: "
+            "see `pgregent dcs restore`"
+        )
+    if primary != state.me:
+        return f"{primary.name}, its primary, has to write the register again"
+    absent = register.named - _agreeing(state, register)
+    if not register.rule.lets_elect(absent):
+        return ""
+    names = " or ".join(sorted(m.name for m in absent))
+    return f"waiting for {names}, who could have elected another primary meanwhile"
+
+
+def _agreeing(state: State, register: Register) -> set[Incarnation]:
+    """Those who said, after this member had seen the loss, that they see it too, and who hold the
+    same copy."""
+    found = {state.me}
+    for name in state.peers:
+        record = state.heard_lately(name)
+        if record is None or not record.dcs_lost or record.register is None:
+            continue
+        if not record.register.is_copy_of(register):
+            continue
+        if record.heard.get(state.me.name, -1) >= state.lost_beat:
+            found.add(record.incarnation)
+    return found

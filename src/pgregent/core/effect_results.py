@@ -1,0 +1,240 @@
+"""What becomes of the state when an effect was done, when it failed, and when the server ended."""
+
+from dataclasses import replace
+
+from pgregent.core.cascading import examine
+from pgregent.core.clone import copy_answered
+from pgregent.core.effects import (
+    Admit,
+    ApplyRule,
+    Barrier,
+    CatchUp,
+    Checkpoint,
+    Clone,
+    CompleteLog,
+    Copy,
+    Follow,
+    Initdb,
+    PostgresEffect,
+    Promote,
+    ReadLog,
+    Rewind,
+    Seal,
+    Start,
+    Stop,
+)
+from pgregent.core.events import Created, Done, Failed, Promoted, Sealed
+from pgregent.core.failover.election import vote_is_eligible
+from pgregent.core.operations.restart import end_restart
+from pgregent.core.state import Restarting, ServerLife, State
+from pgregent.core.synchronous_standbys import synchronous_standby_names
+from pgregent.core.types import PgState, Position, Postgres, Rule, Stage, Vote
+
+DIED_SOON = 10.0
+"""Seconds: a server that dies this soon after its start counts as one that did not start."""
+
+
+def server_exited(state: State, why: str, *, data_at_fault: bool = True) -> None:
+    """The guard saw the server end, or it was found gone."""
+    if isinstance(state.pg, Stop):
+        return
+    if state.running or state.pg is not None:
+        state.announce("postgres_exited", why)
+        end_restart(state, why)
+    nothing_ran = state.postgres.state in (PgState.STOPPED, PgState.ABSENT)
+    if not nothing_ran or isinstance(state.pg, Start):
+        state.let_start(False)
+    state.exited_at = state.now
+    if isinstance(state.pg, Promote):
+        _promotion_failed(state)
+    if isinstance(state.pg, Start) or state.now - state.server_started_at < DIED_SOON:
+        state.start_failures += data_at_fault
+        state.pg_failed_at = state.now
+        state.start_complaint = why if isinstance(state.pg, Start) or not data_at_fault else ""
+    if not isinstance(state.pg, Initdb | Rewind | Clone):
+        state.pg = None
+    state.postgres = Postgres(PgState.STOPPED, system_id=state.postgres.system_id)
+    _forget_server(state)
+
+
+def _promotion_failed(state: State) -> None:
+    state.promotions_failed += 1
+    state.promotion_failed_at = state.now
+
+
+def _forget_server(state: State) -> None:
+    state.effects_done += 1
+    state.server = ServerLife()
+    state.durable = replace(state.durable, promoting=0)
+
+
+def effect_done(state: State, answer: Done) -> None:
+    """An effect was done; an answer to one that is no longer in hand changes nothing."""
+    effect = answer.effect
+    if isinstance(effect, Barrier):
+        if state.server.barrier == effect:
+            state.server.barrier = None
+            if state.server.applied == effect.rule:
+                state.server.barriered, state.reclaim_armed = effect.rule, True
+        return
+    if isinstance(effect, Copy):
+        copy_answered(state, answer)
+        return
+    if state.pg != effect:
+        return
+    state.pg = None
+    state.effects_done += 1
+    if answer.postgres is not None:
+        state.postgres = answer.postgres
+    _conclude(state, effect, answer.result)
+
+
+def _conclude(
+    state: State, effect: PostgresEffect, result: Sealed | Promoted | Created | None
+) -> None:
+    match effect:
+        case Stop():
+            _stopped(state)
+        case Start(term, rule, upstream, deadline):
+            state.server.deadline_kept, state.server.closed = deadline, rule is not None
+            state.began, state.server_started_at = True, state.now
+            state.restarting, state.start_complaint = Restarting.NO, ""
+            # The guard ignored any deadline while nothing ran: send it again.
+            state.deadline_told_at = float("-inf")
+            _apply(state, rule)
+            if upstream is not None:
+                why = f"streams from {upstream.name} in term {term}"
+                state.announce("follow", why, how="follow")
+            state.server.upstream, state.server.upstream_term = upstream, term if upstream else 0
+        case Follow(upstream, term):
+            state.server.upstream, state.server.upstream_term = upstream, term
+            state.announce("follow", f"streams from {upstream.name} in term {term}", how="follow")
+        case Seal() | CatchUp() | CompleteLog() | ReadLog():
+            state.server.archive_read = isinstance(effect, Seal) and effect.read_archive
+            _sealed(state, result)
+        case Admit():
+            state.server.closed = False
+        case Promote():
+            # A standby lets clients in.
+            state.server.closed = False
+            if isinstance(result, Promoted):
+                _promoted(state, effect, result)
+        case ApplyRule(rule):
+            _apply(state, rule)
+        case Rewind(term=term):
+            state.durable = replace(state.durable, stage=Stage.REWOUND, rewound=term)
+            state.needs_rewind = state.start_failures = 0
+        case Clone(backup_of=backup_of):
+            state.durable = replace(state.durable, stage=Stage.NONE, promoted=0)
+            state.needs_rewind, state.clone_unproven, state.copied = 0, not backup_of, None
+            state.copies_primary = False
+        case Checkpoint():
+            state.checkpointed = True
+        case Initdb():
+            _created(state, result)
+
+
+def _sealed(state: State, result: Sealed | Promoted | Created | None) -> None:
+    state.server.upstream, state.server.upstream_term = None, 0
+    if isinstance(result, Sealed):
+        # The end that was seen before may be too low, and lie before a fork that the log has passed
+        # since.
+        state.postgres = replace(state.postgres, position=result.position)
+        state.server.reached = max(result.position.timeline, result.newest_history)
+        if examine(state, state.server.reached):
+            _vote(state, result)
+
+
+def _stopped(state: State) -> None:
+    state.exited_at = state.now
+    state.let_start(True)
+    if state.restarting is Restarting.STOPPING:
+        state.restarting, state.holding = Restarting.STARTING, False
+    _forget_server(state)
+
+
+def _created(state: State, created: Sealed | Promoted | Created | None) -> None:
+    if not isinstance(created, Created):
+        return
+    state.postgres = replace(state.postgres, system_id=created.system_id)
+    register = state.register
+    if register is not None and (register.term or register.primary != state.me):
+        # Another member has created the cluster meanwhile: this directory does not belong to it.
+        state.durable = replace(state.durable, stage=Stage.CLONE)
+
+
+def _apply(state: State, rule: Rule | None) -> None:
+    state.server.applied, state.server.barriered = rule, None
+    state.names_were_empty = rule is not None and not synchronous_standby_names(rule)
+
+
+def _vote(state: State, sealed: Sealed) -> None:
+    eligible, reason = vote_is_eligible(state)
+    state.voted_at, state.server.catches_up = state.now, False
+    own = state.postgres.system_id
+    history = sealed.newest_history
+    state.server.vote = Vote(
+        sealed.round, sealed.position, history, eligible, reason, own, state.priority
+    )
+
+
+def _promoted(state: State, effect: Promote, promoted: Promoted) -> None:
+    if promoted.timeline != effect.term:
+        state.announce(
+            "fenced", f"promoted to timeline {promoted.timeline} instead of {effect.term}"
+        )
+        return
+    state.durable = replace(state.durable, promoted=effect.term, promoting=0)
+    _apply(state, None)
+    position = Position(promoted.timeline, promoted.start)
+    state.postgres = replace(state.postgres, state=PgState.PRIMARY, position=position)
+    state.began, state.restarted, state.fenced_on = True, False, -1
+    state.promotion, state.promotions_failed = promoted, 0
+    # As a standby this server had to drop the others' slots. Now they need slots to stream from it.
+    state.slots_at = float("-inf")
+
+
+def effect_failed(state: State, answer: Failed) -> None:
+    """An effect failed, or it is not known whether it was done."""
+    if isinstance(answer.effect, Barrier):
+        if state.server.barrier == answer.effect:
+            # Perhaps other names are in force: apply the rule again before the next barrier.
+            state.server.barrier = state.server.applied = None
+        return
+    if isinstance(answer.effect, Copy):
+        copy_answered(state, answer)
+        return
+    if state.pg != answer.effect:
+        return
+    state.pg = None
+    state.effects_done += 1
+    state.pg_failed_at = state.now
+    if answer.postgres is not None:
+        state.postgres = answer.postgres
+    if isinstance(answer.effect, Checkpoint):
+        state.checkpointed = True
+    state.announce("failed", f"{type(answer.effect).__name__.lower()}: {answer.reason}")
+    if isinstance(answer.effect, Promote):
+        _promotion_failed(state)
+    if isinstance(answer.effect, ReadLog):
+        state.server.unread = True
+    if isinstance(answer.effect, CatchUp | CompleteLog):
+        # Its log may have become longer than its vote says: it has to vote again.
+        state.server.vote = None
+    if isinstance(answer.effect, Clone):
+        # If the old directory is usable, a start shows again what it needs.
+        state.copies_primary, state.copied, state.needs_rewind = True, None, 0
+        state.clone_failure = answer.reason if state.durable.stage is Stage.NONE else ""
+    if isinstance(answer.effect, Rewind):
+        # A rewind that failed leaves a directory that cannot be used.
+        state.durable = replace(state.durable, stage=Stage.CLONE)
+        state.needs_rewind = 0
+    if isinstance(answer.effect, Stop) and state.postgres.state is PgState.STOPPED:
+        # Its guard died meanwhile, and the next one ended what ran.
+        _stopped(state)
+    if isinstance(answer.effect, Start):
+        end_restart(state, answer.reason)
+        told_in = state.server.told_in
+        _forget_server(state)
+        # Its recovery may only take longer than the agent waits.
+        state.server.told_in = told_in

@@ -1,0 +1,151 @@
+"""Sentences for people: what holds now, who could take over, what if a node died now."""
+
+from pgregent.core.failover.replay_lag import BACKLOG, backlog
+from pgregent.core.state import State
+from pgregent.core.synchronous_standbys import can_elect
+from pgregent.core.types import (
+    DURABILITY_REDUCED,
+    FAILOVER_LAG,
+    Incarnation,
+    PgState,
+    Record,
+    Register,
+)
+
+
+def all_records(state: State, own: Record) -> dict[str, Record]:
+    """Every member's latest record, one's own included."""
+    found = {n: p.record for n, p in state.peers.items() if p.record is not None}
+    found[own.incarnation.name] = own
+    return found
+
+
+def _alive(state: State, own: Record) -> dict[Incarnation, Record]:
+    names = [n for n in state.peers if state.heard_lately(n, within=2.0) is not None]
+    records = [own, *(r for n in names if (r := state.peers[n].record) is not None)]
+    running = (PgState.STANDBY, PgState.PRIMARY)
+    return {r.incarnation: r for r in records if r.state in running and not r.leaving}
+
+
+def successors(state: State, own: Record, without: frozenset[str]) -> list[str]:
+    """Who could take over if the primary and `without` died now."""
+    register = state.register
+    if register is None or register.term == 0 or not state.dcs_ok or state.settings.paused:
+        return []
+    alive = {
+        m: r
+        for m, r in _alive(state, own).items()
+        if m != register.primary and m.name not in without
+    }
+    if not can_elect(register, frozenset(alive)) or _all_lag(state, own, register):
+        return []
+    return sorted(m.name for m, r in alive.items() if r.eligible and r.dcs_ok)
+
+
+def _all_lag(state: State, own: Record, register: Register) -> bool:
+    record = all_records(state, own).get(register.primary.name)
+    return record is not None and any(p.kind == FAILOVER_LAG for p in record.problems)
+
+
+def _is_durability_reduced(state: State, own: Record) -> bool:
+    records = _alive(state, own).values()
+    return any(p.kind == DURABILITY_REDUCED for record in records for p in record.problems)
+
+
+def succession(state: State, own: Record) -> str:
+    """Who could take over from the primary now, or why nobody could."""
+    register = state.register
+    if register is None or register.term == 0:
+        return _without_primary(register)
+    able = successors(state, own, frozenset())
+    if able:
+        why = f"if {register.primary.name} died now, {' or '.join(able)} would take over"
+        least = min(backlog(all_records(state, own)[name]) for name in able)
+        return f"{why}, after replaying {least >> 20} MB of WAL" if least > BACKLOG else why
+    if state.settings.paused:
+        return f"nobody would take over from {register.primary.name}: the cluster is paused"
+    if not state.dcs_ok:
+        return f"nobody could take over from {register.primary.name}: the DCS does not answer"
+    if _all_lag(state, own, register):
+        return (
+            f"nobody would take over from {register.primary.name}: all standbys lag by more than "
+            "maximum_lag_on_failover"
+        )
+    if register.rule.k == 0 and not register.rule.asynchronous:
+        return f"nobody could take over from {register.primary.name}: no standby has all commits"
+    need = f"{register.rule.electors} of "
+    need += ", ".join(m.name for m in register.rule.members)
+    return (
+        f"nobody could take over from {register.primary.name}: that takes {need} "
+        "(eligible, running, with the DCS)"
+    )
+
+
+def _without_primary(register: Register | None) -> str:
+    if register is not None and register.follows:
+        return "a standby cluster has no primary"
+    return "there is no primary yet"
+
+
+def missing(state: State, name: str) -> str:
+    """A sentence that says how long a member has been silent, and what depends on it."""
+    peer, register = state.peer(name), state.register
+    ago = state.now - max(peer.heard_at, peer.beat_changed_at, state.started_at)
+    why = f"not heard for {ago:.0f} s"
+    if register is None or register.term == 0:
+        return why
+    if register.primary.name == name:
+        return f"{why}; it is the primary of term {register.term}, and nobody has taken over"
+    named = any(name in (m.name for m in (r.writer, *r.members)) for r in register.rules)
+    return f"{why}; commits or an election may need it" if named else why
+
+
+def if_dies(state: State, own: Record) -> dict[str, str]:
+    """For each member, what would happen if its node died now."""
+    register = state.register
+    found: dict[str, str] = {}
+    for name in sorted(all_records(state, own)):
+        if register is None or register.term == 0:
+            found[name] = _without_primary(register)
+        elif name == register.primary.name:
+            able = successors(state, own, frozenset())
+            lost = "nothing acknowledged is lost"
+            if _is_durability_reduced(state, own):
+                lost = "but a setting lets it lose commits: see the warnings"
+            if register.rule.asynchronous:
+                lost = f"after {register.rule.lease:.0f} s, perhaps without its last commits"
+            found[name] = (
+                f"{' or '.join(able)} would take over, {lost}"
+                if able
+                else "writes would stop until it is back: " + succession(state, own)
+            )
+        elif register.rule.k and any(m.name == name for m in register.rule.members):
+            left = len(register.rule.members) - 1
+            found[name] = (
+                "writes go on without a pause"
+                if left >= register.rule.k
+                else "writes would wait until the rule is changed to do without it"
+                if state.dcs_ok
+                else "writes would wait until it or the DCS is back"
+            )
+        else:
+            found[name] = "writes go on: no commit waits for it"
+    return found
+
+
+def cluster_why(state: State, own: Record) -> str:
+    """One sentence on the cluster as a whole."""
+    register = state.register
+    if register is not None and register.follows:
+        return f"{register.primary.name} leads a standby cluster"
+    if register is None or register.term == 0:
+        return state.why
+    if register.electing:
+        return f"an election is under way (round {register.round}): {register.why}"
+    record = all_records(state, own).get(register.primary.name)
+    if record is not None and record.serving:
+        rule = register.rule
+        waits = "no standby" if rule.asynchronous else str(rule)
+        return f"{rule.writer.name} is primary of term {register.term}; commits wait for {waits}"
+    said = record.why if record is not None else "nothing was heard of it"
+    return f"{register.primary.name} is primary of term {register.term} but not serving yet: {said}"

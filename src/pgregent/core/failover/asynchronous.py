@@ -1,0 +1,169 @@
+"""Elections after a primary whose commits waited for no standby.
+
+Seals do not stop such a primary: it may go on acknowledging commits that no voter has. So a member
+that lacks commits becomes the primary only once the old one's authority is surely over. The old one
+had its authority from the DCS, or from all members of its rule at once, and a member that has voted
+confirms it no more (tests/model/authority.py). If the old primary's agent answers, the members wait
+for its vote instead, and nothing is lost.
+"""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from pgregent.core.requests import probe
+from pgregent.core.state import State
+from pgregent.core.types import (
+    Incarnation,
+    PgState,
+    Record,
+    Register,
+    Rule,
+    Stage,
+    Vote,
+)
+
+DRIFT = 1.05
+"""By how much the clocks of two machines may differ in speed, and more."""
+GUARD_TIME = 0.25
+"""Seconds within which a guard has ended every process of a server whose time is over."""
+VOTE_LIMIT = 20.0
+"""Seconds for which the members wait for a former primary that answers, but does not start."""
+DISK_VOTE_LIMIT = 5.0
+"""Seconds after the beginning of an election from which a former primary starts its server, to be a
+candidate itself."""
+COMPLETION_LIMIT = 20.0
+"""Seconds after the beginning of an election in which a candidate may complete its log from a voter
+that cannot be the primary."""
+
+
+def note_told(state: State, record: Record) -> None:
+    """Keep how far the logs of asynchronous primaries went, by their own word: the members need
+    that once such a primary is silent."""
+    register = state.register
+    if register is None or not any(rule.asynchronous for rule in register.rules):
+        return
+    ends = {**record.told}
+    if record.position is not None and record.state is PgState.PRIMARY:
+        ends[record.incarnation.id] = record.position
+    elif record.vote is not None:
+        ends[record.incarnation.id] = record.vote.position
+    for identity, end in ends.items():
+        state.told[identity] = max(end, state.told.get(identity, end))
+
+
+def votes_from_disk(state: State, register: Register) -> bool:
+    """Whether this former primary, whose server has ended, votes without a start, and leaves its
+    place to a standby, which takes the WAL that it lacks from this member's disk."""
+    if not _is_writer(state, register.rules) or state.postgres.state is not PgState.STOPPED:
+        return False
+    early = state.now - state.register_seen_at < DISK_VOTE_LIMIT
+    vote = state.server.vote
+    # A start that fails takes the vote with it, and `unread`: then the member votes once more.
+    voted = vote is not None and vote.round == register.round
+    able = not voted and not state.server.unread
+    return (early or able) and state.durable.stage is Stage.NONE
+
+
+def _is_writer(state: State, rules: tuple[Rule, ...]) -> bool:
+    return any(rule.asynchronous and rule.writer == state.me for rule in rules)
+
+
+def present(
+    state: State, register: Register, cast: Mapping[Incarnation, Vote]
+) -> Mapping[Incarnation, Vote]:
+    """The votes without those of asynchronous primaries that have voted and fallen silent since:
+    the others do not need their logs."""
+    writers = {r.writer for r in register.rules if r.asynchronous and r.writer != state.me}
+    silent = {w for w in writers & cast.keys() if state.told_lately(w.name) is None}
+    return {m: vote for m, vote in cast.items() if m not in silent} if silent else cast
+
+
+def bearable(
+    state: State, register: Register, cast: Mapping[Incarnation, Vote]
+) -> tuple[Register, str]:
+    """What of the register an election has to satisfy now: all of it, or all but the rules of
+    asynchronous primaries that are surely gone; and why these rules still count, else empty."""
+    lost = tuple(r for r in register.rules if r.lease and r.writer not in cast)
+    began = max((_voted_at(state, rule, cast) for rule in lost), default=float("inf"))
+    if _is_writer(state, lost):
+        return register, "it has all commits, and votes once it knows where its log ends"
+    if began == float("inf"):
+        return register, ""
+    if why := _may_serve(state, lost, max(began, state.register_seen_at)):
+        return register, why
+    behind = lacks(state, register, cast)
+    if behind > state.settings.maximum_lag:
+        return register, (
+            f"{_names(lost)} had {behind} bytes of WAL more than anybody here, and "
+            f"maximum_lag_on_failover is {state.settings.maximum_lag}: start {_names(lost)} again, "
+            "or look what `pgregent failover --accept-loss` would cost"
+        )
+    return replace(register, rules=tuple(r for r in register.rules if r not in lost)), ""
+
+
+def lacks(state: State, register: Register, cast: Mapping[Incarnation, Vote]) -> int:
+    """How many bytes of WAL the furthest log here lacks, by what the missing primaries told."""
+    ends = [v.position for m, v in cast.items() if v.eligible or can_complete(state, m)]
+    missing = {r.writer.id for r in register.rules if r.asynchronous and r.writer not in cast}
+    told = max((end for identity, end in state.told.items() if identity in missing), default=None)
+    if told is None or not ends or max(ends) >= told:
+        return 0
+    end = max(ends)
+    if end.timeline == told.timeline:
+        return told.lsn - end.lsn
+    fork = next((t.start for t in register.terms if t.term == told.timeline), end.lsn)
+    return max(0, told.lsn - min(end.lsn, fork))
+
+
+def can_complete(state: State, source: Incarnation) -> bool:
+    """Whether a candidate may still get what it lacks from this voter, which cannot be the primary
+    itself. Only asynchronous elections have to choose between that and a loss."""
+    heard = source == state.me or state.told_lately(source.name) is not None
+    return heard and state.now - state.register_seen_at < COMPLETION_LIMIT
+
+
+def _voted_at(state: State, rule: Rule, cast: Mapping[Incarnation, Vote]) -> float:
+    """Since when a member of the rule is known to confirm its writer's authority no more."""
+    voters = [m for m in rule.members if m in cast]
+    times = [state.voted_at if m == state.me else state.peer(m.name).voted_at for m in voters]
+    return min(times, default=float("inf"))
+
+
+def _may_serve(state: State, lost: tuple[Rule, ...], began: float) -> str:
+    """Why a primary of these rules may still acknowledge commits, or is to be waited for; empty if
+    neither is so."""
+    for writer in (rule.writer for rule in lost):
+        record = state.heard_lately(writer.name)
+        if record is None or record.incarnation != writer or record.state is PgState.ABSENT:
+            continue
+        if record.stalled:
+            continue  # It may never be able to read its disk.
+        recovers = record.state is PgState.STARTING
+        limit = state.settings.primary_start_timeout if recovers else VOTE_LIMIT
+        if state.now - began < limit:
+            return f"waiting for the vote of {writer.name}, which has all commits"
+    over = began + max(rule.lease for rule in lost) * DRIFT + GUARD_TIME
+    if state.now < over:
+        return (
+            f"waiting until {_names(lost)} has surely stopped, since its commits waited for no "
+            "standby"
+        )
+    return next((why for r in lost if (why := _answers(state, r.writer, over))), "")
+
+
+def _answers(state: State, writer: Incarnation, over: float) -> str:
+    """Why this writer's server may still run, though its guard had to stop it before `over`: the
+    guard may have died. Empty if the server gives no answer, or if its agent has another one."""
+    record, peer = state.told_lately(writer.name), state.peer(writer.name)
+    if record is not None and record.incarnation != writer:
+        return ""
+    probe(state, writer.name)
+    if max(peer.probed_ok_at, peer.probed_bad_at) < over:
+        return f"asking {writer.name}'s PostgreSQL whether it still runs"
+    if peer.probed_ok_at > peer.probed_bad_at:
+        return f"{writer.name}'s PostgreSQL still answers: stop it, or start its agent"
+    return ""
+
+
+def _names(lost: tuple[Rule, ...]) -> str:
+    return " and ".join(sorted({rule.writer.name for rule in lost}))

@@ -1,0 +1,43 @@
+"""Detects that the primary has failed, and begins an election."""
+
+from pgregent.core.failover.election import (
+    elect,
+    pre_vote,
+    rank,
+    suspicion,
+    wants_probe,
+)
+from pgregent.core.failover.voting import (
+    TURN,
+)
+from pgregent.core.requests import probe, write
+from pgregent.core.state import Leaving, State
+from pgregent.core.types import Register
+
+
+def watch_primary(state: State, register: Register) -> None:
+    """Look for evidence that the primary is gone, and begin an election with those who agree."""
+    if state.leaving is not Leaving.NO or state.settings.paused:
+        state.suspicion = None
+        primary = state.peer(register.primary.name)
+        # After a pause, the primary has the full time to start again.
+        primary.not_primary_since = max(primary.not_primary_since, state.now)
+        return
+    if wants_probe(state):
+        probe(state, register.primary.name)
+    before = state.suspicion
+    found = suspicion(state)
+    if found is None:
+        state.suspicion = None
+        return
+    if before is None or before.term != found.term:
+        state.suspected_at = state.now
+        state.announce("suspect", found.why)
+    if before is None or (before.term, before.positive) != (found.term, found.positive):
+        state.suspicion = found
+    holders = pre_vote(state)
+    if holders is None:
+        return
+    turn = rank(state, holders - {register.primary})
+    if state.now - state.suspected_at >= TURN * turn:
+        write(state, elect(register, found.why))

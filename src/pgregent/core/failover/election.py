@@ -1,0 +1,306 @@
+"""Suspicion, pre-vote, votes, and who may become the primary."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from pgregent.core.agent_restart import patience
+from pgregent.core.health import why_unfit
+from pgregent.core.rejoin import MAX_TERMS, extends
+from pgregent.core.state import Leaving, State
+from pgregent.core.synchronous_standbys import (
+    can_elect,
+    make_rule,
+    may_count,
+    satisfies_all,
+    with_rule,
+)
+from pgregent.core.types import (
+    NOBODY,
+    Incarnation,
+    PgState,
+    Position,
+    Record,
+    Register,
+    Stage,
+    Suspicion,
+    Term,
+    Vote,
+)
+from pgregent.core.wal_high_water import is_short
+
+_NOT_RUNNING = (PgState.STOPPED, PgState.ABSENT, PgState.STARTING)
+STUCK_LIMIT = 3.0
+"""Seconds, at least, without an answer of the primary's PostgreSQL that count against it: a healthy
+one is asked afresh about every 1.5 s."""
+PROMOTIONS_TRIED = 2
+UNFIT_FOR = 30.0
+"""Seconds for which a member is not eligible after PROMOTIONS_TRIED failed promotions."""
+
+
+def suspicion(state: State) -> Suspicion | None:
+    """This member's evidence that the primary is gone; None if it has none."""
+    register = state.register
+    if register is None or register.electing or register.term == 0 or state.is_primary:
+        return None
+    name, term = register.primary.name, register.term
+    peer = state.peer(name)
+    record = peer.record
+    if record is not None and not peer.closed and peer.heard_at >= state.started_at:
+        if record.incarnation != register.primary:
+            return Suspicion(term, True, f"{name} came back without its earlier data or state")
+        gives_up = _gives_up(register, record)
+        if gives_up and record.state is PgState.PRIMARY:
+            return Suspicion(term, True, f"{name} says that it cannot serve: {record.why}")
+        if gives_up:
+            return Suspicion(term, True, f"{name} says that its PostgreSQL is gone")
+    if peer.answers_nothing:
+        why = f"{name}'s agent is gone and its PostgreSQL does not answer"
+        return Suspicion(term, True, why)
+    grace = state.started_at + state.settings.startup_grace
+    first = peer.heard_at if peer.heard_at >= state.started_at else grace
+    heard = max(first, state.awake_since)
+    answered = peer.probed_ok_at
+    silent = state.now - max(heard, answered)
+    answer_limit, word_limit = patience(state)
+    if silent >= answer_limit:
+        return Suspicion(term, False, f"nothing was heard of {name} for {silent:.1f} s")
+    if state.now - heard >= word_limit:
+        return Suspicion(term, False, f"{name}'s agent was not heard for {state.now - heard:.1f} s")
+    since = max(peer.not_primary_since, state.register_seen_at, state.started_at)
+    restarts = record is not None and record.restarts and not peer.closed
+    limit = state.settings.primary_start_timeout if restarts else state.settings.startup_grace
+    if state.now - since >= limit:
+        waited = state.now - since
+        own_word = record is not None and record.state in _NOT_RUNNING
+        return Suspicion(
+            term, own_word, f"{name} has not become a running primary in {waited:.0f} s"
+        )
+    stuck = record.answered_ago if record is not None and record.serving else 0.0
+    limit = max(3 * state.settings.suspect_after, STUCK_LIMIT)
+    if stuck >= limit and silent < state.settings.suspect_after:
+        return Suspicion(term, False, f"{name}'s PostgreSQL has not answered for {stuck:.1f} s")
+    return None
+
+
+def _gives_up(register: Register, record: Record) -> bool:
+    """Whether the primary says that another member has to take over. If it is named again, what it
+    said in an earlier term does not count."""
+    known = record.register
+    return record.down and known is not None and known.term == register.term
+
+
+def wants_probe(state: State) -> bool:
+    """Whether to connect to the primary's PostgreSQL: its agent's channel closed, or is silent."""
+    register = state.register
+    if register is None or register.electing or register.term == 0 or state.is_primary:
+        return False
+    peer = state.peer(register.primary.name)
+    late = state.now - max(peer.heard_at, state.started_at) > 3 * state.settings.heartbeat
+    return peer.closed or late
+
+
+def pre_vote(state: State) -> frozenset[Incarnation] | None:
+    """The members who agree that the primary is gone, if they could elect; else None.
+
+    If the primary is only silent, a majority of the nodes in the rule in force has to agree. Fewer
+    are enough if the primary's beat in the DCS has stopped as well. In asynchronous mode the beat
+    has to have stopped unless the primary's agent is heard, since a primary that reaches only the
+    DCS could go on.
+    """
+    register, mine = state.register, state.suspicion
+    assert register is not None
+    if mine is None:
+        return None
+    agree = {state.me}
+    positive = mine.positive
+    eligible = not state.settings.nofailover
+    for name in state.peers:
+        record = state.told_lately(name)
+        is_primary = record is not None and record.incarnation == register.primary
+        if record is not None and is_primary and _gives_up(register, record):
+            # It will seal and vote from its disk like the others.
+            agree.add(record.incarnation)
+            continue
+        if record is None or record.suspicion is None or record.leaving:
+            continue
+        if record.suspicion.term == register.term:
+            agree.add(record.incarnation)
+            positive = positive or record.suspicion.positive
+            eligible = eligible or record.eligible
+    holders = frozenset(agree)
+    if not eligible or not can_elect(register, holders):
+        return None
+    nodes = {register.primary, *register.rule.members}
+    decided = positive or len(holders & nodes) * 2 > len(nodes)
+    if register.rule.asynchronous:
+        decided = positive and state.heard_lately(register.primary.name) is not None
+    if not decided and not _beat_stopped(state):
+        return None
+    return holders
+
+
+def _beat_stopped(state: State) -> bool:
+    register = state.register
+    assert register is not None
+    peer = state.peer(register.primary.name)
+    if not state.dcs_ok:
+        return False
+    # While it is heard over the channel, it beats slowly in the DCS.
+    since = max(peer.beat_changed_at, peer.heard_at, state.started_at)
+    return state.now - since >= state.settings.suspect_after
+
+
+def rank(state: State, holders: frozenset[Incarnation]) -> int:
+    """This member's place among those who could act, so that one acts first."""
+    return sorted(holders | {state.me}).index(state.me)
+
+
+def votes(state: State, register: Register) -> Mapping[Incarnation, Vote]:
+    """The votes given for the register's round, one's own included."""
+    found = {
+        peer.record.incarnation: peer.record.vote
+        for peer in state.peers.values()
+        if peer.record is not None
+        and peer.record.vote is not None
+        and peer.record.vote.round == register.round
+        and peer.record.vote.system_id == register.system_id
+        and not is_short(state, peer.record.incarnation, peer.record.vote.position)
+    }
+    if state.server.vote is not None and state.server.vote.round == register.round:
+        found[state.me] = state.server.vote
+    return found
+
+
+def choose(register: Register, cast: Mapping[Incarnation, Vote]) -> Incarnation | None:
+    """The eligible voter that may become the primary; None if there is none. Its log must reach as
+    far as those of a set of voters that satisfies every rule. The largest such set are all voters
+    that are not ahead of it."""
+    return _has_all(register, cast, frozenset(m for m, vote in cast.items() if vote.eligible))
+
+
+def catching_up(
+    register: Register, cast: Mapping[Incarnation, Vote]
+) -> tuple[Incarnation, tuple[Incarnation, ...]] | None:
+    """Who can complete whose log, if the votes suffice but no eligible voter has all commits.
+    Returns the voter that has every acknowledged commit and is not eligible, and the eligible
+    voters whose logs are a beginning of its log, the furthest first. None if an eligible voter has
+    everything."""
+    source = _has_all(register, cast, frozenset(cast))
+    if source is None or cast[source].eligible:
+        return None
+    heirs = [
+        m
+        for m, vote in sorted(cast.items())
+        if vote.eligible and extends(register, cast[source].position, vote.position)
+    ]
+    return source, tuple(sorted(heirs, key=lambda m: cast[m].position, reverse=True))
+
+
+def _has_all(
+    register: Register, cast: Mapping[Incarnation, Vote], among: frozenset[Incarnation]
+) -> Incarnation | None:
+    """The member of `among` with the longest log that surely has every acknowledged commit; of
+    several, an eligible one with the highest priority."""
+    appointed = {t.term for t in register.terms if t.writer != NOBODY}
+    forgotten = min(appointed, default=1)
+
+    def rank(member: Incarnation) -> tuple[Position, bool, int]:
+        vote = cast[member]
+        return vote.position, vote.eligible, vote.priority
+
+    for winner in sorted(sorted(among), key=rank, reverse=True):
+        vote = cast[winner]
+        timeline = vote.position.timeline
+        if timeline not in appointed and timeline >= forgotten:
+            continue
+        behind = frozenset(m for m, v in cast.items() if v.position <= vote.position)
+        if satisfies_all(register, behind):
+            return winner
+    return None
+
+
+def elect(register: Register, why: str) -> Register:
+    """The register with an election begun: the next round."""
+    return replace(register, seq=register.seq + 1, round=register.round + 1, electing=True, why=why)
+
+
+def cancel(register: Register, why: str) -> Register:
+    """The register with its election cancelled; the primary stays."""
+    return replace(register, seq=register.seq + 1, electing=False, why=why)
+
+
+def appoint(
+    state: State,
+    register: Register,
+    winner: Incarnation,
+    cast: Mapping[Incarnation, Vote],
+    why: str,
+) -> Register:
+    """The register with `winner` as the new primary. Its rule is appended: the older ones stay
+    until a barrier of the new term is acknowledged. The rule begins with the members that need no
+    rewind."""
+    vote = cast[winner]
+    newest = max([register.term, *(t.term for t in register.terms)])
+    term = 1 + max([newest, *(v.newest_history for v in cast.values())])
+    followers = tuple(
+        m
+        for m, v in cast.items()
+        if m != winner
+        and v.position.timeline == vote.position.timeline
+        and v.position.lsn <= vote.position.lsn
+        and _may_count(state, m)
+    )
+    lossy = any(rule.asynchronous and rule.writer not in cast for rule in register.rules)
+    start = vote.position
+    entry = Term(term, winner, start.timeline, start.lsn, why, state.epoch, lossy)
+    return replace(
+        register,
+        seq=register.seq + 1,
+        term=term,
+        primary=winner,
+        rules=with_rule(register, make_rule(state, winner, followers)),
+        electing=False,
+        terms=(*register.terms, entry)[-MAX_TERMS:],
+        why=why,
+    )
+
+
+def _may_count(state: State, member: Incarnation) -> bool:
+    if member == state.me:
+        return not (state.settings.nosync and state.settings.synchronous)
+    record = state.peer(member.name).record
+    return record is not None and may_count(state, record)
+
+
+def renew_eligibility(state: State) -> None:
+    """Correct this member's vote if it has become eligible, or is no longer. What the vote says of
+    the log stays."""
+    if state.server.vote is not None:
+        eligible, reason = vote_is_eligible(state)
+        if eligible != state.server.vote.eligible:
+            state.server.vote = replace(state.server.vote, eligible=eligible, reason=reason)
+
+
+def cannot_be_promoted(state: State) -> bool:
+    """Whether this member's promotions have failed lately, so that another is to be promoted."""
+    lately = state.now - state.promotion_failed_at < UNFIT_FOR
+    return lately and state.promotions_failed >= PROMOTIONS_TRIED
+
+
+def vote_is_eligible(state: State) -> tuple[bool, str]:
+    """Whether this member may become the primary, and if not, why."""
+    if state.settings.nofailover:
+        return False, "it is tagged nofailover"
+    if state.leaving is not Leaving.NO:
+        return False, "it is leaving"
+    if state.postgres.replay_paused:
+        return False, "its replay is paused (parameters too low, or by hand)"
+    if state.postgres.state is not PgState.STANDBY:
+        return False, "its PostgreSQL is not running"
+    if state.durable.stage is not Stage.NONE:
+        return False, "its data directory has to be cloned"
+    if not state.dcs_ok:
+        return False, "it does not reach the DCS, without which it could not begin to serve"
+    if cannot_be_promoted(state):
+        return False, "PostgreSQL failed to promote it"
+    return not why_unfit(state), why_unfit(state)

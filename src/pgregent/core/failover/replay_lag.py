@@ -1,0 +1,44 @@
+"""Prefers a new primary that can open soon: a standby is promoted only once it has replayed."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+
+from pgregent.core.failover.slot_preference import awaited_voters, election_is_young
+from pgregent.core.state import State
+from pgregent.core.types import Incarnation, Record, Register, Vote
+
+BACKLOG = 16 << 20
+"""Bytes of WAL whose replay takes longer than fetching the last commits from another standby."""
+
+
+def is_behind(record: Record, others: Iterable[Record]) -> bool:
+    """Whether one of the `others` has replayed much more of the same timeline."""
+    return any(
+        other.replay_lsn - record.replay_lsn > BACKLOG
+        for other in others
+        if other.position and record.position
+        if other.position.timeline == record.position.timeline
+    )
+
+
+def backlog(record: Record) -> int:
+    """Bytes of WAL that this standby has received and not replayed."""
+    return max(0, record.position.lsn - record.replay_lsn) if record.position else 0
+
+
+def prefer_replayed(
+    state: State, register: Register, cast: Mapping[Incarnation, Vote]
+) -> Mapping[Incarnation, Vote]:
+    """The votes, with those far behind in replay made ineligible while the election is young. The
+    candidate that is ahead then streams the WAL that it lacks."""
+    if not election_is_young(state, register):
+        return cast
+    heard = (state.published, *(state.heard_lately(name) for name in state.peers))
+    able = [r for r in heard if r and r.incarnation in cast and cast[r.incarnation].eligible]
+    rivals = [*able, *awaited_voters(state, cast)]
+    behind = {record.incarnation for record in able if is_behind(record, rivals)}
+    reason = "its replay is far behind"
+    return {
+        m: replace(vote, eligible=False, reason=reason) if m in behind else vote
+        for m, vote in cast.items()
+    }

@@ -1,0 +1,78 @@
+"""Who leads a standby cluster: if the leader is gone, the member whose log goes furthest."""
+
+from dataclasses import replace
+
+from pgregent.core.requests import write
+from pgregent.core.state import Leaving, State
+from pgregent.core.types import Incarnation, PgState, Register
+
+DOWN_LIMIT = 10.0
+"""Seconds for which the leader's PostgreSQL may be down before another member leads."""
+CREATE_LIMIT = 30.0
+"""Seconds for which the leader may be silent while no member has any data."""
+
+
+def following(state: State, register: Register | None, why: str) -> Register:
+    """The register of a standby cluster that this member leads."""
+    if register is None:
+        return led_by(state.me, 1, 0, "", why)
+    led = led_by(state.me, register.seq + 1, register.round, register.system_id, why)
+    last = max(register.last_term, register.term, *(t.term for t in register.terms))
+    return replace(led, plain_slots=register.plain_slots, last_term=last)
+
+
+def led_by(leader: Incarnation, seq: int, election: int, system_id: str, why: str) -> Register:
+    """The register of a standby cluster; `election` is the number of its last election."""
+    return Register(
+        seq=seq,
+        round=election,
+        term=0,
+        primary=leader,
+        rules=(),
+        electing=False,
+        system_id=system_id,
+        terms=(),
+        why=why,
+        released=True,
+        follows=True,
+        plain_slots=True,
+    )
+
+
+def replace_leader(state: State, register: Register) -> None:
+    """Lead the cluster in place of a leader that is gone, if this member's log goes furthest."""
+    name = register.primary.name
+    record, peer = state.told_lately(name), state.peer(name)
+    if record is not None and record.state is PgState.STANDBY and not record.leaving:
+        state.leader_ran_at = state.now
+    ran_at = max(state.leader_ran_at, state.started_at, state.register_seen_at)
+    silent_since = max(peer.heard_at, peer.beat_changed_at, state.started_at)
+    logs = logs_of(state)
+    if record is not None and not record.leaving:
+        # Who has left the other cluster's log could not stream from there, either.
+        gone = bool(logs) and not state.postgres.left_at and state.now - ran_at >= DOWN_LIMIT
+    else:
+        limit = state.settings.suspect_after if logs else CREATE_LIMIT
+        gone = state.now - silent_since >= limit or (record is not None and record.leaving)
+    if not gone or state.settings.paused or state.leaving is not Leaving.NO:
+        return
+    others = [n for n in state.peers if n != name and state.told_lately(n) is not None]
+    first = max(sorted(logs), key=lambda n: logs[n]) if logs else min([state.me.name, *others])
+    if first == state.me.name:
+        why = f"{name} is gone: {state.me.name} leads the standby cluster"
+        write(state, replace(register, seq=register.seq + 1, primary=state.me, why=why))
+
+
+def logs_of(state: State) -> dict[str, tuple[int, int, int]]:
+    """The members that could lead or be promoted: where each one's log ends, and its priority."""
+    found: dict[str, tuple[int, int, int]] = {}
+    own, settings = state.postgres, state.settings
+    if own.state is PgState.STANDBY and own.position is not None and not settings.nofailover:
+        found[state.me.name] = (own.position.timeline, own.position.lsn, state.priority)
+    for name in state.peers:
+        record = state.told_lately(name)
+        if record is None or record.position is None or record.state is not PgState.STANDBY:
+            continue
+        if record.eligible and not record.leaving:
+            found[name] = (record.position.timeline, record.position.lsn, record.priority)
+    return found

@@ -1,0 +1,386 @@
+"""Taking a cluster over from Patroni, or a server that runs alone: what is refused, and what is
+written.
+
+Patroni's primary becomes the primary of the first register, in the term that its timeline is, and
+under the rule that only it satisfies: its log holds everything that its timeline acknowledged. That
+it is Patroni's last primary is what Patroni's keys have to show. The order is safe wherever it is
+interrupted. First the member's own state is saved, so that the register never names an unknown
+incarnation; without a register, that state has no effect. Then a CAS that expects no register
+creates it, so that only one host is adopted as the primary. A second run goes on where the first
+one ended.
+"""
+
+from dataclasses import dataclass, replace
+
+from pgregent.core.errors import Refused
+from pgregent.core.rejoin import MAX_TERMS, fork_is_final
+from pgregent.core.types import Durable, Incarnation, Register, Rule, Stage, Term
+
+_SHOW_PRIMARY = (
+    "start Patroni on all hosts, end its pause, switch on synchronous_mode (`patronictl "
+    "edit-config`), and when `patronictl list` shows the Leader and its Sync Standby, if it has a "
+    "standby, pause and stop Patroni, and run this again"
+)
+"""How Patroni's keys come to name its primary for good."""
+
+
+@dataclass(frozen=True, slots=True)
+class Ended:
+    """A timeline that ended, as Patroni's key `history` or PostgreSQL's own file tells: where (LSN
+    in bytes), and, from Patroni, why, when (epoch seconds) and who came next."""
+
+    timeline: int
+    at_lsn: int
+    why: str = ""
+    at: float = 0.0
+    successor: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class PatronisWord:
+    """What Patroni's keys say. `running`: the members whose keys show that Patroni still runs."""
+
+    running: tuple[str, ...] = ()
+    system_id: str = ""
+    primary: str = ""
+    """The leader that the key `sync` names: Patroni keeps one for synchronous replication alone."""
+    log_end: int = 0
+    """How far the primary's log went, at least: bytes."""
+    history: tuple[Ended, ...] = ()
+    leader: str = ""
+    """Who holds the key `leader`. If Patroni ends while it is paused, the key lasts for `ttl`."""
+
+    @property
+    def timeline(self) -> int:
+        """The newest timeline that Patroni knows of; 1 if none has ended."""
+        return self.history[-1].timeline + 1 if self.history else 1
+
+    @property
+    def last_primary(self) -> str:
+        """The last primary's name; empty if the keys do not tell."""
+        return self.leader or self.primary or (self.history[-1].successor if self.history else "")
+
+
+@dataclass(frozen=True, slots=True)
+class DataDir:
+    """What the data directory is. `log_end` is 0 where it cannot be told without a recovery."""
+
+    system_id: str
+    timeline: int
+    is_standby: bool
+    log_end: int = 0
+    lineage: tuple[Ended, ...] = ()
+    """The timelines that its own descends from, oldest first."""
+    followed: bool = False
+    """Whether a standby streams from its server."""
+
+
+@dataclass(frozen=True, slots=True)
+class TakeOver:
+    """Adopt this host as the primary: save `durable`, replace the register with the seq `expected`
+    (0: none) by `register`, and save `durable` with it."""
+
+    durable: Durable
+    expected: int
+    register: Register
+
+
+@dataclass(frozen=True, slots=True)
+class Join:
+    """A standby that can be started under its agent: save `durable`."""
+
+    durable: Durable
+
+
+@dataclass(frozen=True, slots=True)
+class Nothing:
+    """Nothing needs to be done, and why."""
+
+    why: str
+
+
+def adopt(
+    own: Durable,
+    data: DataDir,
+    word: PatronisWord,
+    register: Register | None,
+    *,
+    now: float,
+    strict: bool = False,
+) -> TakeOver | Join | Nothing:
+    """How this member's data directory comes under pgregent at `now` (epoch seconds); `strict`: the
+    primary may never acknowledge alone. Raises Refused: then nothing may be touched."""
+    in_force = check_scope(own, data, word, register)
+    if in_force is not None:
+        return _beside(own, data, in_force)
+    _check_last_primary(own.incarnation.name, data, word)
+    why = f"{own.incarnation.name} was adopted from Patroni"
+    return _take_over(own, data, word, register, now=now, strict=strict, why=why)
+
+
+def check_scope(
+    own: Durable, data: DataDir, word: PatronisWord, register: Register | None
+) -> Register | None:
+    """The register, if agents act on it. Raises Refused if Patroni still runs, or this member's
+    data or state belongs to another cluster."""
+    if word.running:
+        raise Refused(
+            f"Patroni still runs in this scope: found the keys of {', '.join(word.running)}, "
+            "expected none; pause it, stop it on all hosts, and wait until they are gone, which "
+            "takes up to `ttl`: 30 s by default"
+        )
+    in_force = register if register is not None and not register.given_back else None
+    expected = in_force.system_id if in_force is not None else word.system_id
+    if not expected:
+        raise Refused("no key `initialize` of Patroni's in this scope: it has no cluster there")
+    if data.system_id != expected:
+        raise Refused(
+            f"the data directory has system identifier {data.system_id}, the cluster in this "
+            f"scope {expected}: it belongs to another cluster; correct scope or data_dir"
+        )
+    known = register or own.register
+    if known is not None and (why := overtaken(known, word)):
+        raise Refused(why)
+    if in_force is None and own.register is not None:
+        raise Refused(
+            "this member's state directory belongs to a cluster of pgregent that is no longer in "
+            "the DCS: run `pgregent release` here first"
+            if register is not None
+            else "this member belongs to a cluster of pgregent, and its register is not in the "
+            "DCS: start the agents, which write it again"
+        )
+    return in_force
+
+
+def _beside(own: Durable, data: DataDir, register: Register) -> TakeOver | Join | Nothing:
+    """How a host comes under pgregent if the cluster has a register already."""
+    me, primary = own.incarnation, register.primary
+    if primary.name == me.name:
+        return _again(own, register)
+    if own.register is not None:
+        return member_already(me)
+    if not data.is_standby:
+        raise Refused(
+            f"the data directory is a primary's, on timeline {data.timeline}, but the cluster's "
+            f"primary is {primary.name}, in term {register.term}: have Patroni make it a standby "
+            "before Patroni is stopped, or move it away, and the agent clones it"
+        )
+    if data.timeline > register.term:
+        raise Refused(
+            f"the data directory is on timeline {data.timeline}, past the primary's, which is "
+            f"{register.term}: it was promoted by somebody; move it away, and the agent clones it"
+        )
+    if _is_anothers(data, register):
+        raise Refused(
+            f"its timeline {data.timeline} is not the primary's: it leaves timeline "
+            f"{data.lineage[-1].timeline} elsewhere, since two hosts were promoted to one number; "
+            "move the data directory away, and the agent clones it"
+        )
+    return Join(own)
+
+
+def member_already(me: Incarnation) -> Nothing:
+    """Nothing is left to be done for a member that agents know."""
+    return Nothing(f"{me.name} is a member of this cluster of pgregent already")
+
+
+def _again(own: Durable, register: Register) -> TakeOver | Nothing:
+    """How the adoption of the register's primary goes on, if it was interrupted."""
+    me = own.incarnation
+    if register.primary != me:
+        raise Refused(
+            f"{me.name} is the primary of this cluster of pgregent already, but its state "
+            "directory is gone: bring it back beside the data directory"
+        )
+    if own.register is None:
+        return TakeOver(own, register.seq, register)
+    return Nothing(f"{me.name} is the primary of this cluster of pgregent already")
+
+
+def first_member(
+    own: Durable,
+    data: DataDir,
+    word: PatronisWord,
+    register: Register | None,
+    *,
+    now: float,
+    strict: bool = False,
+) -> TakeOver | Nothing:
+    """How a server that runs alone becomes the first member of a new cluster; see `adopt`."""
+    name = own.incarnation.name
+    if register is not None and not register.released:
+        if (register.primary.name, register.system_id) == (name, data.system_id):
+            return _again(own, register)
+        raise Refused(
+            f"this scope has a cluster of pgregent already, with the primary "
+            f"{register.primary.name}: choose another scope"
+        )
+    if register is not None or word != PatronisWord():
+        raise Refused(
+            "this scope has the keys of a Patroni cluster: to take that cluster over, run "
+            "`pgregent adopt` without --standalone; for a new one choose another scope"
+        )
+    if own.register is not None:
+        raise Refused(
+            "this member's state directory belongs to a cluster whose register is not in this "
+            "scope: correct scope or DCS; if that cluster is given up, move the state directory "
+            "away"
+        )
+    if data.is_standby:
+        raise Refused(
+            "the data directory is a standby's: run this on its primary's host, or promote it "
+            "(pg_ctl promote)"
+        )
+    _check_end(data)
+    why = f"{name} ran alone before"
+    return _take_over(own, data, word, None, now=now, strict=strict, why=why)
+
+
+def _is_anothers(data: DataDir, register: Register) -> bool:
+    """Whether somebody else than the term's primary began this timeline. Such a standby would take
+    the primary's WAL, and acknowledge it, after records that the primary does not have."""
+    term = next((t for t in register.terms if t.term == data.timeline), None)
+    if term is None or not data.lineage:
+        return False
+    if term.term == register.term and not fork_is_final(register):
+        return False
+    begun = data.lineage[-1]
+    return (begun.timeline, begun.at_lsn) != (term.parent, term.start)
+
+
+def _check_last_primary(name: str, data: DataDir, word: PatronisWord) -> None:
+    if data.is_standby:
+        who = word.last_primary
+        found = f"it is {who}" if who and who != name else "see `patronictl list` or `history`"
+        raise Refused(f"the data directory is a standby's: adopt the primary first: {found}")
+    named = {key: who for key, who in (("leader", word.leader), ("sync", word.primary)) if who}
+    if not named:
+        # The key `history` may show a promotion only after many commits.
+        raise Refused(
+            "Patroni's keys `leader` and `sync` name no primary, so another host may have been "
+            f"promoted last: {_SHOW_PRIMARY}"
+        )
+    for key, who in named.items():
+        if who != name:
+            raise Refused(
+                f"Patroni's last primary is {who}, by its key `{key}`, and not {name}: adopt that "
+                "host first"
+            )
+    if not word.primary and not data.followed:
+        # While Patroni is paused, a former primary that still runs gets the key `leader`, too.
+        raise Refused(
+            "no standby streams from here, so another host may have been promoted since: "
+            f"{_SHOW_PRIMARY}"
+        )
+    if data.timeline < word.timeline:
+        raise Refused(
+            f"the data directory is on timeline {data.timeline}, and Patroni's key `history` shows "
+            f"that timeline {word.timeline} was begun: another host has newer commits; adopt the "
+            "last primary"
+        )
+    _check_end(data)
+    if data.log_end < word.log_end:
+        raise Refused(
+            f"its log ends {word.log_end - data.log_end} bytes before the position in Patroni's "
+            "key `status`: commits are missing here; adopt the last primary"
+        )
+
+
+def _check_end(data: DataDir) -> None:
+    if not data.log_end:
+        raise Refused(
+            "PostgreSQL is neither running nor shut down cleanly, so that where its log ends "
+            "cannot be told: start it (pg_ctl start), and run this again"
+        )
+
+
+def _take_over(
+    own: Durable,
+    data: DataDir,
+    word: PatronisWord,
+    released: Register | None,
+    *,
+    now: float,
+    strict: bool,
+    why: str,
+) -> TakeOver:
+    fresh = fresh_number(released, now)
+    me = own.incarnation
+    parent = data.lineage[-1] if data.lineage else Ended(0, 0)
+    last = Term(data.timeline, me, parent.timeline, parent.at_lsn, why, now)
+    register = Register(
+        seq=fresh,
+        round=fresh,
+        term=data.timeline,
+        primary=me,
+        rules=(Rule(me, 0, (), strict),),
+        electing=False,
+        system_id=data.system_id,
+        terms=(*_past(data.lineage, word.history), last)[-MAX_TERMS:],
+        why=why,
+        plain_slots=True,
+    )
+    durable = replace(own, promoted=data.timeline, promoting=0, stage=Stage.NONE)
+    return TakeOver(durable, released.seq if released is not None else 0, register)
+
+
+def fresh_number(released: Register | None, now: float) -> int:
+    """A number above every seq and round that an agent may have on disk from before the cluster was
+    given back to Patroni."""
+    known = max(released.seq, released.round) if released is not None else 0
+    return max(known + 1, int(now * 1000))
+
+
+def is_untouched(register: Register) -> bool:
+    """Whether the register is still as an adoption wrote it: no agent has changed it."""
+    if not register.terms or register.seq != register.round:
+        return False
+    # After `pgregent dcs restore`, seq and round are equal, too, but the last term is a skipped
+    # one.
+    last = register.terms[-1]
+    return (last.term, last.why) == (register.term, register.why)
+
+
+def overtaken(register: Register, word: PatronisWord, promoted: int = 0) -> str:
+    """Why another host must have newer commits, since Patroni made it the primary after the
+    register was written; empty if it did not. `promoted`: the last term that this member began.
+
+    Agents write Patroni's keys, too: there, `sync` may name an earlier primary of pgregent's, but
+    no timeline in them is newer than the register's term.
+    """
+    name, term = register.primary.name, register.term
+    if register.follows and word.history and word.timeline > promoted:
+        # The agent of a standby cluster's leader empties the key `history`. Patroni fills it for a
+        # primary alone.
+        return _go_back(f"{name} came to lead this standby cluster", word)
+    # `adopt` has put this member into `sync`. An asynchronous Patroni removes that key before it
+    # promotes.
+    has_keys = word.primary or word.system_id
+    succeeded = is_untouched(register) and word.primary != name and has_keys
+    if not term or not (succeeded or word.timeline > term):
+        return ""
+    return _go_back(f"{name} became the primary of term {term}", word)
+
+
+def _go_back(before: str, word: PatronisWord) -> str:
+    who = word.last_primary or "another host"
+    return (
+        f"Patroni was started again after {before}, and by its keys {who} was made the primary "
+        f"since: stop the agents, run `pgregent release` on all hosts, and adopt {who} first"
+    )
+
+
+def _past(lineage: tuple[Ended, ...], told: tuple[Ended, ...]) -> tuple[Term, ...]:
+    """The terms before the last one, so that a log that ends in one of them is told from one that
+    has diverged. Their writers are names only: none of those incarnations is a member."""
+    by_timeline = {ended.timeline: ended for ended in told}
+    found: list[Term] = []
+    before = Ended(0, 0)
+    for ended in lineage:
+        begun = by_timeline.get(before.timeline, before)
+        writer = Incarnation(begun.successor or "unknown", "")
+        found.append(
+            Term(ended.timeline, writer, before.timeline, before.at_lsn, begun.why, begun.at)
+        )
+        before = ended
+    return tuple(found)

@@ -1,0 +1,41 @@
+"""Taking a standby cluster over from Patroni. Nobody writes there, and the other cluster has all
+that its members have. So the first host that comes over leads, whichever that is."""
+
+from pgregent.core.errors import Refused
+from pgregent.core.failover.standby_leader import led_by
+from pgregent.core.migration.adoption import (
+    DataDir,
+    Join,
+    Nothing,
+    PatronisWord,
+    TakeOver,
+    check_scope,
+    fresh_number,
+    member_already,
+)
+from pgregent.core.types import Durable, Register
+
+
+def adopt_standby(
+    own: Durable, data: DataDir, word: PatronisWord, register: Register | None, *, now: float
+) -> TakeOver | Join | Nothing:
+    """How this member's data directory comes under pgregent at `now` (epoch seconds). Raises
+    Refused: then nothing may be touched."""
+    me = own.incarnation
+    in_force = check_scope(own, data, word, register)
+    if own.register is not None:
+        return member_already(me)
+    if not data.is_standby:
+        raise Refused(
+            f"the data directory is a primary's, on timeline {data.timeline}, and the dynamic "
+            "configuration has a section standby_cluster: remove that section (`patronictl "
+            "edit-config`), or have Patroni demote this server"
+        )
+    if in_force is not None and in_force.primary != me:
+        return Join(own)
+    if in_force is not None:  # An earlier run was interrupted.
+        return TakeOver(own, in_force.seq, in_force)
+    number = fresh_number(register, now)
+    why = f"{me.name} was adopted from Patroni, and leads the standby cluster"
+    led = led_by(me, number, number, data.system_id, why)
+    return TakeOver(own, register.seq if register is not None else 0, led)

@@ -1,0 +1,79 @@
+"""Replaces a standby's data by a new copy of the cluster's when the operator asks for it."""
+
+from pgregent.core.clone import copied
+from pgregent.core.effects import Clone, Rewind, Stop
+from pgregent.core.operations.restart import end_restart
+from pgregent.core.operations.switchover import still_counted
+from pgregent.core.requests import do
+from pgregent.core.standby import can_be_spared, primary_serves
+from pgregent.core.state import Leaving, Restarting, State
+from pgregent.core.types import PgState, Register
+from pgregent.core.upstream import origin_is_away
+
+
+def reinitialize_refusal(state: State) -> str:
+    """Why this member does not get a new copy of the cluster's data; empty if it does."""
+    register = state.register
+    if register is None or (register.term == 0 and not register.follows):
+        return "there is no cluster yet"
+    if state.is_primary:
+        return f"{state.me.name} is the primary, and the copy is made from the primary"
+    if state.leaving is not Leaving.NO:
+        return "it is leaving"
+    if state.is_strangers:
+        return "its data directory is another cluster's: move it away, or correct data_dir"
+    if state.reinitializing or isinstance(state.pg, Clone | Rewind):
+        return "a clone or rewind of its data is under way already"
+    if state.restarting is Restarting.STOPPING:
+        return "its PostgreSQL is being restarted"
+    return _not_now(state, register)
+
+
+def _not_now(state: State, register: Register) -> str:
+    if register.follows:
+        return origin_is_away(state, register)
+    if register.electing:
+        return f"an election is under way: {register.why}"
+    if not primary_serves(state, register):
+        return f"{register.primary.name} does not serve now, and the copy is made from it"
+    if not can_be_spared(state, register):
+        return "commits or an election may depend on what it has: wait for the primary and the DCS"
+    return ""
+
+
+def begin_reinitialize(state: State, from_leader: bool) -> None:
+    """Begin to reinitialize this member, or announce why not."""
+    if refusal := reinitialize_refusal(state):
+        state.announce("refused", f"reinitialize: {refusal}")
+        return
+    # A restart may still be waiting to start the data directory that is replaced now.
+    end_restart(state, "its data is being replaced")
+    state.reinitializing, state.reinitialize_since = True, state.now
+    state.from_leader, state.clone_failure = from_leader, ""
+    state.announce("reinitialize", "the operator asks for a new copy of the primary")
+
+
+def plan_reinitialize(state: State, register: Register) -> bool:
+    """Leave the rule and stop PostgreSQL once the copy is complete; False while the member goes on
+    as usual. Its old data counts until it is replaced: an election, or the next agent, finds a
+    standby that was stopped."""
+    why = "it was named as the new primary" if state.is_primary else _not_now(state, register)
+    if why and state.copy is not None and not (state.is_primary or register.electing):
+        return False  # The copy may take hours, and goes on while the primary is not heard.
+    if why:
+        state.announce("refused", f"reinitialize: given up: {why}")
+        state.reinitializing = False
+        return False
+    if state.postgres.state is not PgState.ABSENT and not copied(state, register):
+        # The member serves, votes and confirms commits until the copy is complete.
+        state.reinitialize_since = state.now
+        return False
+    if still_counted(state, register, state.reinitialize_since):
+        state.why = "reinitializing: waiting for the primary to take it out of the rule"
+        return True
+    state.let_start(True)
+    if state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
+        return False
+    state.why = "reinitializing: stopping PostgreSQL"
+    do(state, Stop(immediate=False), preempt=True)
+    return True

@@ -1,0 +1,110 @@
+"""Takes a member out of the cluster for good when the operator asks for it.
+
+The primary first takes the member out of the rule, as if it were leaving, and then removes its key
+from the DCS. Members forget a silent member that has no key there, and the primary then drops its
+slot. If the member comes back, it joins like a new one.
+"""
+
+from collections.abc import Collection
+from dataclasses import replace
+
+from pgregent.core.effects import RemoveMember
+from pgregent.core.events import Remove
+from pgregent.core.operations.accepted_loss import SIGN_OF_LIFE
+from pgregent.core.operations.switchover import dcs_is_away
+from pgregent.core.publish import serving
+from pgregent.core.state import State
+from pgregent.core.synchronous_standbys import streaming_members
+from pgregent.core.types import Register
+
+AGAIN_AFTER = 1.0
+"""Seconds after which the primary removes a member's key once more, if it is still there."""
+
+
+def removal_refusal(state: State, asked: Remove) -> str:
+    """Why this member refuses to take another one out; empty if it does not refuse."""
+    register, name = state.register, asked.name
+    if register is not None and register.follows:
+        return f"this is a standby cluster: stop {name}'s agent"
+    if register is None or register.term == 0:
+        return "there is no cluster yet"
+    if name == register.primary.name:
+        return f"{name} is the primary: `pgregent switchover` first"
+    if not serving(state):
+        return f"only a primary that serves takes members out; {state.me.name}: {state.why}"
+    peer = state.peers.get(name)
+    if peer is None or peer.record is None:
+        return f"{state.me.name} knows no member {name!r}"
+    if why := _runs(state, name):
+        return why
+    if peer.record.beat != asked.beat:
+        return f"{name} has been heard in the meantime: look again"
+    return dcs_is_away(state) or _needed(state, register, name)
+
+
+def _runs(state: State, name: str) -> str:
+    peer = state.peer(name)
+    assert peer.record is not None
+    names = {peer.record.incarnation.label.lower(), name.lower()}
+    if any(w.application_name.lower() in names for w in state.postgres.walsenders):
+        return f"{name}'s PostgreSQL still streams: stop it first"
+    last = max(peer.heard_at, peer.beat_changed_at, peer.probed_ok_at)
+    if state.now - last < SIGN_OF_LIFE:
+        return f"{name} ran {state.now - last:.0f} s ago: stop its agent, then ask again"
+    return ""
+
+
+def _needed(state: State, register: Register, name: str) -> str:
+    if not is_named(register, name):
+        return ""
+    if len(register.rules) > 1:
+        return f"an election would need {name}'s vote while the rule is being changed: ask again"
+    least = state.settings.minimum_k
+    if len([m for m in streaming_members(state) if m.name != name]) < least:
+        return f"commits have to wait for {least}, and too few standbys stream without {name}"
+    return ""
+
+
+def is_named(register: Register, name: str) -> bool:
+    """Whether commits or an election need a member of that name."""
+    return name in {m.name for m in register.named}
+
+
+def begin_removal(state: State, asked: Remove) -> None:
+    """Begin to take the member out, or announce why not."""
+    if refusal := removal_refusal(state, asked):
+        state.announce("refused", f"remove: {refusal}")
+        return
+    peer = state.peer(asked.name)
+    assert peer.record is not None
+    peer.record = replace(peer.record, leaving=True)
+    state.removing[asked.name] = float("-inf")
+    state.announce("remove", f"the operator takes {asked.name} out of the cluster")
+
+
+def plan_removal(state: State) -> None:
+    """Remove the keys of the members to be taken out that are in no rule any more."""
+    register = state.register
+    for name, asked_at in [*state.removing.items()]:
+        peer = state.peers.get(name)
+        if peer is None or peer.record is None or not peer.record.leaving or not state.is_primary:
+            # The member is forgotten or has come back, or this one is not the primary any more.
+            del state.removing[name]
+        elif register is None or is_named(register, name) or state.now - asked_at < AGAIN_AFTER:
+            continue
+        else:
+            state.removing[name] = state.now
+            state.out.append(RemoveMember(name))
+
+
+def forget_removed(state: State, shown: Collection[str]) -> None:
+    """Forget the silent members without a key in the DCS. `shown` are the members with one."""
+    register = state.register
+    if register is None or register.term == 0 or state.register_lost or state.dcs_foreign:
+        return
+    for name, peer in [*state.peers.items()]:
+        silent = peer.closed or state.now - peer.heard_at > SIGN_OF_LIFE
+        if peer.record is None or name in shown or not silent or is_named(register, name):
+            continue
+        state.announce("removed", f"{name} is no member any more: it has no key in the DCS")
+        del state.peers[name]

@@ -1,0 +1,84 @@
+"""Restarts a member's PostgreSQL when the operator asks for it, or its agent needs it.
+
+A primary stays primary: the standbys wait for its start, up to `primary_start_timeout`. As after
+any stop, it first confirms in the DCS that it is still the primary.
+"""
+
+from pgregent.core.effects import Checkpoint, Clone, Rewind, Stop
+from pgregent.core.operations.switchover import dcs_is_away
+from pgregent.core.requests import do
+from pgregent.core.state import Leaving, Restarting, State
+from pgregent.core.types import PgState, Register, Stage
+
+_CAN = (PgState.PRIMARY, PgState.STANDBY, PgState.STOPPED)
+
+
+def restart_refusal(state: State) -> str:
+    """Why this member does not restart its PostgreSQL now; empty if it does."""
+    register = state.register
+    if register is None or (register.term == 0 and not register.follows):
+        return "there is no cluster yet"
+    if state.leaving is not Leaving.NO:
+        return "it is leaving"
+    if state.restarting is not Restarting.NO:
+        return "a restart is under way already"
+    if state.switchover is not None or state.reinitializing:
+        return f"not now: {state.why}"
+    if register.electing:
+        return f"an election is under way: {register.why}"
+    unusable = state.durable.stage is not Stage.NONE or isinstance(state.pg, Clone | Rewind)
+    if unusable or state.postgres.state not in _CAN:
+        return f"not now: {state.why}"
+    if state.is_primary and state.running and not state.server.opened:
+        return f"not now: {state.why}"
+    return dcs_is_away(state) if state.is_primary else ""
+
+
+def begin_restart(state: State, why: str) -> None:
+    """Begin the restart because of `why`, or announce why not."""
+    if refusal := restart_refusal(state):
+        state.announce("refused", f"restart: {refusal}")
+        return
+    state.announce("restart", why)
+    state.checkpointed, state.suspicion, state.put_at = False, None, float("-inf")
+    state.restarting = Restarting.STOPPING
+    if not state.running:
+        state.restarting = Restarting.STARTING
+        state.let_start(True)
+
+
+def plan_restart(state: State, register: Register) -> bool:
+    """Stop PostgreSQL for the restart. False before and after the stop, when the member goes on as
+    usual: it then also starts the stopped server."""
+    if register.electing:
+        end_restart(state, "an election has begun")
+        return False
+    if state.restarting is Restarting.STARTING:
+        return False
+    if why := _why_not_to_stop(state):
+        end_restart(state, why)
+        return False
+    if state.running and not state.checkpointed:
+        # This makes the shutdown short. It may take long itself, and the primary serves meanwhile.
+        do(state, Checkpoint())
+    elif state.running or isinstance(state.pg, Stop):
+        state.why, state.holding = "restarting: stopping PostgreSQL", True
+        do(state, Stop(immediate=False), preempt=True)
+        return True
+    elif not isinstance(state.pg, Checkpoint):
+        end_restart(state, state.why)
+    return False
+
+
+def _why_not_to_stop(state: State) -> str:
+    """Why a primary is not stopped after all, though the checkpoint may be done; empty if it is."""
+    if not state.is_primary or isinstance(state.pg, Stop):
+        return ""
+    return dcs_is_away(state) if state.server.opened else "it was named as the new primary"
+
+
+def end_restart(state: State, why: str) -> None:
+    """Give up the restart, if one is under way, because of `why`."""
+    if state.restarting is not Restarting.NO:
+        state.announce("refused", f"restart: given up: {why}")
+        state.restarting, state.holding = Restarting.NO, False

@@ -1,0 +1,347 @@
+"""Switchover, and leaving: a primary hands over to a standby; a standby leaves the rule first."""
+
+from dataclasses import replace
+
+from pgregent.core.effects import Checkpoint, Clone, Exit, Initdb, Rewind, Stop
+from pgregent.core.events import Switchover
+from pgregent.core.failover.replay_lag import is_behind
+from pgregent.core.failover.slot_preference import missing_slots, slots_refusal
+from pgregent.core.failover.standby_leader import logs_of
+from pgregent.core.rejoin import MAX_TERMS
+from pgregent.core.requests import do, write
+from pgregent.core.state import Leaving, Restarting, State
+from pgregent.core.synchronous_standbys import (
+    is_outranked,
+    make_rule,
+    reserves,
+    streaming_members,
+    with_rule,
+)
+from pgregent.core.types import Incarnation, PgState, Record, Register, Term
+
+LEAVE_LIMIT = 5.0
+"""Seconds that a standby waits for the primary to take it out of the rule."""
+SHUTDOWN_RECORD_SIZE = 1024
+"""An upper bound, in bytes, for the shutdown checkpoint's record and page headers."""
+DCS_FRESH = 3.0
+"""Seconds for which the DCS counts as reachable after a read that showed the newest register. The
+agent reads it every second."""
+JOIN_LIMIT = 5.0
+"""Seconds that a switchover waits for its candidate to join the rule."""
+PRIORITY_WAIT = 1.0
+"""Seconds after its shutdown that a primary waits for the standby with the highest priority."""
+HANDOVER_LIMIT = 5.0
+"""Seconds after its shutdown that a primary tries to hand over; then the others elect."""
+
+
+def plan_leaving(state: State) -> None:
+    """Do the next step of stopping this member."""
+    register = state.register
+    idle = state.pg is None or isinstance(state.pg, Clone | Rewind | Initdb)
+    if state.postgres.state in (PgState.STOPPED, PgState.ABSENT) and idle:
+        hands_over = state.is_primary and not state.hands_off
+        if hands_over and register is not None and _hand_over(state, register):
+            return
+        state.why = "stopped: leaving"
+        state.exiting = True
+        state.out.append(Exit())
+        return
+    since = max(state.leaving_since, state.postgres.answered_at)
+    if state.postgres.state is PgState.UNKNOWN and state.now - since > LEAVE_LIMIT:
+        state.why = "leaving: its PostgreSQL does not answer, stopping it"
+        do(state, Stop(immediate=True), preempt=True)
+        return
+    if register is None or state.leaving is Leaving.CLUSTER or not state.is_primary:
+        if register is not None and still_counted(state, register, state.leaving_since):
+            state.why = "leaving: waiting for the primary to take it out of the rule"
+            return
+        if register is not None and _is_voter(state, register):
+            state.why = "leaving: waiting for the end of the election, which may need its vote"
+            return
+        state.why = "leaving: stopping PostgreSQL"
+        do(state, Stop(immediate=False), preempt=True)
+        return
+    _stop_primary(state)
+
+
+def _is_voter(state: State, register: Register) -> bool:
+    """Whether an election that is under way may need this member's vote."""
+    votes = register.electing and state.server.vote is not None and state.leaving is Leaving.NODE
+    return votes and state.now - state.leaving_since < LEAVE_LIMIT
+
+
+def still_counted(state: State, register: Register, since: float) -> bool:
+    """Whether the primary is about to take this member, which withdraws since `since`, out of the
+    rule."""
+    record = state.heard_lately(register.primary.name)
+    if state.leaving is Leaving.CLUSTER or record is None or record.leaving or not register.rules:
+        return False
+    kept = len(register.rule.members) <= state.settings.minimum_k
+    counted = not kept and any(state.me in rule.members for rule in register.rules)
+    return counted and state.now - since < LEAVE_LIMIT
+
+
+def candidate(state: State) -> Record | None:
+    """The standby to hand over to: of the able ones that reach the DCS and keep up, the one with
+    the highest priority; of several, the furthest. In a switchover it is the one that was asked
+    for, if that one is able, and it has to have the logical slots; a primary that leaves prefers
+    that."""
+    wanted = state.switchover.candidate if state.switchover is not None else ""
+    able = [
+        record
+        for record in _able(state)
+        if wanted in ("", record.incarnation.name) and (record.dcs_ok or state.switchover is None)
+    ]
+    if state.switchover is not None:
+        able = [record for record in able if not missing_slots(state, record)]
+    return max(able, key=lambda record: _merit(state, record, able), default=None)
+
+
+def _able(state: State) -> list[Record]:
+    """The standbys that could take over: eligible, staying, and in the rule. In asynchronous mode
+    they may stream from another standby instead."""
+    register = state.register
+    if register is None or not register.rules:
+        return []
+    records = (state.heard_lately(name) for name in sorted(state.peers))
+    return [
+        record
+        for record in records
+        if record is not None
+        and (record.incarnation in register.rule.members or _relayed(state, register, record))
+        and record.eligible
+        and record.state is PgState.STANDBY
+        and not record.leaving
+    ]
+
+
+def _relayed(state: State, register: Register, record: Record) -> bool:
+    streams = record.streaming and record.upstream_timeline == register.term
+    return streams and not state.settings.synchronous
+
+
+def _merit(state: State, record: Record, able: list[Record]) -> tuple[int, ...]:
+    """Under writes the reported positions differ by chance, so they do not beat a priority."""
+    waits = state.running or state.now - state.exited_at < PRIORITY_WAIT
+    keeps_up = waits or record.replay_lsn > state.postgres.checkpoint_lsn
+    missing = len(missing_slots(state, record))
+    fit = record.dcs_ok, -missing, record.priority > 0, not is_behind(record, able), keeps_up
+    return *fit, record.priority if keeps_up else 0, _log_end(record)
+
+
+def _log_end(record: Record) -> int:
+    return record.position.lsn if record.position is not None else 0
+
+
+def _stop_primary(state: State) -> None:
+    if candidate(state) is None:
+        state.why = "leaving: nobody can take over, stopping PostgreSQL"
+        do(state, Stop(immediate=False), preempt=True)
+        return
+    stop_to_hand_over(state, "leaving")
+
+
+def stop_to_hand_over(state: State, doing: str) -> None:
+    """Shut the primary down after a checkpoint; the entry point holds new sessions meanwhile."""
+    if not state.checkpointed:
+        state.why = f"{doing}: checkpoint first, so that the shutdown is short"
+        do(state, Checkpoint())
+    else:
+        state.why = f"{doing}: holding the entry point and stopping PostgreSQL"
+        state.holding = True
+        do(state, Stop(immediate=False), preempt=True)
+
+
+def switchover_refusal(state: State, asked: Switchover) -> str:
+    """Why this member refuses the switchover; empty if it does not."""
+    register = state.register
+    if register is not None and register.follows:
+        return _lead_refusal(state, register, asked)
+    if register is None or register.term == 0 or not state.is_primary:
+        name = register.primary.name if register is not None and register.term else "nobody"
+        return f"{state.me.name} is not the primary, {name} is"
+    if asked.term != register.term:
+        return f"term {register.term} has begun since: {register.primary.name} is the primary"
+    if register.electing or not state.server.opened or state.leaving is not Leaving.NO:
+        return f"not now: {state.why}"
+    if state.switchover is not None:
+        return "a switchover is under way already"
+    if state.restarting is not Restarting.NO:
+        return "its PostgreSQL is being restarted"
+    if why := dcs_is_away(state):
+        return why
+    named = state.heard_lately(asked.candidate)
+    if _has_to_join(state, register, asked.candidate):
+        return slots_refusal(state, [named] if named else [])
+    able = [record.incarnation.name for record in _able(state)]
+    members = [m.name for m in register.rule.members]
+    if asked.candidate and asked.candidate not in members + able:
+        could = ", ".join(able) or "nobody"
+        return f"{asked.candidate} does not have all commits; {could} could take over"
+    state.switchover = asked
+    heir, state.switchover = candidate(state), None
+    if heir is None:
+        others = [r for r in _able(state) if asked.candidate in ("", r.incarnation.name)]
+        if why := slots_refusal(state, [r for r in others if r.dcs_ok]):
+            return why
+        who = f"{asked.candidate} cannot" if asked.candidate else "no standby can"
+        return (
+            f"{who} take over now: that takes one that is eligible, running, heard lately and "
+            "reaches the DCS"
+        )
+    return ""
+
+
+def _has_to_join(state: State, register: Register, name: str) -> bool:
+    """Whether only its low sync_priority keeps this standby from taking over. The primary adds such
+    a candidate to the rule before the switchover."""
+    record = state.heard_lately(name)
+    if record is None or not (record.eligible and record.dcs_ok):
+        return False
+    member, streaming = record.incarnation, streaming_members(state)
+    joined = len(register.rules) == 1 and member in register.rule.members
+    return not joined and member in streaming and is_outranked(state, member, streaming)
+
+
+def _lead_refusal(state: State, register: Register, asked: Switchover) -> str:
+    """Why this member of a standby cluster does not hand over; empty if it does."""
+    if not state.leads:
+        return f"{state.me.name} does not lead this standby cluster, {register.primary.name} does"
+    if asked.term or state.leaving is not Leaving.NO or state.settings.promotes:
+        return f"not now: {state.why}"
+    if state.switchover is not None:
+        return "a switchover is under way already"
+    if why := dcs_is_away(state):
+        return why
+    able = sorted(logs_of(state).keys() - {state.me.name})
+    if not able or (asked.candidate and asked.candidate not in able):
+        could = ", ".join(able) or "nobody"
+        return f"of the other members, {could} could lead: that takes a running, eligible standby"
+    return ""
+
+
+def dcs_is_away(state: State) -> str:
+    """Why the DCS does not count as reachable; empty if it does. Without the DCS, no member can
+    become the primary, and a stopped primary cannot start again."""
+    if state.register_lost:
+        return "the DCS shows less than this member has seen: no member can become the primary"
+    if not state.dcs_ok or state.now - state.read_at > DCS_FRESH:
+        why = state.dcs_why or f"for {state.now - state.read_at:.0f} s"
+        return f"the DCS does not answer ({why}): no member can become the primary"
+    return ""
+
+
+def begin_switchover(state: State, asked: Switchover) -> None:
+    """Begin the switchover, or announce why not."""
+    refusal = switchover_refusal(state, asked)
+    if refusal:
+        state.announce("refused", f"switchover: {refusal}")
+        _note_end(state, refusal)
+        return
+    state.switchover, state.switchover_since = asked, state.now
+    # Before the primary stops, a write shows whether the DCS would take the handover.
+    state.checkpointed, state.put_at = False, float("-inf")
+    to = asked.candidate or "the best standby"
+    state.announce("switchover", f"the operator asks for a switchover to {to}")
+
+
+def plan_switchover(state: State, asked: Switchover) -> bool:
+    """Do the next step of the switchover; False while the primary goes on as usual."""
+    register = state.register
+    if register is None or not state.is_primary or register.term != asked.term:
+        return end_switchover(state, "")
+    if register.electing:
+        return end_switchover(state, "an election has begun")
+    stopping = isinstance(state.pg, Stop)
+    if state.postgres.state is PgState.PRIMARY and not stopping and (why := dcs_is_away(state)):
+        return end_switchover(state, why)
+    joins = not state.holding and _has_to_join(state, register, asked.candidate)
+    match state.postgres.state:
+        case PgState.PRIMARY if joins:
+            if state.now - state.switchover_since > JOIN_LIMIT:
+                end_switchover(state, f"commits do not wait for {asked.candidate} yet")
+            return False
+        case PgState.PRIMARY if candidate(state) is not None or stopping:
+            stop_to_hand_over(state, "switchover")
+            return True
+        case PgState.UNKNOWN if isinstance(state.pg, Checkpoint | Stop):
+            return True
+        case PgState.STOPPED if _hand_over(state, register):
+            return True
+        case PgState.PRIMARY:
+            return end_switchover(state, "its candidate cannot take over any more")
+        case _:
+            return end_switchover(state, state.why)
+
+
+def end_switchover(state: State, why: str) -> bool:
+    """End the switchover, without another primary if there is a reason `why`. Returns False."""
+    if why:
+        state.announce("refused", f"switchover: given up: {why}")
+    state.switchover, state.holding = None, False
+    _note_end(state, why)
+    return False
+
+
+def _note_end(state: State, why: str) -> None:
+    """Note that a switchover ended, and why it failed: whoever asked for it waits for that."""
+    state.switchovers_ended += 1
+    state.switchover_failure = why
+
+
+def _hand_over(state: State, register: Register) -> bool:
+    """Hand over once the candidate has the shutdown checkpoint; False if that is not possible."""
+    postgres = state.postgres
+    if state.leaving is Leaving.CLUSTER or register.electing:
+        return False
+    if state.durable.promoted != register.term:
+        return False
+    since = state.leaving_since if state.switchover is None else state.switchover_since
+    if state.now - max(state.exited_at, since) > HANDOVER_LIMIT:
+        return False
+    if postgres.disk_timeline == 0:
+        return True
+    heir = candidate(state)
+    whole = postgres.clean and postgres.checkpoint_lsn and postgres.disk_timeline == register.term
+    if not whole or heir is None:
+        return False
+    state.why = f"waiting for {heir.incarnation.name} to have the shutdown checkpoint"
+    if heir.replay_lsn > postgres.checkpoint_lsn:
+        if state.durable.handing != register.seq:
+            # The write may take effect without an answer.
+            state.durable = replace(state.durable, handing=register.seq)
+        write(state, handed_over(state, register, heir.incarnation, postgres.checkpoint_lsn))
+    return True
+
+
+def handed_over(state: State, register: Register, heir: Incarnation, end: int) -> Register:
+    """The register with `heir` as the primary. The old rules stay until its first barrier."""
+    newest = max([register.term, *(t.term for t in register.terms)])
+    term = 1 + max(newest, state.postgres.newest_history)
+    leaves = "leaves and hands over" if state.switchover is None else "hands over (switchover)"
+    why = f"{state.me.name} {leaves} to {heir.name}"
+    others = tuple(m for m in register.rule.members if m != heir and _stays(state, m))
+    spare = (r.incarnation for r in reserves(state, register) if _has_followed(r, register))
+    others += tuple(m for m in spare if m != heir)
+    # The shutdown checkpoint is the last record; the heir's promotion will tell its exact end.
+    entry = Term(term, heir, register.term, end + SHUTDOWN_RECORD_SIZE, why, state.epoch)
+    return replace(
+        register,
+        seq=register.seq + 1,
+        term=term,
+        primary=heir,
+        rules=with_rule(register, make_rule(state, heir, others)),
+        terms=(*register.terms, entry)[-MAX_TERMS:],
+        why=why,
+    )
+
+
+def _has_followed(record: Record, register: Register) -> bool:
+    """Whether this standby has its WAL of this term from the primary itself."""
+    in_term = record.position is not None and record.position.timeline == register.term
+    return in_term and record.upstream == register.primary.name and not record.relayed
+
+
+def _stays(state: State, member: Incarnation) -> bool:
+    record = state.heard_lately(member.name)
+    return record is not None and record.incarnation == member and not record.leaving

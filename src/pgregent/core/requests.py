@@ -1,0 +1,150 @@
+"""Asking for work: one CAS, one PostgreSQL effect and one barrier at a time."""
+
+from dataclasses import replace
+
+from pgregent.core.effects import (
+    ApplyRule,
+    Barrier,
+    CatchUp,
+    Clone,
+    CompleteLog,
+    Follow,
+    Initdb,
+    PostgresEffect,
+    Probe,
+    Promote,
+    Rewind,
+    Seal,
+    Start,
+    Stop,
+    WriteRegister,
+)
+from pgregent.core.health import needs_restart, why_unfit
+from pgregent.core.state import State
+from pgregent.core.synchronous_standbys import synchronous_standby_names
+from pgregent.core.types import NOBODY, Durable, Incarnation, PgState, Register, Rule, Stage
+
+CAS_RETRY = 0.05
+"""Seconds before another CAS after one that was refused or unknown."""
+PROBE_EVERY = 0.1
+LIGHT_RETRY = 0.2
+HEAVY_RETRY = 2.0
+"""Seconds before a PostgreSQL effect that failed is tried again."""
+
+
+def write(state: State, register: Register) -> None:
+    """Ask for a CAS from the newest register seen to `register`."""
+    if state.cas is not None or state.register_lost or state.dcs_foreign:
+        return
+    if state.now - state.cas_failed_at < CAS_RETRY:
+        return
+    expected = state.register.seq if state.register is not None else 0
+    state.cas = WriteRegister(expected, register)
+    state.out.append(state.cas)
+
+
+def do(state: State, effect: PostgresEffect, *, preempt: bool = False) -> bool:
+    """Ask for a PostgreSQL effect if none is in hand; with `preempt`, also in place of that one.
+    Returns whether the effect was asked for."""
+    if state.pg is not None and (not preempt or state.pg == effect):
+        return False
+    heavy = isinstance(effect, Start | Initdb | Rewind | Clone)
+    wait = HEAVY_RETRY if heavy else LIGHT_RETRY
+    if not isinstance(effect, Stop) and state.now - state.pg_failed_at < wait:
+        return False
+    if isinstance(effect, Start | ApplyRule) and effect.rule is not None:
+        # From here on the names may be empty, whatever becomes of the effect: only a CHECKPOINT
+        # after the next reload makes the sync flag certain again.
+        state.names_were_empty = state.names_were_empty or not synchronous_standby_names(
+            effect.rule
+        )
+    if isinstance(effect, ApplyRule):
+        # Nothing is known of the rule in force until it is done, also if it fails.
+        state.server.applied = state.server.barriered = state.server.barrier = None
+    if isinstance(effect, Seal | CatchUp | Follow | Promote):
+        state.server.upstream, state.server.upstream_term = None, 0
+    if isinstance(effect, Start | Follow):
+        told = state.server.told_in = effect.term if effect.upstream is not None else 0
+        state.server.called = effect.called
+        if effect.upstream is not None:
+            state.server.told_at = address(state, effect.upstream)
+            _note_source(state, effect.upstream, effect.term)
+        if isinstance(effect, Start) or state.postgres.state is PgState.STARTING:
+            # Such a server may wait for WAL for good, also if another agent looks after it then.
+            state.durable = replace(state.durable, told=told)
+    if isinstance(effect, Start | Follow | CatchUp | CompleteLog):
+        state.server.reached = 0
+    if isinstance(effect, CatchUp | CompleteLog):
+        state.server.catches_up = True
+    if isinstance(effect, CatchUp):
+        # The log grows during this effect, and its end is not looked at before the answer.
+        state.postgres = replace(state.postgres, position=None)
+    state.pg = effect
+    state.out.append(effect)
+    return True
+
+
+def _note_source(state: State, source: Incarnation, term: int) -> None:
+    """Keep on disk from which other standby WAL may come from now on; see core/cascading.py."""
+    register = state.register
+    if register is not None and term and source != register.primary:
+        state.durable = replace(state.durable, relayed=source, relayed_in=term)
+
+
+def address(state: State, member: Incarnation) -> tuple[str, int]:
+    """Where the member's PostgreSQL listens, by the member's own word."""
+    peer = state.peers.get(member.name)
+    record = peer.record if peer is not None else None
+    return ("", 0) if record is None else (record.host, record.port)
+
+
+def commit_barrier(state: State, rule: Rule, term: int) -> None:
+    """Ask for a barrier under `rule`; one under another rule is abandoned, not cancelled."""
+    if (
+        state.server.barrier is None
+        or state.server.barrier.rule != rule
+        or state.server.barrier.term != term
+    ):
+        state.barriers += 1
+        state.server.barrier = Barrier(rule, term, state.barriers)
+        state.out.append(state.server.barrier)
+
+
+def probe(state: State, name: str) -> None:
+    """Ask for a fresh connection to a peer's PostgreSQL, one at a time, ten times a second."""
+    peer = state.peer(name)
+    if not peer.probing and state.now - peer.probe_asked_at >= PROBE_EVERY:
+        peer.probing, peer.probe_asked_at = True, state.now
+        state.out.append(Probe(name))
+
+
+def remake(durable: Durable, stage: Stage) -> Durable:
+    """The durable state for a data directory that is about to be replaced or rewound. It gets a new
+    incarnation, since commits that the old one acknowledged may be missing afterwards.
+
+    The number in the incarnation's id is at least the register's seq. So no rule has named that id
+    before, even if this state was restored from a snapshot with an old count."""
+    base = durable.incarnation.id.partition(".")[0]
+    seq = durable.register.seq if durable.register is not None else 0
+    count = max(durable.remade + 1, seq)
+    return replace(
+        durable,
+        incarnation=Incarnation(durable.incarnation.name, f"{base}.{count}"),
+        stage=stage,
+        remade=count,
+        relayed=NOBODY,
+        relayed_in=0,
+        promoting=0,
+        promoted=0,
+    )
+
+
+def restart_if_sessions_fail(state: State) -> bool:
+    """Stop the server if it needs a restart; returns whether it does. It is started as usual."""
+    if not needs_restart(state):
+        return False
+    state.why = f"{why_unfit(state)}: restarting its PostgreSQL"
+    if do(state, Stop(immediate=False)):
+        state.restarted_for_fault_at = state.now
+        state.announce("restart", state.why)
+    return True

@@ -1,0 +1,13 @@
+"""docs/commands.md says what `--help` says."""
+
+from pathlib import Path
+
+from pgregent.cli.docs_table import tables
+from pgregent.config.docs_table import fill
+
+PAGE = Path(__file__).parents[2] / "docs" / "commands.md"
+
+
+def test_the_page_has_the_parsers_tables() -> None:
+    page = PAGE.read_text(encoding="utf-8")
+    assert fill(page, tables()) == page, "run: python -m pgregent.cli.docs_table docs/commands.md"

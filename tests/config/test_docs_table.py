@@ -1,0 +1,37 @@
+"""docs/configuration.md says what the schema says."""
+
+from pathlib import Path
+
+import pytest
+
+from pgregent.config.docs_table import fill, rows, tables
+
+PAGE = Path(__file__).parents[2] / "docs" / "configuration.md"
+
+
+def test_the_page_has_the_schemas_tables() -> None:
+    page = PAGE.read_text(encoding="utf-8")
+    assert fill(page, tables()) == page, (
+        "run: python -m pgregent.config.docs_table docs/configuration.md"
+    )
+
+
+def test_every_key_is_described_and_named_once() -> None:
+    found = list(rows())
+    assert [row.key for row in found if not row.meaning] == []
+    names = [name for row in found for name in (row.key, *row.aliases)]
+    assert len(names) == len(set(names))
+
+
+def test_every_key_has_a_line() -> None:
+    lines = tables()["keys"].replace(".ROLE.", ".superuser.")
+    same = ("postgresql.authentication.replication.", "postgresql.authentication.rewind.")
+    keys = {row.key for row in rows() if not row.key.startswith(same)}
+    assert {key for key in keys if lines.count(f"\n| `{key}`") != 1} == set()
+
+
+def test_parts_take_the_place_of_what_is_between_their_marks() -> None:
+    page = "a\n<!-- x -->\nSTALE\n<!-- end of x -->\nb\n"
+    assert fill(page, {"x": "new"}) == page.replace("STALE", "new")
+    with pytest.raises(ValueError, match="substring"):
+        fill("no marks", {"x": "new"})

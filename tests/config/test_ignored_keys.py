@@ -1,0 +1,111 @@
+"""Keys that Patroni ignores, or that have no effect here: a remark each, or a refusal."""
+
+from typing import Any
+
+import pytest
+
+from pgregent.config.ignored_keys import IN_VAIN
+from pgregent.config.load import check_config, parse_patronis
+from pgregent.config.sections.base import NO_EFFECT
+from pgregent.config.yaml_document import Finding
+from pgregent.core.errors import Refused
+from tests.config.test_load import MINIMAL
+from tests.config.test_warnings import with_key
+
+
+def found(key: str, value: Any = "x") -> tuple[bool, Finding]:
+    config, said = check_config(with_key(key, value))
+    (one,) = said
+    return config is not None, one
+
+
+@pytest.mark.parametrize("key", IN_VAIN)
+def test_what_is_in_vain_gets_one_remark(key: str) -> None:
+    accepted, remark = found(key)
+    assert (accepted, remark.key, remark.text) == (True, key, f"{NO_EFFECT}: {IN_VAIN[key]}")
+    assert remark.line
+
+
+@pytest.mark.parametrize(
+    ("key", "hint"),
+    [
+        ("ttl", '; did you mean "bootstrap.dcs.ttl"?'),
+        ("restapi.metrics", ""),
+        ("postgresql.bin_dri", '; did you mean "postgresql.bin_dir"?'),
+        ("postgresql.work_mem", "; PostgreSQL's parameters stand below `parameters`"),
+        (
+            "bootstrap.dcs.pg_hba",
+            '; did you mean "bootstrap.dcs.postgresql.pg_hba"? Without any, all roles may log in '
+            "by password",
+        ),
+        ("postgresql.listen_addresses", "; PostgreSQL's parameters stand below `parameters`"),
+    ],
+)
+def test_an_unknown_key_gets_one_remark(key: str, hint: str) -> None:
+    accepted, remark = found(key)
+    assert accepted
+    assert (remark.key, remark.text) == (
+        key,
+        f"{NO_EFFECT}: an unknown key, as for Patroni{hint}",
+    )
+
+
+@pytest.mark.parametrize(
+    ("key", "meant"),
+    [
+        ("pgregent.leese", "lease"),
+        ("bootstrap.dcs.synchronus_mode", "synchronous_mode"),
+        ("bootstrap.synchronous_mode_strict", "bootstrap.dcs.synchronous_mode_strict"),
+        ("bootstrap.dcs.standby_clustr", "standby_cluster"),
+        ("restapi.password", "restapi.authentication.password"),
+        ("restapi.alowlist", "allowlist"),
+        ("tags.nofailoverr", "nofailover"),
+    ],
+)
+def test_a_key_whose_loss_would_be_dangerous_is_refused(key: str, meant: str) -> None:
+    accepted, mistake = found(key)
+    assert not accepted
+    assert (mistake.key, mistake.text) == (key, f'unknown key; did you mean "{meant}"?')
+
+
+def test_a_misplaced_synchronous_mode_says_what_it_costs() -> None:
+    accepted, remark = found("postgresql.synchronous_mode", "on")
+    assert accepted
+    assert 'can lose commits; move this key to "bootstrap.dcs.synchronous_mode"' in remark.text
+
+
+def test_nothing_is_lost_if_the_right_key_is_given_too() -> None:
+    text = MINIMAL + "bootstrap: {synchronous_mode: on, dcs: {synchronous_mode: on}}\n"
+    config, (remark,) = check_config(text)
+    assert config is not None
+    assert remark.key == "bootstrap.synchronous_mode"
+
+
+def test_a_function_that_is_switched_off_is_not_missed() -> None:
+    text = "citus:\nbootstrap: {dcs: {standby_cluster: {}}}\n"
+    config, said = check_config(MINIMAL + text)
+    assert (config is not None, said) == (True, ())
+
+
+def test_roles_of_the_environment_are_not_created() -> None:
+    environ = {"PATRONI_approle_PASSWORD": "s3cret", "PATRONI_approle_OPTIONS": "createdb"}
+    config, (remark,) = check_config(MINIMAL, environ)
+    assert config is not None
+    assert remark.variable == "PATRONI_approle_PASSWORD"
+    assert "no roles are created" in remark.text
+
+
+def test_a_dynamic_configuration_of_patronis_may_have_keys_in_vain() -> None:
+    """`pgregent adopt` finds it in the DCS, with all that its file had under `bootstrap.dcs`."""
+    text = (
+        '{"pg_shard": "a", "postgresql": {"create_replica_methods": ["basebackup"],'
+        ' "remove_data_directory_on_rewind_failure": true}}'
+    )
+    found = parse_patronis(text, "the DCS").warnings
+    assert [line.split(": ")[:3] for line in found] == [
+        ["the DCS", "postgresql.create_replica_methods", "no effect"],
+        ["the DCS", "pg_shard", "no effect"],
+        ["the DCS", "postgresql.remove_data_directory_on_rewind_failure", "no effect"],
+    ]
+    with pytest.raises(Refused):
+        parse_patronis('{"postgresql": {"callbacks": {"a": "b"}}}', "the DCS")

@@ -1,0 +1,66 @@
+"""When a member of a standby cluster is compared with the cluster that it follows."""
+
+import asyncio
+from typing import Any, cast
+
+import pytest
+
+from pgregent.adapters.postgres import background
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.standby import divergence
+from pgregent.core.types import PgState, Postgres
+from pgregent.ports.postgres import Upstream
+
+THERE = Upstream("the other cluster", "db1", 5432)
+
+
+class Config:
+    """What the comparison reads of the configuration."""
+
+    followed = THERE
+    restore_command = ""
+
+
+async def no_files(*_: object) -> None:
+    """Leaves out the work on files."""
+
+
+@pytest.mark.parametrize("streaming", [True, False])
+async def test_a_standby_that_seems_to_stream_is_compared_too(
+    monkeypatch: pytest.MonkeyPatch, streaming: bool
+) -> None:
+    """PostgreSQL shows a walreceiver that streams for most of the time in which it receives the
+    last segment of a timeline that the other cluster has left, again and again."""
+
+    async def compare(*_: object) -> divergence.Finding:
+        return divergence.Finding(4711)
+
+    monkeypatch.setattr(divergence, "compare", compare)
+    monkeypatch.setattr(background, "COMPARE_AFTER", 0.0)
+    work = background.SideWork(cast(Any, None), cast(Any, no_files))
+    seen = Postgres(PgState.STANDBY, streaming=streaming)
+    for _ in range(10):
+        work.begin(cast(ServerConfig, Config), seen, THERE)
+        await asyncio.sleep(0)
+    assert work.left_at == 4711
+    work.end()
+    assert work.left_at == 0
+
+
+async def test_one_comparison_alone_replaces_no_data(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The other cluster may just have changed its primary."""
+    answers = iter([-1, 0, 4711, 0])
+
+    async def compare(*_: object) -> divergence.Finding:
+        return divergence.Finding(next(answers, 0))
+
+    monkeypatch.setattr(divergence, "compare", compare)
+    monkeypatch.setattr(background, "COMPARE_AFTER", 0.0)
+    monkeypatch.setattr(background, "COMPARE_EVERY", 0.0)
+    work = background.SideWork(cast(Any, None), cast(Any, no_files))
+    for _ in range(20):
+        work.begin(cast(ServerConfig, Config), Postgres(PgState.STANDBY), THERE)
+        await asyncio.sleep(0)
+        assert work.left_at == 0
+    assert next(answers, None) is None
+    work.end()

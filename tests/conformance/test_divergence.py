@@ -1,0 +1,36 @@
+"""Where a standby's log leaves the timelines of the cluster that it follows."""
+
+import pytest
+
+from pgregent.adapters.postgres.standby.divergence import left_at
+from pgregent.core.types import Position
+
+
+def _history(*forks: int) -> bytes:
+    """The history file of a timeline whose ancestors ended there."""
+    lines = (f"{number}\t0/{fork:X}\tno reason\n" for number, fork in enumerate(forks, 1))
+    return "".join(lines).encode()
+
+
+@pytest.mark.parametrize(
+    ("end", "ours", "timeline", "theirs", "left"),
+    [
+        (Position(1, 90), b"", 1, b"", 0),
+        (Position(1, 90), b"", 2, _history(100), 0),
+        (Position(1, 150), b"", 2, _history(100), 100),
+        (Position(2, 150), _history(100), 2, _history(100), 0),
+        (Position(2, 150), _history(110), 2, _history(100), 100),
+        (Position(2, 150), _history(100), 1, b"", 100),
+        (Position(2, 150), _history(100), 3, _history(100, 140), 140),
+        (Position(2, 150), b"", 3, _history(100, 160), 0),
+    ],
+)
+def test_where_a_log_leaves_the_other_cluster(
+    end: Position, ours: bytes, timeline: int, theirs: bytes, left: int
+) -> None:
+    assert left_at(end, ours, timeline, theirs) == left
+
+
+def test_timelines_of_the_same_number_may_be_different_ones() -> None:
+    theirs = b"1\t0/64\tno reason\n17\t0/96\tno reason\n"
+    assert left_at(Position(2, 150), _history(100), 18, theirs) == 100

@@ -1,0 +1,53 @@
+"""What operators keep in a data directory, and what they remove from it."""
+
+import os
+import stat
+
+import pytest
+
+from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.atomic_files import write_file
+from pgregent.core.errors import Refused
+from tests.conformance.test_liveness import primary, run
+from tests.conformance.test_settings import NOBODY, Members, members, upstream
+
+__all__ = ["members"]
+
+
+async def test_a_member_keeps_its_certificate_through_a_clone_and_a_rewind(
+    members: Members,
+) -> None:
+    n1, n2 = await primary(members), await members.add("n2")
+    await n1.keep_slots(("n2",))
+    keys = {server: server.config.data_dir / "server.key" for server in (n1, n2)}
+    write_file(keys[n1], "of n1", members.owner)
+    await n2.clone(upstream(n1))
+    write_file(keys[n2], "of n2", members.owner)
+    await members.start_standby(n2, n1)
+    assert keys[n2].read_text() == "of n2"
+
+    await n2.seal(1, NOBODY)
+    await n2.promote(2, NOBODY, ("n1",))
+    await run(n1, "CREATE TABLE public.diverged ()")
+    await n1.stop(immediate=False)
+    locked = n1.config.data_dir / conf_format.AUTO_CONF
+    for path in (locked, keys[n1]):
+        path.chmod(0o400)
+    await n1.rewind(upstream(n2))
+    assert stat.S_IMODE(locked.stat().st_mode) == 0o400
+    (n1.config.data_dir / conf_format.BASE_CONF).unlink()
+    await members.restart_standby(n1, n2)
+    assert keys[n1].read_text() == "of n1"
+
+
+async def test_no_copy_of_a_tablespace_into_the_directory_that_it_replaces(
+    members: Members,
+) -> None:
+    n1, n2 = await primary(members), await members.add("n2")
+    await n2.clone(upstream(n1))
+    inside = n2.config.data_dir / "space"
+    inside.mkdir(mode=0o700)
+    os.chown(inside, inside.parent.stat().st_uid, -1)
+    await run(n1, f"CREATE TABLESPACE space LOCATION '{inside}'")
+    with pytest.raises(Refused, match="inside the data directory"):
+        await n2.copy(upstream(n1))

@@ -1,0 +1,187 @@
+"""A server that does not start: its settings, the machine, or its data."""
+
+import asyncio
+import os
+import shutil
+import socket
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+
+import pytest
+
+from pgregent.adapters.postgres import start_failure
+from pgregent.adapters.postgres.monitor.server_log import Said
+from pgregent.adapters.postgres.server import LocalServer
+from pgregent.core.effect_results import server_exited
+from pgregent.core.effects import Start
+from pgregent.core.state import State
+from pgregent.core.types import Durable, Incarnation, Settings
+from tests.conformance import pg
+from tests.conformance.test_settings import SMALL, Members, members
+
+__all__ = ["members"]
+
+
+async def exit_of(server: LocalServer, deadline: float | None) -> tuple[str, bool]:
+    """What is told of a start that fails."""
+    told: asyncio.Queue[tuple[str, bool]] = asyncio.Queue()
+
+    def on_exit(why: str, *, data_at_fault: bool = True) -> None:
+        told.put_nowait((why, data_at_fault))
+
+    await server.open(on_exit)
+    starting = asyncio.create_task(server.start("", "", None, False, deadline))
+    try:
+        async with asyncio.timeout(60):
+            return await told.get()
+    finally:
+        starting.cancel()
+        await asyncio.wait({starting})
+        await server.stop(immediate=True)
+
+
+@contextmanager
+def taken(port: int) -> Iterator[None]:
+    with socket.socket() as other:
+        other.bind(("127.0.0.1", port))
+        other.listen()
+        yield
+
+
+async def test_only_data_that_may_be_at_fault_is_told_as_that(members: Members) -> None:
+    server = await members.add("n1")
+    config = server.config
+    pg.copy_tree(members.template, config.data_dir)
+    wrong = {**config.parameters, "shared_preload_libraries": "no_such_library"}
+    await server.reconfigure(replace(config, parameters=wrong))
+    why, data_at_fault = await exit_of(server, members.deadline)
+    assert (data_at_fault, 'could not access file "no_such_library"' in why) == (False, True), why
+    await server.reconfigure(config)
+
+    with taken(config.port):
+        why, data_at_fault = await exit_of(server, members.deadline)
+    assert (data_at_fault, f"cannot listen on 127.0.0.1:{config.port}" in why) == (False, True), why
+
+    config.data_dir.chmod(0o777)
+    why, data_at_fault = await exit_of(server, members.deadline)
+    assert (data_at_fault, "has mode 0777" in why) == (False, True), why
+    config.data_dir.chmod(0o700)
+
+    if members.owner is not None:
+        lost = config.data_dir / "global" / "pg_filenode.map"
+        os.chown(lost, 0, 0)
+        why, data_at_fault = await exit_of(server, members.deadline)
+        assert (data_at_fault, f"{lost} belongs to user 0" in why) == (False, True), why
+        os.chown(lost, members.owner.uid, members.owner.gid)
+
+    for segment in (config.data_dir / "pg_wal").glob("0*"):
+        segment.rename(members.root / segment.name)
+    why, data_at_fault = await exit_of(server, members.deadline)
+    assert data_at_fault and "could not locate" in why, why
+
+
+async def test_what_a_power_cut_leaves_in_the_way_is_removed(members: Members) -> None:
+    sockets = members.root / "run"
+    parameters = {**SMALL, "unix_socket_directories": str(sockets)}
+    server = await members.add("n1", postgresql={"parameters": parameters})
+    config = server.config
+    pg.copy_tree(members.template, config.data_dir)
+    pg.copy_tree(config.data_dir / "pg_notify", sockets)
+    for lock in (config.data_dir / "postmaster.pid", sockets / f".s.PGSQL.{config.port}.lock"):
+        lock.touch(0o644)
+        os.utime(lock, (0, 0))
+        why, data_at_fault = await exit_of(server, members.deadline)
+        assert (data_at_fault, f'{lock.name}" is empty' in why, lock.exists()) == (0, 1, 0), why
+    await server.start("", "", None, False, members.deadline)
+
+
+async def test_a_missing_mount_is_named_and_not_blamed_on_the_data(members: Members) -> None:
+    server = await members.add("n1")
+    data = server.config.data_dir
+    pg.copy_tree(members.template, data)
+    shutil.rmtree(data / "pg_wal" / "archive_status")
+    (data / "pg_wal" / "archive_status").touch()
+    why, data_at_fault = await exit_of(server, members.deadline)
+    assert (data_at_fault, "required WAL directory" in why) == (False, True), why
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "2026-01-01 00:00:00 UTC [7] PANIC:  invalid page",
+        '2026-01-01 00:00:00 UTC,,,7,,1.7,1,,2026-01-01,,0,PANIC,XX000,"invalid page",,,',
+        '{"pid":7,"error_severity":"PANIC","message":"invalid page"}',
+    ],
+)
+def test_the_last_fatal_is_found_in_every_format(line: str) -> None:
+    later = "[9] FATAL:  the database system is starting up\nLOG:  shut down\n"
+    assert Said(f"FATAL:  earlier\n{line}\n{later}").last_fatal == "invalid page"
+
+
+def test_a_failed_recovery_is_recognised_in_csvlog() -> None:
+    """Each of its lines names the kind of process."""
+    start = "2026-01-01 00:00:00 UTC,,,7,,1.7,1,,2026-01-01,,0,"
+    panic = f'{start}PANIC,XX000,"invalid page",,,"startup"\n'
+    ended = f'{start}LOG,00000,"startup process (PID 8) was terminated",,,"postmaster"\n'
+    assert start_failure.blames_the_data(Said(panic + ended))
+    assert not start_failure.blames_the_data(Said(panic))
+
+
+async def test_a_busy_agent_forgets_a_server_that_ended_at_once(members: Members) -> None:
+    """A busy agent reads the guard's reply together with the news that the server has ended."""
+    server = await members.add("n1")
+    pg.copy_tree(members.template, server.config.data_dir)
+    ended = asyncio.Event()
+    await server.open(lambda why, *, data_at_fault=True: ended.set())
+    with taken(server.config.port):
+        for busy in (0.002, 0.004, 0.006, 0.008, 0.012, 0.016, 0.024, 0.032):
+            ended.clear()
+            starting = asyncio.create_task(server.start("", "", None, False, members.deadline))
+            async with asyncio.timeout(60):
+                while not ended.is_set():
+                    time.sleep(busy)  # noqa: ASYNC251
+                    await asyncio.sleep(0)
+            starting.cancel()
+            await asyncio.wait({starting})
+            assert server.processes()[1] is None
+            await server.stop(immediate=True)
+
+
+def test_such_a_start_does_not_count_against_the_data() -> None:
+    state = State.of_new_life(Settings("n1"), Durable(Incarnation("n1", "a")), 0.0, 0.0)
+    for _ in range(7):
+        state.pg = Start(1, None, None)
+        server_exited(state, "no such library", data_at_fault=False)
+    assert (state.start_failures, state.start_complaint) == (0, "no such library")
+    state.pg = Start(1, None, None)
+    server_exited(state, "its postmaster ended")
+    assert (state.start_failures, state.start_complaint) == (1, "its postmaster ended")
+
+
+@pytest.mark.needs("root")
+async def test_what_root_has_put_into_a_data_directory_is_no_fault(members: Members) -> None:
+    server = await members.add("n1")
+    data = server.config.data_dir
+    pg.copy_tree(members.template, data)
+    (data / "runbook.txt").touch()
+    (data / "pg_wal").rename(members.root / "wal")
+    (data / "pg_wal").symlink_to(members.root / "wal")
+    assert await start_failure.find(server.config) == ""
+
+
+@pytest.mark.needs("root")
+async def test_a_full_disk_of_the_wal_is_no_fault_of_the_data(members: Members) -> None:
+    server = await members.add("n1")
+    data = server.config.data_dir
+    pg.copy_tree(members.template, data)
+    with pg.small_disk(members.root / "disk", 60) as disk:
+        pg.copy_tree(data / "pg_wal", disk / "wal")
+        shutil.rmtree(data / "pg_wal")
+        (data / "pg_wal").symlink_to(disk / "wal")
+        free = os.statvfs(disk)
+        (disk / "fill").write_bytes(bytes(free.f_bavail * free.f_frsize - (1 << 20)))
+        assert "the disk of" in await start_failure.find(server.config)
+        (disk / "fill").unlink()
+        assert await start_failure.find(server.config) == ""

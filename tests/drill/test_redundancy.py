@@ -1,0 +1,66 @@
+"""A cluster is whole only if it survives the loss of any member."""
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from pgregent.api.client import Statuses
+from pgregent.api.status import status
+from pgregent.core.types import Rule
+from pgregent.drill.redundancy import why_not_whole
+from tests.api.members import N1, N2, N3, node, primary, with_register
+
+Change = Callable[[dict[str, Any]], object]
+
+
+def told(change: Change) -> str:
+    """What is said of a whole cluster whose primary's answer was changed."""
+    state = with_register(primary(), rules=(Rule(N1, 1, (N2, N3)),))
+    answer = status(node(state), dict)
+    change(answer)
+    return why_not_whole(Statuses({"n1": answer, "n2": {"tags": {}}, "n3": {"tags": {}}}))
+
+
+def without_a_standby(answer: dict[str, Any]) -> None:
+    answer["register"]["rules"][0]["members"].pop()
+
+
+@pytest.mark.parametrize(
+    ("change", "why"),
+    [
+        (lambda _: None, ""),
+        (lambda a: a.update(paused=True), "automatic failover is paused"),
+        (lambda a: a.update(serving=False), "no primary takes writes"),
+        (lambda a: a["members"][1].update(state="crashed"), "n2 is crashed, not streaming"),
+        (lambda a: a["members"][2].update(timeline=2), "different timelines"),
+        (lambda a: a["register"].update(electing=True), "rule for commits is changing"),
+        (without_a_standby, "a standby is not in the rule"),
+        (lambda a: a["dcs"].update(ok=False), "the DCS"),
+    ],
+)
+def test_what_is_missing_is_named(change: Change, why: str) -> None:
+    found = told(change)
+    assert why in found
+    assert bool(why) == bool(found)
+
+
+@pytest.mark.parametrize(
+    ("n2", "n3", "whole"),
+    [
+        ({}, {"nosync": True}, True),
+        ({}, {"nostream": True}, True),
+        ({}, {"replicatefrom": "n2"}, True),
+        ({}, {"replicatefrom": "n1"}, False),
+        ({"sync_priority": 2}, {}, True),
+        ({}, {"sync_priority": 2}, False),
+    ],
+)
+def test_tags_may_keep_a_standby_out_of_the_rule(n2: object, n3: object, whole: bool) -> None:
+    state = with_register(primary(), rules=(Rule(N1, 1, (N2,)),))
+    answers = {"n1": status(node(state), dict), "n2": {"tags": n2}, "n3": {"tags": n3}}
+    assert (why_not_whole(Statuses(answers)) == "") == whole
+
+
+def test_an_agent_that_does_not_answer() -> None:
+    assert why_not_whole(Statuses({"n1": None})) == "no answer from the agents of n1"

@@ -1,0 +1,67 @@
+"""The parts of an outage, of the real core in the simulated world."""
+
+from collections import defaultdict
+from collections.abc import Mapping
+from typing import Any
+
+import pytest
+
+from pgregent.agent.downtime import PARTS, Outage
+from pgregent.core.effects import Announce, Effect
+from pgregent.core.events import Switchover
+from pgregent.core.state import State
+from pgregent.core.step import step
+from tests.sim import agent
+from tests.stories.story import Story
+
+Told = list[tuple[Announce, Mapping[str, int]]]
+
+
+@pytest.fixture
+def told(monkeypatch: pytest.MonkeyPatch) -> Told:
+    """What new primaries announce, with the parts that their agents have noted."""
+    found: Told = []
+    outages: dict[int, Outage] = defaultdict(Outage)
+    kept: list[State] = []
+
+    def watched(state: State, *given: Any) -> list[Effect]:
+        if id(state) not in outages:
+            kept.append(state)  # So that no later one gets its id.
+        outage = outages[id(state)]
+        outage.look(state)
+        effects = step(state, *given)
+        for effect in effects:
+            if isinstance(effect, Announce):
+                parts = outage.parts(effect.outage)
+                if effect.event == "primary":
+                    found.append((effect, parts))
+        return effects
+
+    monkeypatch.setattr(agent, "step", watched)
+    return found
+
+
+def test_a_failover_has_all_parts_and_a_switchover_no_election(told: Told) -> None:
+    story = Story()
+    story["n1"].kill_server()
+    story.primary_is("n2", within=1.0)
+    story.well()
+    (created, nothing), (failover, parts) = told
+    assert (created.member, nothing) == ("n1", {})
+    assert failover.member == "n2"
+    assert tuple(parts) == PARTS
+    assert sum(parts.values()) == round(failover.outage * 1000) > 0
+    old = story["n2"].agent
+    assert old is not None
+    old.post(Switchover(2, "n3"))
+    story.primary_is("n3", within=7.0)  # Its checkpoint takes up to 5 s.
+    switchover, parts = told[-1]
+    assert tuple(parts) == ("appointed", "promoted", "committed", "opened")
+    assert sum(parts.values()) == round(switchover.outage * 1000)
+
+
+def test_downtime_does_not_count_while_a_primary_serves_without_its_agent(told: Told) -> None:
+    story = Story()
+    story["n1"].kill_agent()
+    story.until("another serves", lambda: story.serves("n2") or story.serves("n3"), 15.0)
+    assert 0 < told[-1][0].outage < 2.0, story.transcript()
