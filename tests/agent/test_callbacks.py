@@ -12,6 +12,7 @@ import pytest
 from pgregent.agent import callbacks
 from pgregent.agent.callbacks import Callbacks
 from pgregent.config.sections.callbacks import Callbacks as Section
+from pgregent.core.running import Shutdown
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Postgres
 from tests.api.members import N1, N2, PRIMARY, STANDBY, primary, standby, with_register
@@ -104,9 +105,9 @@ async def test_a_primary_that_becomes_a_standby(tmp_path: Path, watch: Watch) ->
     one = watch(state, scripts)
     await look(one, state, PRIMARY)
     await scripts.said(1)
-    state.holding = True  # Without authority for a moment it is no standby.
+    state.demoting = Shutdown(0.0, holding=True)  # Without authority for a moment it is no standby.
     await look(one, state, PRIMARY)
-    state.holding = False
+    state.demoting = None
     await look(one, state, STOPPED)
     await scripts.said(2)
     await look(one, state, STARTING, STANDBY)

@@ -19,6 +19,7 @@ from pgregent.agent.patroni_keys.writer import PatroniKeeper, patroni_keeper, re
 from pgregent.api.schedule import ScheduledRestart
 from pgregent.core.codec import Keys, encode
 from pgregent.core.errors import Refused
+from pgregent.core.running import Shutdown
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Position, Register, Rule
 from pgregent.ports.dcs import CasDone
@@ -209,18 +210,18 @@ async def test_leader_goes_as_soon_as_it_does_not_serve(world: World) -> None:
     state = primary()
     async with world.member(state):
         await world.until("all keys", complete)
-        state.holding = True
+        state.demoting = Shutdown(0.0, holding=True)
         stopped = time.monotonic()
         seen = await world.until("it is gone", absent("leader"))
         assert time.monotonic() - stopped < writer.ROUND_S
         assert {"initialize", "sync", "status", "history", "members/n1"} <= set(seen)
-        state.holding = False
+        state.demoting = None
         await world.until("it is back", leader("n1"))
 
 
 async def test_a_leader_that_a_dead_agent_left_goes_if_it_is_this_member(world: World) -> None:
     state = primary()
-    state.holding = True
+    state.demoting = Shutdown(0.0, holding=True)
     await world.put("leader", "n1")
     async with world.member(state):
         await world.until("it is gone", absent("leader"))
@@ -244,7 +245,7 @@ async def test_a_new_primary_takes_the_key_and_keeps_it(world: World) -> None:
             before = (await world.versions())[f"{BASE}/leader"]
             old.postgres = replace(old.postgres, position=Position(4, END))
             await world.until("n1 had a round", lambda s: '"timeline":4' in s.get("members/n1", ""))
-            old.holding = True
+            old.demoting = Shutdown(0.0, holding=True)
             old.postgres = replace(old.postgres, state=PgState.STOPPED)
             await world.until("n1 said so", lambda s: '"state":"running"' not in s["members/n1"])
             assert (await world.versions())[f"{BASE}/leader"] == before

@@ -20,6 +20,7 @@ from pgregent.api.signed.operations import Operate
 from pgregent.api.switchover import Actions
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Switchover
+from pgregent.core.running import SwitchingOver
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Rule
 from tests.api.members import (
@@ -102,7 +103,7 @@ def takes_over(state: State, event: Event) -> None:
 def nothing(state: State, event: Event) -> None:
     """The core has begun it, and no more."""
     assert isinstance(event, Switchover)
-    state.switchover = event
+    state.switchover = SwitchingOver(0.0, request=event)
 
 
 def gives_up(state: State, event: Event) -> None:

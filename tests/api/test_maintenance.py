@@ -13,7 +13,8 @@ from pgregent.api import restart
 from pgregent.api.restart import Maintenance
 from pgregent.core.effects import Clone
 from pgregent.core.events import Event, Reinitialize, Restart
-from pgregent.core.state import Restarting, State
+from pgregent.core.running import Reinitializing, Restarting
+from pgregent.core.state import State
 from pgregent.core.types import Postgres
 from tests.api.members import LOOPBACK, N1, node, primary, served, standby
 
@@ -73,11 +74,11 @@ def later(*steps: Reaction, every: float = 0.1) -> Reaction:
 
 
 def begins(state: State) -> None:
-    state.restarting = Restarting.STOPPING
+    state.restarting = Restarting(0.0)
 
 
 def starts(state: State) -> None:
-    state.restarting, state.server_started_at, state.server.opened = Restarting.NO, 7.0, False
+    state.restarting, state.server_started_at, state.server.opened = None, 7.0, False
 
 
 def opens(state: State) -> None:
@@ -85,7 +86,7 @@ def opens(state: State) -> None:
 
 
 def gives_up(state: State) -> None:
-    state.restarting, state.why = Restarting.NO, "an election has begun"
+    state.restarting, state.why = None, "an election has begun"
 
 
 # --- a restart -----------------------------------------------------------------------------------
@@ -218,11 +219,11 @@ def spared() -> State:
 
 
 def waits(state: State) -> None:
-    state.reinitializing = True
+    state.reinitializing = Reinitializing(0.0)
 
 
 def copies(state: State) -> None:
-    state.reinitializing, state.pg = False, Clone(N1, 3)
+    state.reinitializing, state.pg = None, Clone(N1, 3)
     state.postgres = Postgres()
 
 
@@ -236,7 +237,7 @@ async def test_a_new_copy_has_begun_when_it_is_said() -> None:
 
 async def test_a_copy_that_is_given_up_says_why() -> None:
     def no_more(state: State) -> None:
-        state.reinitializing, state.why = False, "an election has begun"
+        state.reinitializing, state.why = None, "an election has begun"
 
     async with agent(spared(), later(waits, no_more)) as asked:
         said = "reinitialize failed: an election has begun"

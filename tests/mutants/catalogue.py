@@ -326,8 +326,8 @@ names = {h.name for h in holders}
     Mutant(
         name="a paused member suspects",
         file="core/failover/detection.py",
-        old="if state.leaving is not Leaving.NO or state.settings.paused:",
-        new="if state.leaving is not Leaving.NO:",
+        old="if state.leaving is not None or state.settings.paused:",
+        new="if state.leaving is not None:",
         why="A primary that somebody stopped by hand is succeeded though the cluster is paused.",
         caught_by=PAUSE + "test_a_dead_primary_is_not_succeeded_until_the_end_of_the_pause",
         says="serves('n2')",
@@ -344,7 +344,7 @@ names = {h.name for h in holders}
     Mutant(
         name="a copy begun while commits wait for the member",
         file="core/operations/reinitialize.py",
-        old="if still_counted(state, register, state.reinitialize_since):",
+        old="if still_counted(state, register, reinit.since):",
         new="if False:",
         why="Commits wait, and an election lacks it, though the others suffice.",
         caught_by=REINITIALIZE + "test_it_is_cloned_and_leaves_the_rule_first",

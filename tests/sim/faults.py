@@ -7,7 +7,6 @@ import itertools
 from collections.abc import Callable
 from dataclasses import replace
 
-from pgregent.core.state import Leaving
 from pgregent.core.types import Durable, PgState, Stage
 from pgregent.core.wal_high_water import is_short
 from tests.sim.chaos import Chaos
@@ -282,7 +281,7 @@ def _restore(chaos: Chaos, node: Node, snapshot: tuple[Disk, Durable]) -> None:
         return
     others = [n for n in chaos.nodes() if n is not node]
     agents = [n.agent.state for n in others if n.agent is not None]
-    if any(s.switchover is not None or s.leaving is not Leaving.NO for s in agents):
+    if any(s.switchover is not None or s.leaving is not None for s in agents):
         return
     known = len(agents) == len(others) and all(
         is_short(state, durable.incarnation, disk.position)

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 from pgregent.core.events import AcceptLoss, Reinitialize, Restart, RestoreDcs, Switchover
 from pgregent.core.operations.accepted_loss import SIGN_OF_LIFE, loss_refusal, missing_members
-from pgregent.core.state import Leaving
 from pgregent.core.types import PgState
 from tests.sim.chaos import Chaos
 from tests.sim.faults import fault
@@ -199,7 +198,7 @@ def promote_by_hand(chaos: Chaos) -> bool:
     server, others = node.server, [n for n in chaos.nodes() if n is not node]
     if server is None or not chaos.holds_all(others) or not all(map(chaos.whole, others)):
         return False
-    if any(n.agent and n.agent.state.leaving is not Leaving.NO for n in others):
+    if any(n.agent and n.agent.state.leaving is not None for n in others):
         # It may be handing over to just this one.
         return False
     if _election_is_near(chaos):

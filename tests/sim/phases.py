@@ -1,7 +1,7 @@
 """What is going on, for counting when faults strike."""
 
 from pgregent.core.effects import Promote, Seal
-from pgregent.core.state import Leaving, State
+from pgregent.core.state import State
 from pgregent.core.types import PgState, Register
 from tests.sim.cluster import Cluster
 
@@ -58,7 +58,7 @@ def _of_member(state: State, register: Register, found: set[str]) -> None:
     ):
         found.add("vote")
     if state.is_primary:
-        if state.switchover is not None or state.leaving is Leaving.NODE:
+        if state.switchover is not None or (state.leaving and not state.leaving.cluster):
             found.add("handover")
         elif not state.server.opened and state.postgres.state is PgState.PRIMARY:
             found.add("opening")

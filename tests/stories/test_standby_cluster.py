@@ -11,7 +11,7 @@ from pgregent.core.failover.standby_leader import following, led_by
 from pgregent.core.operations.reinitialize import begin_reinitialize
 from pgregent.core.problems import note_problems, problems
 from pgregent.core.standby import GONE
-from pgregent.core.standby_cluster import REMOTE, plan_demotion, plan_standby_cluster
+from pgregent.core.standby_cluster import plan_demotion, plan_standby_cluster
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import make_rule
 from pgregent.core.types import (
@@ -27,6 +27,7 @@ from pgregent.core.types import (
     Term,
     Vote,
 )
+from pgregent.core.upstream import REMOTE
 
 A, B, C = (Incarnation(name, name) for name in "abc")
 NOW = 1000.0

@@ -15,7 +15,7 @@ from pathlib import Path
 from pgregent.adapters.postgres.process.environment import of_callbacks
 from pgregent.config.sections.callbacks import Callbacks as Section
 from pgregent.core.publish import serving
-from pgregent.core.state import Restarting, State
+from pgregent.core.state import State
 from pgregent.core.types import PgState
 
 log = logging.getLogger("pgregent")
@@ -47,7 +47,7 @@ class Callbacks:
     def look(self) -> None:
         """Run the script for what has changed since the last look, if anything has."""
         before, now = self._role, _role(self._state)
-        if self._state.restarting is Restarting.STARTING:
+        if self._state.restart_is_starting:
             # A restart ends in a later look, where PostgreSQL runs again or has stopped.
             self._restarts = True
             return

@@ -36,9 +36,9 @@ from pgregent.core.events import (
     Promoted,
     Sealed,
 )
-from pgregent.core.standby_cluster import REMOTE
 from pgregent.core.synchronous_standbys import standby_names, synchronous_standby_names
 from pgregent.core.types import Incarnation, Postgres, Record, Rule
+from pgregent.core.upstream import REMOTE
 from pgregent.ports.clock import Clock
 from pgregent.ports.postgres import Answer, Original, PostgresServer, Upstream
 

@@ -15,7 +15,6 @@ from pgregent.core.effects import Clone
 from pgregent.core.events import Event, Reinitialize, Restart
 from pgregent.core.operations.reinitialize import reinitialize_refusal
 from pgregent.core.operations.restart import restart_refusal
-from pgregent.core.state import Restarting
 
 RESTART = "/restart"
 REINITIALIZE = "/reinitialize"
@@ -75,7 +74,7 @@ class Maintenance:
         state = self.node.state
         began, limit = state.server_started_at, timeout or state.settings.primary_start_timeout
         self.post(Restart())
-        if not await _until(lambda: state.restarting is Restarting.NO, limit):
+        if not await _until(lambda: state.restarting is None, limit):
             return _answer(503, f"postgres is still starting: {state.why}")
         if state.server_started_at == began:
             return _answer(503, f"restart failed: {state.why}")

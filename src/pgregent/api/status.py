@@ -12,7 +12,7 @@ from pgregent.core import explain
 from pgregent.core.codec import plain
 from pgregent.core.effects import Clone
 from pgregent.core.publish import record_of, serving
-from pgregent.core.state import Restarting, State
+from pgregent.core.state import State
 from pgregent.core.types import PgState, Record, Register
 
 VERSION = 1
@@ -67,8 +67,8 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "loss": loss(state),
         "removing": sorted(state.removing),
         "paused": state.settings.paused,
-        "restarting": state.restarting is not Restarting.NO,
-        "reinitializing": state.reinitializing or isinstance(state.pg, Clone),
+        "restarting": state.restarting is not None,
+        "reinitializing": state.reinitializing is not None or isinstance(state.pg, Clone),
         "clone_failure": state.clone_failure,
         "reads_archive": state.reads_archive,
         "started_at": started_at(state),

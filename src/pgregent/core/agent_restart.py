@@ -8,7 +8,7 @@ Commits are safe by the seals, however long that is.
 
 from pgregent.core.effects import Detach
 from pgregent.core.lease import AGENT_RESTART_LIMIT, authority_until
-from pgregent.core.state import Leaving, State
+from pgregent.core.state import State
 
 ANNOUNCE_LIMIT = 3.0
 """Seconds that an agent waits for answers to its announcement before it ends without them."""
@@ -57,6 +57,6 @@ def _needs_time(state: State) -> bool:
     register = state.register
     if register is None or not register.rules or not state.is_primary or not state.running:
         return False
-    if state.leaving is not Leaving.NO:
+    if state.leaving is not None:
         return False
     return authority_until(state) is not None

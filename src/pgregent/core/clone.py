@@ -53,5 +53,5 @@ def copy_answered(state: State, answer: Done | Failed) -> None:
         state.announce("failed", f"copy: {answer.reason}")
         if state.reinitializing:
             # The member's own data is intact: the operator decides whether to try again.
-            state.reinitializing, state.clone_failure = False, answer.reason
+            state.reinitializing, state.clone_failure = None, answer.reason
             state.announce("refused", "reinitialize: given up: the copy failed")

@@ -26,7 +26,7 @@ from pgregent.core.effects import (
 from pgregent.core.events import Created, Done, Failed, Promoted, Sealed
 from pgregent.core.failover.election import vote_is_eligible
 from pgregent.core.operations.restart import end_restart
-from pgregent.core.state import Restarting, ServerLife, State
+from pgregent.core.state import ServerLife, State
 from pgregent.core.synchronous_standbys import synchronous_standby_names
 from pgregent.core.types import PgState, Position, Postgres, Rule, Stage, Vote
 
@@ -98,7 +98,7 @@ def _conclude(
         case Start(term, rule, upstream, deadline):
             state.server.deadline_kept, state.server.closed = deadline, rule is not None
             state.began, state.server_started_at = True, state.now
-            state.restarting, state.start_complaint = Restarting.NO, ""
+            state.restarting, state.start_complaint = None, ""
             # The guard ignored any deadline while nothing ran: send it again.
             state.deadline_told_at = float("-inf")
             _apply(state, rule)
@@ -129,7 +129,7 @@ def _conclude(
             state.needs_rewind, state.clone_unproven, state.copied = 0, not backup_of, None
             state.copies_primary = False
         case Checkpoint():
-            state.checkpointed = True
+            _note_checkpoint(state)
         case Initdb():
             _created(state, result)
 
@@ -145,11 +145,16 @@ def _sealed(state: State, result: Sealed | Promoted | Created | None) -> None:
             _vote(state, result)
 
 
+def _note_checkpoint(state: State) -> None:
+    for operation in state.shutdowns:
+        operation.checkpointed = True
+
+
 def _stopped(state: State) -> None:
     state.exited_at = state.now
     state.let_start(True)
-    if state.restarting is Restarting.STOPPING:
-        state.restarting, state.holding = Restarting.STARTING, False
+    if state.restarting is not None:
+        state.restarting.stopped, state.restarting.holding = True, False
     _forget_server(state)
 
 
@@ -212,7 +217,7 @@ def effect_failed(state: State, answer: Failed) -> None:
     if answer.postgres is not None:
         state.postgres = answer.postgres
     if isinstance(answer.effect, Checkpoint):
-        state.checkpointed = True
+        _note_checkpoint(state)
     state.announce("failed", f"{type(answer.effect).__name__.lower()}: {answer.reason}")
     if isinstance(answer.effect, Promote):
         _promotion_failed(state)

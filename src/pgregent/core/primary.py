@@ -21,7 +21,7 @@ from pgregent.core.requests import (
 )
 from pgregent.core.restored_backup import is_restored, why_not_served
 from pgregent.core.slots import look_after_slots
-from pgregent.core.state import Leaving, Restarting, State
+from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import (
     appended,
     can_elect,
@@ -212,7 +212,7 @@ def _open(state: State, register: Register) -> None:
 
 
 def _change_rule(state: State, register: Register) -> None:
-    if state.leaving is not Leaving.NO:
+    if state.leaving is not None:
         return
     wanted, why = desired_rule(state)
     if wanted == register.rule:
@@ -319,7 +319,7 @@ def _restart(state: State, register: Register) -> None:
         state.why = "its data directory is unusable: another member has to take over"
         _ask_succession(state, register)
         return
-    at_once = state.restarting is Restarting.STARTING or state.settings.paused or state.whole
+    at_once = state.restart_is_starting or state.settings.paused or state.whole
     waited = state.now - state.exited_at
     # In asynchronous mode a standby can take what it lacks from this member's disk.
     voters = (state.me,) if register.rule.asynchronous else ()
@@ -398,7 +398,7 @@ def _ask_succession(state: State, register: Register) -> None:
 def _may_reclaim(state: State, register: Register) -> bool:
     """Whether this primary may cancel the election: once per acknowledged barrier, so that a
     primary that gets no acknowledgements gives way."""
-    if state.leaving is not Leaving.NO or state.down:
+    if state.leaving is not None or state.down:
         return False
     if state.now - state.register_seen_at > RECLAIM_LIMIT:
         return False

@@ -7,7 +7,7 @@ from pgregent.core.effects import Publish, PutMember, Start
 from pgregent.core.health import is_eligible, is_stalled
 from pgregent.core.lease import grant_for, has_authority
 from pgregent.core.problems import problems
-from pgregent.core.state import Restarting, State
+from pgregent.core.state import State
 from pgregent.core.types import NOBODY, PgState, Position, Record, Register
 
 PUT_EVERY = 5.0
@@ -128,7 +128,7 @@ def _told(state: State) -> dict[str, Position]:
 def _starts_after_planned_stop(state: State) -> bool:
     """A start that has not begun waits for the DCS: nobody should wait for that."""
     begins = state.dcs_ok or isinstance(state.pg, Start)
-    return state.restarting is Restarting.STARTING and state.is_primary and begins
+    return state.restart_is_starting and state.is_primary and begins
 
 
 def _restarts_in(state: State) -> int:

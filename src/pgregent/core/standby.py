@@ -28,7 +28,7 @@ from pgregent.core.failover.voting import (
 from pgregent.core.rejoin import Rejoin, fork, fork_is_final, rejoin
 from pgregent.core.requests import address, do, remake, restart_if_sessions_fail
 from pgregent.core.slots import look_after_slots
-from pgregent.core.state import Leaving, State
+from pgregent.core.state import State
 from pgregent.core.types import Incarnation, PgState, Register, Stage
 from pgregent.core.upstream import (
     NOBODY_TO_FOLLOW,
@@ -414,7 +414,7 @@ def _restores_backup(state: State, register: Register) -> bool:
     if not away or waited < state.settings.startup_grace or not can_be_spared(state, register):
         return False
     effect = Clone(register.primary, register.term, backup_of=register.system_id)
-    if state.leaving is Leaving.NO and do(state, effect):
+    if state.leaving is None and do(state, effect):
         # The stage stays: if this fails, the operator may put a data directory there by hand.
         state.durable, state.clone_failure = remake(state.durable, state.durable.stage), ""
         state.why = "it has no data, and there is no primary: restoring a backup"
@@ -431,7 +431,7 @@ def _make_anew(state: State, register: Register, how: Rejoin, because: str) -> N
     else:
         state.why = f"{because}: waiting for {source.name} to serve in term {term} to {how.value}"
         ready = can_be_spared(state, register) and primary_serves(state, register)
-    if not ready or state.leaving is not Leaving.NO or state.pg is not None:
+    if not ready or state.leaving is not None or state.pg is not None:
         return
     before = state.durable
     keeps = before.stage is Stage.NONE and state.postgres.state is not PgState.ABSENT
@@ -452,7 +452,7 @@ def _make_anew(state: State, register: Register, how: Rejoin, because: str) -> N
     if not do(state, effect):
         state.durable = before
         return
-    state.reinitializing, state.left_at, state.clone_failure = False, 0, ""
+    state.reinitializing, state.left_at, state.clone_failure = None, 0, ""
     state.why = f"{because}: {how.value} from {of.name}"
     state.announce("rejoin", state.why, how=how.value)
 

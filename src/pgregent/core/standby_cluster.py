@@ -24,13 +24,11 @@ from pgregent.core.operations.switchover import (
     stop_to_hand_over,
 )
 from pgregent.core.requests import do, write
+from pgregent.core.running import Shutdown
 from pgregent.core.standby import disown_if_promoted_by_hand, run_standby
-from pgregent.core.state import Leaving, Restarting, State
+from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import make_rule
 from pgregent.core.types import NOBODY, PgState, Register, Stage, Term, Vote
-from pgregent.core.upstream import REMOTE
-
-__all__ = ["REMOTE", "plan_demotion", "plan_standby_cluster"]
 
 SKIPPED_TERMS = BURNED_TERMS + 8
 """Terms that a promoted site leaves to the other one, whose operator may restore its DCS."""
@@ -42,24 +40,24 @@ the newest dynamic configuration before it promotes the cluster."""
 def plan_standby_cluster(state: State, register: Register) -> None:
     """Follow the other cluster, or the member that does."""
     state.down, state.suspicion = False, None
-    state.demoting = state.holding = False
+    state.demoting = None
     if (state.durable.relayed, state.durable.relayed_in) != (NOBODY, 0):
         # What came from another standby before, `left_at` tells from the other cluster's log.
         state.durable = replace(state.durable, relayed=NOBODY, relayed_in=0)
     disown_if_promoted_by_hand(state, register)
     if state.switchover is not None:
-        _pass_lead(state, register, state.switchover.candidate)
+        _pass_lead(state, register, state.switchover.request.candidate)
     if not state.leads:
         replace_leader(state, register)
-    elif state.settings.promotes and state.leaving is Leaving.NO:
+    elif state.settings.promotes and state.leaving is None:
         if _promotes(state, register):
             return
     elif register.primary != state.me or not register.system_id:
         _sign(state, register)
     state.server.vote = None
-    if state.restarting is not Restarting.NO and plan_restart(state, register):
+    if state.restarting is not None and plan_restart(state, register, state.restarting):
         return
-    if state.reinitializing and plan_reinitialize(state, register):
+    if plan_reinitialize(state, register):
         return
     if state.hands_off and state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
         state.why = "the cluster is paused: its PostgreSQL stays as it is until a restart or resume"
@@ -159,13 +157,12 @@ def plan_demotion(state: State, register: Register) -> bool:
         write(state, following(state, register, why))
         return True
     if not wanted or register.electing or state.durable.promoted != register.term:
-        state.demoting = state.holding = False
+        state.demoting = None
         return False
     match postgres.state:
         case PgState.PRIMARY if not dcs_is_away(state):
-            if not state.demoting:
-                state.demoting, state.checkpointed = True, False
-            stop_to_hand_over(state, "becoming a standby cluster")
+            state.demoting = state.demoting or Shutdown(state.now)
+            stop_to_hand_over(state, state.demoting, "becoming a standby cluster")
             return True
         case PgState.UNKNOWN if isinstance(state.pg, Checkpoint | Stop):
             return True
@@ -176,7 +173,7 @@ def plan_demotion(state: State, register: Register) -> bool:
                 write(state, following(state, register, why))
             return not postgres.disk_timeline or postgres.clean
         case _:
-            state.demoting = state.holding = False
+            state.demoting = None
             return False
 
 

@@ -1,10 +1,17 @@
 """The state of one agent's core: everything that decisions are made from lives here."""
 
 from dataclasses import dataclass, field, replace
-from enum import Enum
 
 from pgregent.core.effects import Announce, Barrier, Copy, Effect, PostgresEffect, WriteRegister
-from pgregent.core.events import AcceptLoss, Promoted, Switchover
+from pgregent.core.events import Promoted
+from pgregent.core.running import (
+    AcceptingLoss,
+    Leaving,
+    Reinitializing,
+    Restarting,
+    Shutdown,
+    SwitchingOver,
+)
 from pgregent.core.types import (
     Durable,
     Incarnation,
@@ -24,22 +31,6 @@ from pgregent.core.types import (
 BEATS_PER_LIFE = 1 << 32
 TOLD_BY_DCS = 1.5
 """Seconds for which a member's record from the DCS counts as current."""
-
-
-class Leaving(Enum):
-    """What is being stopped: nothing, this node, or the whole cluster."""
-
-    NO = "no"
-    NODE = "node"
-    CLUSTER = "cluster"
-
-
-class Restarting(Enum):
-    """How far a restart of PostgreSQL that the operator asked for has come."""
-
-    NO = "no"
-    STOPPING = "stopping"
-    STARTING = "starting"
 
 
 @dataclass(slots=True)
@@ -228,8 +219,6 @@ class State:
     reclaim_armed: bool = True
     """A barrier was acknowledged since this primary last cancelled an election."""
     reclaim_round: int = -1
-    holding: bool = False
-    checkpointed: bool = False
     copy: Copy | None = None
     """The copy that is being made beside this member's data directory."""
     copied: Copy | None = None
@@ -244,8 +233,6 @@ class State:
     stopped."""
     leader_ran_at: float = float("-inf")
     """When the PostgreSQL of a standby cluster's leader was last known to run."""
-    demoting: bool = False
-    """Whether this primary is shutting down to become the leader of a standby cluster."""
     needs_clone: str = ""
     """With `needs_rewind`: why it takes a clone, not a rewind; empty if a rewind will do."""
     clone_failure: str = ""
@@ -293,29 +280,23 @@ class State:
     behind: dict[str, tuple[int, float]] = field(default_factory=dict[str, tuple[int, float]])
     """Of each walsender that has WAL to confirm, by its application_name in small letters: the LSN
     it confirmed last, and since when."""
-    leaving_since: float = float("inf")
 
-    leaving: Leaving = Leaving.NO
-    switchover: Switchover | None = None
-    """What the operator asked of this primary, while it is under way."""
-    switchover_since: float = float("-inf")
+    # running operations
+    leaving: Leaving | None = None
+    switchover: SwitchingOver | None = None
+    restarting: Restarting | None = None
+    demoting: Shutdown | None = None
+    """This primary shuts down to become the leader of a standby cluster."""
+    reinitializing: Reinitializing | None = None
+    accepted_loss: AcceptingLoss | None = None
     switchovers_ended: int = 0
     """How many switchovers this agent has ended, whether another primary came of them or not."""
     switchover_failure: str = ""
     """Why the last switchover ended without another primary; empty if there is one."""
-    accepted_loss: AcceptLoss | None = None
-    """The operator's request to make this standby the primary despite a loss, while under way."""
-    accepted_loss_since: float = float("-inf")
     loss_given_up: str = ""
     """Why the last accepted loss did not make this member the primary."""
-    restarting: Restarting = Restarting.NO
     removing: dict[str, float] = field(default_factory=dict[str, float])
     """The members that the operator takes out, and when removing their keys was last tried."""
-    reinitializing: bool = False
-    """The operator wants a new copy of the cluster's data in place of this member's."""
-    reinitialize_since: float = float("-inf")
-    from_leader: bool = False
-    """See Reinitialize; this counts only while `reinitializing`."""
     problems_seen: dict[Problem, float] = field(default_factory=dict[Problem, float])
     """The problems that were announced, and when each was last observed."""
     exiting: bool = False
@@ -391,13 +372,28 @@ class State:
     @property
     def copies_leader(self) -> bool:
         """Whether the operator wants the next copy made from the primary by pg_basebackup."""
-        return self.reinitializing and self.from_leader
+        return self.reinitializing is not None and self.reinitializing.from_leader
 
     @property
     def withdraws(self) -> bool:
         """Whether commits and elections are to do without this member."""
-        replaced = self.reinitializing and self.copied is not None
-        return self.leaving is not Leaving.NO or replaced
+        replaced = self.reinitializing is not None and self.copied is not None
+        return self.leaving is not None or replaced
+
+    @property
+    def shutdowns(self) -> list[Shutdown]:
+        """The running operations that shut PostgreSQL down."""
+        return [op for op in (self.leaving, self.switchover, self.restarting, self.demoting) if op]
+
+    @property
+    def holding(self) -> bool:
+        """Whether the entry point is to hold new connections for a planned shutdown."""
+        return any(operation.holding for operation in self.shutdowns)
+
+    @property
+    def restart_is_starting(self) -> bool:
+        """Whether a restart has stopped PostgreSQL, and has yet to start it."""
+        return self.restarting is not None and self.restarting.stopped
 
     @property
     def hands_off(self) -> bool:

@@ -53,19 +53,23 @@ from pgregent.core.events import (
     Switchover,
     Tick,
 )
-from pgregent.core.failover.election import renew_eligibility
 from pgregent.core.lease import set_deadline
 from pgregent.core.operations.accepted_loss import begin_accepted_loss, plan_accepted_loss
 from pgregent.core.operations.reinitialize import begin_reinitialize, plan_reinitialize
 from pgregent.core.operations.removal import begin_removal, plan_removal
 from pgregent.core.operations.restart import begin_restart, plan_restart
-from pgregent.core.operations.switchover import begin_switchover, plan_leaving, plan_switchover
+from pgregent.core.operations.switchover import (
+    begin_leaving,
+    begin_switchover,
+    plan_leaving,
+    plan_switchover,
+)
 from pgregent.core.primary import plan_primary
 from pgregent.core.problems import note_problems
 from pgregent.core.publish import publish
 from pgregent.core.standby import plan_standby
 from pgregent.core.standby_cluster import plan_demotion, plan_standby_cluster
-from pgregent.core.state import Leaving, Restarting, State
+from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import compare_names, note_walsenders
 from pgregent.core.types import PgState, Postgres, Register, Stage
 
@@ -96,8 +100,8 @@ def _decide(state: State) -> None:
     register = state.register
     if state.register_lost:
         plan_restore(state)
-    if state.leaving is not Leaving.NO:
-        plan_leaving(state)
+    if state.leaving is not None:
+        plan_leaving(state, state.leaving)
     elif state.is_strangers:
         state.why = (
             f"its data directory has system identifier {state.postgres.system_id}, not the "
@@ -131,11 +135,11 @@ def _plan_what_was_asked(state: State, register: Register) -> bool:
     """Go on with the operator's request; False if the member goes on as usual instead."""
     if state.switchover is not None:
         return plan_switchover(state, state.switchover)
-    if state.restarting is not Restarting.NO:
-        return plan_restart(state, register)
+    if state.restarting is not None:
+        return plan_restart(state, register, state.restarting)
     if state.is_primary and (state.settings.follows or state.demoting):
         return plan_demotion(state, register)
-    return state.reinitializing and plan_reinitialize(state, register)
+    return plan_reinitialize(state, register)
 
 
 def _is_off(state: State) -> bool:
@@ -195,12 +199,7 @@ def _told(
         case RestoreDcs(seq):
             restore_by_operator(state, seq)
         case Leave(cluster):
-            if state.leaving is Leaving.NO and state.switchover is None:
-                state.checkpointed = False
-            state.leaving_since = min(state.leaving_since, state.now)
-            state.agent_restart_since = float("inf")
-            state.leaving = Leaving.CLUSTER if cluster else Leaving.NODE
-            renew_eligibility(state)
+            begin_leaving(state, cluster=cluster)
         case Restart(why):
             begin_restart(state, why)
         case Reinitialize(from_leader):

@@ -184,7 +184,7 @@ def desired_rule(state: State) -> tuple[Rule, str]:
     members = set(rule.members) if rule.writer == state.me else set[Incarnation]()
     spared = {m for m in members | streaming if is_outranked(state, m, streaming)}
     if state.switchover is not None:
-        spared = {m for m in spared if m.name != state.switchover.candidate}
+        spared = {m for m in spared if m.name != state.switchover.request.candidate}
     why = [f"{m.name} has a lower sync_priority" for m in sorted(members & spared)]
     members, streaming = members - spared, streaming - spared
     for member in [m for m in state.missing_since if m in streaming or m not in members]:

@@ -11,13 +11,13 @@ from pgregent.core.failover.voting import (
     TURN,
 )
 from pgregent.core.requests import probe, write
-from pgregent.core.state import Leaving, State
+from pgregent.core.state import State
 from pgregent.core.types import Register
 
 
 def watch_primary(state: State, register: Register) -> None:
     """Look for evidence that the primary is gone, and begin an election with those who agree."""
-    if state.leaving is not Leaving.NO or state.settings.paused:
+    if state.leaving is not None or state.settings.paused:
         state.suspicion = None
         primary = state.peer(register.primary.name)
         # After a pause, the primary has the full time to start again.

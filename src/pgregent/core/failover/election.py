@@ -6,7 +6,7 @@ from dataclasses import replace
 from pgregent.core.agent_restart import patience
 from pgregent.core.health import why_unfit
 from pgregent.core.rejoin import MAX_TERMS, extends
-from pgregent.core.state import Leaving, State
+from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import (
     can_elect,
     make_rule,
@@ -291,7 +291,7 @@ def vote_is_eligible(state: State) -> tuple[bool, str]:
     """Whether this member may become the primary, and if not, why."""
     if state.settings.nofailover:
         return False, "it is tagged nofailover"
-    if state.leaving is not Leaving.NO:
+    if state.leaving is not None:
         return False, "it is leaving"
     if state.postgres.replay_paused:
         return False, "its replay is paused (parameters too low, or by hand)"

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from pgregent.core.requests import write
-from pgregent.core.state import Leaving, State
+from pgregent.core.state import State
 from pgregent.core.types import Incarnation, PgState, Register
 
 DOWN_LIMIT = 10.0
@@ -54,7 +54,7 @@ def replace_leader(state: State, register: Register) -> None:
     else:
         limit = state.settings.suspect_after if logs else CREATE_LIMIT
         gone = state.now - silent_since >= limit or (record is not None and record.leaving)
-    if not gone or state.settings.paused or state.leaving is not Leaving.NO:
+    if not gone or state.settings.paused or state.leaving is not None:
         return
     others = [n for n in state.peers if n != name and state.told_lately(n) is not None]
     first = max(sorted(logs), key=lambda n: logs[n]) if logs else min([state.me.name, *others])

@@ -28,6 +28,7 @@ from pgregent.core.failover.election import appoint, choose, elect, vote_is_elig
 from pgregent.core.operations.switchover import dcs_is_away
 from pgregent.core.rejoin import accepted_loss
 from pgregent.core.requests import write
+from pgregent.core.running import AcceptingLoss
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import make_rule
 from pgregent.core.types import PgState, Position, Record, Register, Rule
@@ -160,21 +161,22 @@ def begin_accepted_loss(state: State, asked: AcceptLoss) -> None:
     if refusal:
         state.announce("refused", f"failover: {refusal}")
         return
-    state.accepted_loss, state.accepted_loss_since = asked, state.now
+    state.accepted_loss = AcceptingLoss(state.now, asked)
     state.announce("failover", f"{_because(asked)}, and makes this member the primary")
 
 
 def plan_accepted_loss(state: State) -> None:
     """Do the next step towards an accepted loss. Sealing and voting are those of any election."""
-    asked, register = state.accepted_loss, state.register
-    if asked is None or register is None:
+    operation, register = state.accepted_loss, state.register
+    if operation is None or register is None:
         return
+    asked = operation.request
     if state.is_primary:
         state.accepted_loss = None
         return
     if register.seq > asked.seq + 1 or (register.seq > asked.seq and not register.electing):
         _give_up(state, f"the register has changed: {register.why}")
-    elif state.now - state.accepted_loss_since > WORD_HOLDS:
+    elif state.now - operation.since > WORD_HOLDS:
         _give_up(state, f"not done within {WORD_HOLDS:.0f} s: {state.why}")
     elif not register.electing:
         if why := why_no_loss(state):

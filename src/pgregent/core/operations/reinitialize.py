@@ -5,8 +5,9 @@ from pgregent.core.effects import Clone, Rewind, Stop
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.switchover import still_counted
 from pgregent.core.requests import do
+from pgregent.core.running import Reinitializing
 from pgregent.core.standby import can_be_spared, primary_serves
-from pgregent.core.state import Leaving, Restarting, State
+from pgregent.core.state import State
 from pgregent.core.types import PgState, Register
 from pgregent.core.upstream import origin_is_away
 
@@ -18,13 +19,13 @@ def reinitialize_refusal(state: State) -> str:
         return "there is no cluster yet"
     if state.is_primary:
         return f"{state.me.name} is the primary, and the copy is made from the primary"
-    if state.leaving is not Leaving.NO:
+    if state.leaving is not None:
         return "it is leaving"
     if state.is_strangers:
         return "its data directory is another cluster's: move it away, or correct data_dir"
     if state.reinitializing or isinstance(state.pg, Clone | Rewind):
         return "a clone or rewind of its data is under way already"
-    if state.restarting is Restarting.STOPPING:
+    if state.restarting is not None and not state.restarting.stopped:
         return "its PostgreSQL is being restarted"
     return _not_now(state, register)
 
@@ -48,8 +49,7 @@ def begin_reinitialize(state: State, from_leader: bool) -> None:
         return
     # A restart may still be waiting to start the data directory that is replaced now.
     end_restart(state, "its data is being replaced")
-    state.reinitializing, state.reinitialize_since = True, state.now
-    state.from_leader, state.clone_failure = from_leader, ""
+    state.reinitializing, state.clone_failure = Reinitializing(state.now, from_leader), ""
     state.announce("reinitialize", "the operator asks for a new copy of the primary")
 
 
@@ -57,18 +57,20 @@ def plan_reinitialize(state: State, register: Register) -> bool:
     """Leave the rule and stop PostgreSQL once the copy is complete; False while the member goes on
     as usual. Its old data counts until it is replaced: an election, or the next agent, finds a
     standby that was stopped."""
+    if (reinit := state.reinitializing) is None:
+        return False
     why = "it was named as the new primary" if state.is_primary else _not_now(state, register)
     if why and state.copy is not None and not (state.is_primary or register.electing):
         return False  # The copy may take hours, and goes on while the primary is not heard.
     if why:
         state.announce("refused", f"reinitialize: given up: {why}")
-        state.reinitializing = False
+        state.reinitializing = None
         return False
     if state.postgres.state is not PgState.ABSENT and not copied(state, register):
         # The member serves, votes and confirms commits until the copy is complete.
-        state.reinitialize_since = state.now
+        reinit.since = state.now
         return False
-    if still_counted(state, register, state.reinitialize_since):
+    if still_counted(state, register, reinit.since):
         state.why = "reinitializing: waiting for the primary to take it out of the rule"
         return True
     state.let_start(True)

@@ -7,7 +7,8 @@ any stop, it first confirms in the DCS that it is still the primary.
 from pgregent.core.effects import Checkpoint, Clone, Rewind, Stop
 from pgregent.core.operations.switchover import dcs_is_away
 from pgregent.core.requests import do
-from pgregent.core.state import Leaving, Restarting, State
+from pgregent.core.running import Restarting
+from pgregent.core.state import State
 from pgregent.core.types import PgState, Register, Stage
 
 _CAN = (PgState.PRIMARY, PgState.STANDBY, PgState.STOPPED)
@@ -18,9 +19,9 @@ def restart_refusal(state: State) -> str:
     register = state.register
     if register is None or (register.term == 0 and not register.follows):
         return "there is no cluster yet"
-    if state.leaving is not Leaving.NO:
+    if state.leaving is not None:
         return "it is leaving"
-    if state.restarting is not Restarting.NO:
+    if state.restarting is not None:
         return "a restart is under way already"
     if state.switchover is not None or state.reinitializing:
         return f"not now: {state.why}"
@@ -40,29 +41,28 @@ def begin_restart(state: State, why: str) -> None:
         state.announce("refused", f"restart: {refusal}")
         return
     state.announce("restart", why)
-    state.checkpointed, state.suspicion, state.put_at = False, None, float("-inf")
-    state.restarting = Restarting.STOPPING
+    state.suspicion, state.put_at = None, float("-inf")
+    state.restarting = Restarting(state.now, stopped=not state.running)
     if not state.running:
-        state.restarting = Restarting.STARTING
         state.let_start(True)
 
 
-def plan_restart(state: State, register: Register) -> bool:
+def plan_restart(state: State, register: Register, restart: Restarting) -> bool:
     """Stop PostgreSQL for the restart. False before and after the stop, when the member goes on as
     usual: it then also starts the stopped server."""
     if register.electing:
         end_restart(state, "an election has begun")
         return False
-    if state.restarting is Restarting.STARTING:
+    if restart.stopped:
         return False
     if why := _why_not_to_stop(state):
         end_restart(state, why)
         return False
-    if state.running and not state.checkpointed:
+    if state.running and not restart.checkpointed:
         # This makes the shutdown short. It may take long itself, and the primary serves meanwhile.
         do(state, Checkpoint())
     elif state.running or isinstance(state.pg, Stop):
-        state.why, state.holding = "restarting: stopping PostgreSQL", True
+        state.why, restart.holding = "restarting: stopping PostgreSQL", True
         do(state, Stop(immediate=False), preempt=True)
         return True
     elif not isinstance(state.pg, Checkpoint):
@@ -79,6 +79,6 @@ def _why_not_to_stop(state: State) -> str:
 
 def end_restart(state: State, why: str) -> None:
     """Give up the restart, if one is under way, because of `why`."""
-    if state.restarting is not Restarting.NO:
+    if state.restarting is not None:
         state.announce("refused", f"restart: given up: {why}")
-        state.restarting, state.holding = Restarting.NO, False
+        state.restarting = None

@@ -4,12 +4,14 @@ from dataclasses import replace
 
 from pgregent.core.effects import Checkpoint, Clone, Exit, Initdb, Rewind, Stop
 from pgregent.core.events import Switchover
+from pgregent.core.failover.election import renew_eligibility
 from pgregent.core.failover.replay_lag import is_behind
 from pgregent.core.failover.slot_preference import missing_slots, slots_refusal
 from pgregent.core.failover.standby_leader import logs_of
 from pgregent.core.rejoin import MAX_TERMS
 from pgregent.core.requests import do, write
-from pgregent.core.state import Leaving, Restarting, State
+from pgregent.core.running import Leaving, Shutdown, SwitchingOver
+from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import (
     is_outranked,
     make_rule,
@@ -34,66 +36,80 @@ HANDOVER_LIMIT = 5.0
 """Seconds after its shutdown that a primary tries to hand over; then the others elect."""
 
 
-def plan_leaving(state: State) -> None:
+def begin_leaving(state: State, *, cluster: bool) -> None:
+    """Begin to stop this member. A switchover that runs may have made the checkpoint already."""
+    if state.leaving is None:
+        checkpointed = state.switchover is not None and state.switchover.checkpointed
+        state.leaving = Leaving(state.now, checkpointed, cluster=cluster)
+    state.leaving.cluster, state.agent_restart_since = cluster, float("inf")
+    renew_eligibility(state)
+
+
+def plan_leaving(state: State, leaving: Leaving) -> None:
     """Do the next step of stopping this member."""
     register = state.register
     idle = state.pg is None or isinstance(state.pg, Clone | Rewind | Initdb)
     if state.postgres.state in (PgState.STOPPED, PgState.ABSENT) and idle:
         hands_over = state.is_primary and not state.hands_off
-        if hands_over and register is not None and _hand_over(state, register):
+        if hands_over and register is not None and _hand_over(state, register, leaving):
             return
         state.why = "stopped: leaving"
         state.exiting = True
         state.out.append(Exit())
         return
-    since = max(state.leaving_since, state.postgres.answered_at)
+    since = max(leaving.since, state.postgres.answered_at)
     if state.postgres.state is PgState.UNKNOWN and state.now - since > LEAVE_LIMIT:
         state.why = "leaving: its PostgreSQL does not answer, stopping it"
         do(state, Stop(immediate=True), preempt=True)
         return
-    if register is None or state.leaving is Leaving.CLUSTER or not state.is_primary:
-        if register is not None and still_counted(state, register, state.leaving_since):
+    if register is None or leaving.cluster or not state.is_primary:
+        if register is not None and still_counted(state, register, leaving.since):
             state.why = "leaving: waiting for the primary to take it out of the rule"
             return
-        if register is not None and _is_voter(state, register):
+        if register is not None and _is_voter(state, register, leaving):
             state.why = "leaving: waiting for the end of the election, which may need its vote"
             return
         state.why = "leaving: stopping PostgreSQL"
         do(state, Stop(immediate=False), preempt=True)
         return
-    _stop_primary(state)
+    if candidate(state) is None:
+        state.why = "leaving: nobody can take over, stopping PostgreSQL"
+        do(state, Stop(immediate=False), preempt=True)
+    else:
+        stop_to_hand_over(state, leaving, "leaving")
 
 
-def _is_voter(state: State, register: Register) -> bool:
+def _is_voter(state: State, register: Register, leaving: Leaving) -> bool:
     """Whether an election that is under way may need this member's vote."""
-    votes = register.electing and state.server.vote is not None and state.leaving is Leaving.NODE
-    return votes and state.now - state.leaving_since < LEAVE_LIMIT
+    votes = register.electing and state.server.vote is not None and not leaving.cluster
+    return votes and state.now - leaving.since < LEAVE_LIMIT
+
+
+def _cluster_stops(state: State) -> bool:
+    return state.leaving is not None and state.leaving.cluster
 
 
 def still_counted(state: State, register: Register, since: float) -> bool:
     """Whether the primary is about to take this member, which withdraws since `since`, out of the
     rule."""
     record = state.heard_lately(register.primary.name)
-    if state.leaving is Leaving.CLUSTER or record is None or record.leaving or not register.rules:
+    if _cluster_stops(state) or record is None or record.leaving or not register.rules:
         return False
     kept = len(register.rule.members) <= state.settings.minimum_k
     counted = not kept and any(state.me in rule.members for rule in register.rules)
     return counted and state.now - since < LEAVE_LIMIT
 
 
-def candidate(state: State) -> Record | None:
+def candidate(state: State, asked: Switchover | None = None) -> Record | None:
     """The standby to hand over to: of the able ones that reach the DCS and keep up, the one with
     the highest priority; of several, the furthest. In a switchover it is the one that was asked
     for, if that one is able, and it has to have the logical slots; a primary that leaves prefers
     that."""
-    wanted = state.switchover.candidate if state.switchover is not None else ""
-    able = [
-        record
-        for record in _able(state)
-        if wanted in ("", record.incarnation.name) and (record.dcs_ok or state.switchover is None)
-    ]
-    if state.switchover is not None:
-        able = [record for record in able if not missing_slots(state, record)]
+    asked = asked or (state.switchover.request if state.switchover else None)
+    able = _able(state)
+    if asked is not None:
+        named = (r for r in able if asked.candidate in ("", r.incarnation.name))
+        able = [r for r in named if r.dcs_ok and not missing_slots(state, r)]
     return max(able, key=lambda record: _merit(state, record, able), default=None)
 
 
@@ -133,22 +149,14 @@ def _log_end(record: Record) -> int:
     return record.position.lsn if record.position is not None else 0
 
 
-def _stop_primary(state: State) -> None:
-    if candidate(state) is None:
-        state.why = "leaving: nobody can take over, stopping PostgreSQL"
-        do(state, Stop(immediate=False), preempt=True)
-        return
-    stop_to_hand_over(state, "leaving")
-
-
-def stop_to_hand_over(state: State, doing: str) -> None:
+def stop_to_hand_over(state: State, operation: Shutdown, doing: str) -> None:
     """Shut the primary down after a checkpoint; the entry point holds new sessions meanwhile."""
-    if not state.checkpointed:
+    if not operation.checkpointed:
         state.why = f"{doing}: checkpoint first, so that the shutdown is short"
         do(state, Checkpoint())
     else:
         state.why = f"{doing}: holding the entry point and stopping PostgreSQL"
-        state.holding = True
+        operation.holding = True
         do(state, Stop(immediate=False), preempt=True)
 
 
@@ -162,11 +170,11 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
         return f"{state.me.name} is not the primary, {name} is"
     if asked.term != register.term:
         return f"term {register.term} has begun since: {register.primary.name} is the primary"
-    if register.electing or not state.server.opened or state.leaving is not Leaving.NO:
+    if register.electing or not state.server.opened or state.leaving is not None:
         return f"not now: {state.why}"
     if state.switchover is not None:
         return "a switchover is under way already"
-    if state.restarting is not Restarting.NO:
+    if state.restarting is not None:
         return "its PostgreSQL is being restarted"
     if why := dcs_is_away(state):
         return why
@@ -178,9 +186,7 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
     if asked.candidate and asked.candidate not in members + able:
         could = ", ".join(able) or "nobody"
         return f"{asked.candidate} does not have all commits; {could} could take over"
-    state.switchover = asked
-    heir, state.switchover = candidate(state), None
-    if heir is None:
+    if candidate(state, asked) is None:
         others = [r for r in _able(state) if asked.candidate in ("", r.incarnation.name)]
         if why := slots_refusal(state, [r for r in others if r.dcs_ok]):
             return why
@@ -207,7 +213,7 @@ def _lead_refusal(state: State, register: Register, asked: Switchover) -> str:
     """Why this member of a standby cluster does not hand over; empty if it does."""
     if not state.leads:
         return f"{state.me.name} does not lead this standby cluster, {register.primary.name} does"
-    if asked.term or state.leaving is not Leaving.NO or state.settings.promotes:
+    if asked.term or state.leaving is not None or state.settings.promotes:
         return f"not now: {state.why}"
     if state.switchover is not None:
         return "a switchover is under way already"
@@ -238,16 +244,16 @@ def begin_switchover(state: State, asked: Switchover) -> None:
         state.announce("refused", f"switchover: {refusal}")
         _note_end(state, refusal)
         return
-    state.switchover, state.switchover_since = asked, state.now
+    state.switchover = SwitchingOver(state.now, request=asked)
     # Before the primary stops, a write shows whether the DCS would take the handover.
-    state.checkpointed, state.put_at = False, float("-inf")
+    state.put_at = float("-inf")
     to = asked.candidate or "the best standby"
     state.announce("switchover", f"the operator asks for a switchover to {to}")
 
 
-def plan_switchover(state: State, asked: Switchover) -> bool:
+def plan_switchover(state: State, switchover: SwitchingOver) -> bool:
     """Do the next step of the switchover; False while the primary goes on as usual."""
-    register = state.register
+    register, asked = state.register, switchover.request
     if register is None or not state.is_primary or register.term != asked.term:
         return end_switchover(state, "")
     if register.electing:
@@ -255,18 +261,18 @@ def plan_switchover(state: State, asked: Switchover) -> bool:
     stopping = isinstance(state.pg, Stop)
     if state.postgres.state is PgState.PRIMARY and not stopping and (why := dcs_is_away(state)):
         return end_switchover(state, why)
-    joins = not state.holding and _has_to_join(state, register, asked.candidate)
+    joins = not switchover.holding and _has_to_join(state, register, asked.candidate)
     match state.postgres.state:
         case PgState.PRIMARY if joins:
-            if state.now - state.switchover_since > JOIN_LIMIT:
+            if state.now - switchover.since > JOIN_LIMIT:
                 end_switchover(state, f"commits do not wait for {asked.candidate} yet")
             return False
         case PgState.PRIMARY if candidate(state) is not None or stopping:
-            stop_to_hand_over(state, "switchover")
+            stop_to_hand_over(state, switchover, "switchover")
             return True
         case PgState.UNKNOWN if isinstance(state.pg, Checkpoint | Stop):
             return True
-        case PgState.STOPPED if _hand_over(state, register):
+        case PgState.STOPPED if _hand_over(state, register, switchover):
             return True
         case PgState.PRIMARY:
             return end_switchover(state, "its candidate cannot take over any more")
@@ -278,7 +284,7 @@ def end_switchover(state: State, why: str) -> bool:
     """End the switchover, without another primary if there is a reason `why`. Returns False."""
     if why:
         state.announce("refused", f"switchover: given up: {why}")
-    state.switchover, state.holding = None, False
+    state.switchover = None
     _note_end(state, why)
     return False
 
@@ -289,14 +295,14 @@ def _note_end(state: State, why: str) -> None:
     state.switchover_failure = why
 
 
-def _hand_over(state: State, register: Register) -> bool:
+def _hand_over(state: State, register: Register, operation: Shutdown) -> bool:
     """Hand over once the candidate has the shutdown checkpoint; False if that is not possible."""
     postgres = state.postgres
-    if state.leaving is Leaving.CLUSTER or register.electing:
+    if _cluster_stops(state) or register.electing:
         return False
     if state.durable.promoted != register.term:
         return False
-    since = state.leaving_since if state.switchover is None else state.switchover_since
+    since = (state.switchover or operation).since
     if state.now - max(state.exited_at, since) > HANDOVER_LIMIT:
         return False
     if postgres.disk_timeline == 0:

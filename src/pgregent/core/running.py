@@ -1,0 +1,52 @@
+"""The operations that run on a member. `State` has at most one of each kind."""
+
+from dataclasses import dataclass
+
+from pgregent.core.events import AcceptLoss, Switchover
+
+
+@dataclass(slots=True)
+class Shutdown:
+    """An operation that shuts PostgreSQL down cleanly, after a checkpoint."""
+
+    since: float
+    checkpointed: bool = False
+    holding: bool = False
+    """Whether the shutdown has begun, so that the entry point holds new connections."""
+
+
+@dataclass(slots=True, kw_only=True)
+class Leaving(Shutdown):
+    """The agent was asked to end, alone or with the whole cluster."""
+
+    cluster: bool
+
+
+@dataclass(slots=True, kw_only=True)
+class SwitchingOver(Shutdown):
+    """This primary hands over to a standby."""
+
+    request: Switchover
+
+
+@dataclass(slots=True, kw_only=True)
+class Restarting(Shutdown):
+    """PostgreSQL is stopped and started again."""
+
+    stopped: bool = False
+
+
+@dataclass(slots=True)
+class Reinitializing:
+    """A clone replaces this standby's data. `since`: when the clone was last incomplete."""
+
+    since: float
+    from_leader: bool = False
+
+
+@dataclass(slots=True)
+class AcceptingLoss:
+    """This standby is made the primary although it lacks commits."""
+
+    since: float
+    request: AcceptLoss
