@@ -8,6 +8,7 @@ import pytest
 from pgregent.adapters.postgres import background
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import divergence
+from pgregent.core.divergence import diverged_at
 from pgregent.core.types import PgState, Postgres
 from pgregent.ports.postgres import Upstream
 
@@ -42,9 +43,9 @@ async def test_a_standby_that_seems_to_stream_is_compared_too(
     for _ in range(10):
         work.begin(cast(ServerConfig, Config), seen, THERE)
         await asyncio.sleep(0)
-    assert work.left_at == 4711
+    assert diverged_at(Postgres(divergence=work.divergence)) == 4711
     work.end()
-    assert work.left_at == 0
+    assert work.divergence is None
 
 
 async def test_one_comparison_alone_replaces_no_data(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -61,6 +62,6 @@ async def test_one_comparison_alone_replaces_no_data(monkeypatch: pytest.MonkeyP
     for _ in range(20):
         work.begin(cast(ServerConfig, Config), Postgres(PgState.STANDBY), THERE)
         await asyncio.sleep(0)
-        assert work.left_at == 0
+        assert diverged_at(Postgres(divergence=work.divergence)) == 0
     assert next(answers, None) is None
     work.end()

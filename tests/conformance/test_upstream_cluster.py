@@ -11,9 +11,9 @@ from pgregent.adapters.postgres.datadir import clone
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.slots import physical_copies
 from pgregent.adapters.postgres.standby import catch_up_from_archive, upstream_archive
-from pgregent.adapters.postgres.standby.divergence import GONE
 from pgregent.adapters.postgres.wal.timelines import newest_segments
-from pgregent.core.types import SLOT_LOST, SLOT_MISSING, STANDBY_STUCK
+from pgregent.core.divergence import diverged_at
+from pgregent.core.types import NEEDS_CLONE, SLOT_LOST, SLOT_MISSING, STANDBY_STUCK
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.test_clone import give
@@ -29,7 +29,7 @@ def _short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("COMPARE_AFTER", "COMPARE_EVERY"):
         monkeypatch.setattr(background, name, 0.1)
     monkeypatch.setattr(catch_up_from_archive, "RETRY_S", 0.1)
-    monkeypatch.setattr(catch_up_from_archive, "MISSING_AFTER", 0.5)
+    monkeypatch.setattr("pgregent.core.divergence.ARCHIVE_TIMEOUT", 0.5)
 
 
 async def first_site(members: Members) -> LocalServer:
@@ -55,7 +55,7 @@ async def start(members: Members, server: LocalServer) -> None:
 
 async def has(server: LocalServer, wanted: list[int]) -> None:
     async def there() -> bool:
-        assert (await server.observe()).left_at == 0
+        assert diverged_at(await server.observe()) == 0
         return await rows(server) == wanted
 
     await pg.eventually(f"{server.config.name} has {wanted}", there)
@@ -67,7 +67,7 @@ async def kinds(server: LocalServer) -> list[str]:
 
 async def needs_a_clone(server: LocalServer) -> None:
     async def found() -> bool:
-        return (await server.observe()).left_at == GONE
+        return diverged_at(await server.observe()) == NEEDS_CLONE
 
     await pg.eventually(f"{server.config.name} needs a clone", found)
 

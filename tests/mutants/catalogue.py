@@ -316,8 +316,8 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="one that leaves stays a candidate",
-        file="core/step.py",
-        old="            renew_eligibility(state)\n",
+        file="core/operations/switchover.py",
+        old="    renew_eligibility(state)\n",
         new="",
         why="It is appointed when its machine is gone, and nobody can be without it.",
         caught_by=ELECTIONS + "test_one_that_leaves_is_not_appointed_for_what_it_voted",

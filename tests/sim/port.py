@@ -7,10 +7,18 @@ that stays done.
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from pgregent.core.divergence import diverged_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
-from pgregent.core.standby import GONE
-from pgregent.core.types import MEMBER_UNFIT, Fault, PgState, Postgres, Problem
+from pgregent.core.types import (
+    MEMBER_UNFIT,
+    NEEDS_CLONE,
+    Divergence,
+    Fault,
+    PgState,
+    Postgres,
+    Problem,
+)
 from tests.sim.fake_postgres import Server
 from tests.sim.fake_wal import CATCH_UP, Conf, Disk, extends
 from tests.sim.world import Signal, Work
@@ -23,8 +31,8 @@ FRESH_EVERY = 1.0
 SILENT_AFTER = 4.0
 UNOPENED_AFTER = 1.5
 """Seconds until the agent has found the end of the log of a standby that lets nobody in."""
-COMPARED_AFTER = 2.0
-"""Seconds until the agent is sure that a standby cluster's member cannot follow."""
+COMPARE_EVERY = 1.0
+"""Seconds between comparisons of a standby cluster's member that cannot follow."""
 TRIED_AFTER = 0.9
 """Seconds until the agent has begun a trial write to a disk that hangs."""
 REAPED = 0.01
@@ -93,11 +101,11 @@ class Port:
             common = [a.lsn for a, b in zip(log, theirs, strict=False) if a is b]
             found = max(common, default=1) * self._reaches(remote)
         elif node.disk.end < source.disk.oldest and self._reaches(source):
-            found = GONE
+            found = NEEDS_CLONE
         if found != self._found[0]:
             self._found = found, self.world.now
-        sure = self.world.now - self._found[1] >= COMPARED_AFTER
-        return replace(seen, left_at=found) if sure else seen
+        times = int((self.world.now - self._found[1]) / COMPARE_EVERY)
+        return replace(seen, divergence=Divergence(found, times)) if found and times else seen
 
     def _reaches(self, other: "Node") -> bool:
         answers = other.server is not None and other.server.answers
@@ -160,7 +168,7 @@ class Port:
                 raise Unavailable("postgres", "not started in time")
             if server.state is PgState.STARTING and self._stays_closed(server):
                 return
-            if self._compared(server, Postgres(PgState.STARTING)).left_at:
+            if diverged_at(self._compared(server, Postgres(PgState.STARTING))):
                 return
             yield 0.02
         self._made_at = self._answered_at = node.clock()

@@ -10,11 +10,12 @@ from pgregent.core.events import Done, Sealed
 from pgregent.core.failover.standby_leader import following, led_by
 from pgregent.core.operations.reinitialize import begin_reinitialize
 from pgregent.core.problems import note_problems, problems
-from pgregent.core.standby import GONE
 from pgregent.core.standby_cluster import plan_demotion, plan_standby_cluster
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import make_rule
 from pgregent.core.types import (
+    NEEDS_CLONE,
+    Divergence,
     Durable,
     Incarnation,
     PgState,
@@ -152,7 +153,9 @@ def test_a_silent_server_is_stopped_unless_the_cluster_is_paused(paused: bool) -
 def test_a_server_runs_until_its_copy_is_complete(leader: Incarnation, reinit: bool) -> None:
     """A leader's copy is used even though another member takes the lead when the server stops."""
     state = member(led_by(leader, 5, 1, "7", ""))
-    state.postgres = Postgres(PgState.STANDBY, Position(1, 100), left_at=0 if reinit else GONE)
+    state.postgres = Postgres(
+        PgState.STANDBY, Position(1, 100), divergence=None if reinit else Divergence(NEEDS_CLONE, 2)
+    )
     hear(state, B)
     if reinit:
         begin_reinitialize(state, from_leader=False)
@@ -201,7 +204,23 @@ def test_a_leader_that_cannot_stream_from_its_host_says_so(has_host: bool) -> No
 )
 def test_a_leader_that_has_diverged_is_rewound_first(leaders: Position, stops: bool) -> None:
     state = member(replace(led_by(B, 5, 1, "7", ""), last_term=26))
-    state.postgres = Postgres(PgState.STANDBY, Position(1, 100), left_at=50)
+    state.postgres = Postgres(PgState.STANDBY, Position(1, 100), divergence=Divergence(50, 2))
     hear(state, B)
     state.peer("b").record = Record(B, 1, PgState.STANDBY, position=leaders, host="b", port=5432)
     assert plan(state) == [Stop(immediate=False)] * stops
+
+
+@pytest.mark.parametrize(
+    ("found", "acts"),
+    [
+        (Divergence(50, 1), False),
+        (Divergence(50, 2), True),
+        (Divergence(NEEDS_CLONE, 9, archive_failed_for=59.0), False),
+        (Divergence(NEEDS_CLONE, 9, archive_failed_for=60.0), True),
+    ],
+)
+def test_data_is_replaced_only_after_a_confirmed_divergence(found: Divergence, acts: bool) -> None:
+    """The upstream cluster may just have failed over, and a segment may still reach the archive."""
+    state = member(led_by(A, 5, 1, "7", ""))
+    state.postgres = Postgres(PgState.STANDBY, Position(1, 100), divergence=found)
+    assert bool(Stop(immediate=False) in plan(state) or state.copy) == acts

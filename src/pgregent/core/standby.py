@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from pgregent.core.cascading import avoid_relay, called, examine, is_proven, upstream
 from pgregent.core.clone import copied, copy_source
+from pgregent.core.divergence import diverged_at
 from pgregent.core.effects import (
     Checkpoint,
     Clone,
@@ -29,7 +30,7 @@ from pgregent.core.rejoin import Rejoin, fork, fork_is_final, rejoin
 from pgregent.core.requests import address, do, remake, restart_if_sessions_fail
 from pgregent.core.slots import look_after_slots
 from pgregent.core.state import State
-from pgregent.core.types import Incarnation, PgState, Register, Stage
+from pgregent.core.types import NEEDS_CLONE, Incarnation, PgState, Register, Stage
 from pgregent.core.upstream import (
     NOBODY_TO_FOLLOW,
     REMOTE,
@@ -49,8 +50,6 @@ STUCK_LIMIT = 60.0
 term, and after which it has the primary copied."""
 ONLY_COPY = "its log may be the only copy of commits whose loss the operator accepted"
 LACKS_WAL = "its upstream lacks the WAL that it needs"
-GONE = -1
-"""See core.types.Postgres.left_at."""
 EARLIER_LIFE = (
     "this member was the primary, but its state or log from then is gone: put that back, or start "
     "another member of the rule"
@@ -132,7 +131,7 @@ def _stops_to_rejoin_other_cluster(state: State, register: Register) -> bool:
     if not register.follows or not (starts or postgres.state is PgState.STANDBY):
         return False
     never_opens = starts and is_silent(state, state.settings.primary_start_timeout)
-    left_at = GONE if never_opens and stage is Stage.REWOUND else postgres.left_at
+    left_at = NEEDS_CLONE if never_opens and stage is Stage.REWOUND else diverged_at(postgres)
     if not left_at and state.server.streams and not state.reinitializing:
         state.copied = None  # It streams again: a copy that was made for it grows old.
     if not left_at or state.settings.paused or origin_is_away(state, register):
@@ -151,7 +150,7 @@ def _leader_has_diverged_too(state: State, register: Register, left_at: int) -> 
     """The leader is rewound first. Else this member would get the history files of the abandoned
     timelines from it again, and might need WAL that the leader lacks after its own rewind."""
     record, own = state.heard_lately(register.primary.name), state.postgres.position
-    if state.leads or left_at == GONE:
+    if state.leads or left_at == NEEDS_CLONE:
         return False
     if own is None or record is None or record.position is None:
         return True
@@ -161,8 +160,8 @@ def _leader_has_diverged_too(state: State, register: Register, left_at: int) -> 
 
 
 def _way_back(state: State, left_at: int) -> tuple[Rejoin, str]:
-    """What a standby cluster's member needs that cannot follow (see Postgres.left_at), and why."""
-    if left_at == GONE:
+    """What a standby cluster's member needs that cannot follow (see `diverged_at`), and why."""
+    if left_at == NEEDS_CLONE:
         return Rejoin.CLONE, LACKS_WAL
     how = Rejoin.REWIND if state.settings.use_pg_rewind else Rejoin.CLONE
     return how, "its log is not a beginning of the other cluster's"

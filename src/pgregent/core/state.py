@@ -229,7 +229,7 @@ class State:
     needs_rewind: int = 0
     """The term whose primary this member was seen to be unable to follow; 0: none."""
     left_at: int = 0
-    """See Postgres: what a standby cluster's member was last seen to lack, once its server is
+    """See `diverged_at`: what a standby cluster's member was last seen to lack, once its server is
     stopped."""
     leader_ran_at: float = float("-inf")
     """When the PostgreSQL of a standby cluster's leader was last known to run."""

@@ -279,6 +279,22 @@ class Fault:
     """Whether its disk completes no writes; a restart does not help then."""
 
 
+NEEDS_CLONE = -1
+
+
+@dataclass(frozen=True, slots=True)
+class Divergence:
+    """Why a standby cluster's member could not follow its upstream at the last comparison."""
+
+    lsn: int
+    """Where its WAL leaves the upstream's. NEEDS_CLONE: the upstream has removed the WAL that comes
+    next, or both have written the same timeline."""
+    comparisons: int
+    """How many comparisons in succession have found this."""
+    archive_failed_for: float = float("inf")
+    """Seconds for which restore_command has not delivered the removed WAL; inf if it cannot."""
+
+
 @dataclass(frozen=True, slots=True)
 class Postgres:
     """The latest observation of the local server."""
@@ -329,9 +345,7 @@ class Postgres:
     """On a standby, the end of a complete record that it has flushed and not replayed; else 0."""
     promotion_steps: int = 0
     """Grows while a slow promotion reads or writes."""
-    left_at: int = 0
-    """In a standby cluster, the LSN from which on this standby's log is not the other cluster's; 0
-    if all of it is, as far as is known; -1 if the other cluster lacks the WAL that comes next."""
+    divergence: Divergence | None = None
 
 
 @dataclass(frozen=True, slots=True)

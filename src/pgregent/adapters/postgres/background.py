@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import logging
+import math
 
 from pgregent.adapters.postgres.atomic_files import Files
 from pgregent.adapters.postgres.monitor import end_of_wal
@@ -10,7 +11,7 @@ from pgregent.adapters.postgres.monitor.observer import Observer, now
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import catch_up_from_archive, divergence, upstream_archive
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import PgState, Position, Postgres, Problem
+from pgregent.core.types import NEEDS_CLONE, Divergence, PgState, Position, Postgres, Problem
 from pgregent.ports.postgres import Upstream
 
 COMPARE_AFTER = 1.0
@@ -37,20 +38,19 @@ class SideWork:
         self._feeder: catch_up_from_archive.Feeder | None = None
         self._last = divergence.Finding()
         self._told = ""
-        self._found: int | None = None
-        """What the last comparison found; see `left_at`."""
+        self._can_follow = False
+        """Whether the last comparison found that this standby can follow."""
         self._awaited: int | None = None
         """The removed segment for which a starting server waits, since `_awaited_since`."""
         self._awaited_since = 0.0
         self.problems: tuple[Problem, ...] = ()
-        self.left_at = 0
-        """See core.types.Postgres."""
+        self.divergence: Divergence | None = None
         self.no_primary = False
         """Whether none of the hosts that a standby cluster follows is a primary now."""
 
     def in_lineage(self, config: ServerConfig, seen: Postgres) -> bool:
         """Whether this standby's WAL is known to be a beginning of its upstream's."""
-        return seen.streaming and (config.followed is None or self._found == 0)
+        return seen.streaming and (config.followed is None or self._can_follow)
 
     async def read_archive(self, config: ServerConfig) -> int:
         """Give a sealed standby all WAL that the other cluster has archived; returns the newest
@@ -92,7 +92,7 @@ class SideWork:
             self._feeder = catch_up_from_archive.Feeder(config, self._files, self._observer)
             self._feeding = asyncio.create_task(self._feeder.run(source))
         if config.followed is not None and _has_ended(self._comparing):
-            wait = COMPARE_EVERY if seen.streaming and self._found == 0 else COMPARE_AFTER
+            wait = COMPARE_EVERY if seen.streaming and self._can_follow else COMPARE_AFTER
             self._comparing = asyncio.create_task(self._compare(config, source, wait))
 
     async def _compare(self, config: ServerConfig, source: Upstream, wait: float) -> None:
@@ -108,9 +108,8 @@ class SideWork:
             self._warn(f"cannot compare this standby with the other cluster: {error}")
             return
         self._last, self.no_primary = found, found.no_primary
-        archive_lacks = self._feeder is not None and self._feeder.archive_lacks
-        if found.removed and (archive_lacks or not config.restore_command):
-            self._note(divergence.GONE)
+        if found.removed:
+            self._note_removed_wal(config, self._feeder.failed_for if self._feeder else 0.0)
         elif found.left_at is not None:
             self._note(found.left_at)
 
@@ -119,11 +118,15 @@ class SideWork:
             self.problems = await asyncio.to_thread(upstream_archive.divergence, config, end)
         await asyncio.sleep(COMPARE_EVERY)
 
-    def _note(self, found: int) -> None:
-        """Note what a comparison found. A data directory is replaced only if two in succession say
-        the same: the other cluster may just have changed its primary."""
-        self.left_at = found if found == self._found else 0
-        self._found = found
+    def _note(self, lsn: int, archive_failed_for: float = math.inf) -> None:
+        """Note what a comparison found, for the core; `lsn` is 0 if this standby can follow."""
+        last = self.divergence
+        times = last.comparisons + 1 if last is not None and last.lsn == lsn else 1
+        self.divergence = Divergence(lsn, times, archive_failed_for) if lsn else None
+        self._can_follow = not lsn
+
+    def _note_removed_wal(self, config: ServerConfig, seconds: float) -> None:
+        self._note(NEEDS_CLONE, seconds if config.restore_command else math.inf)
 
     def check_for_removed_wal(self, config: ServerConfig, source: Upstream | None) -> None:
         """If a member of a standby cluster, which lets nobody in yet, waits for WAL that `source`
@@ -139,17 +142,13 @@ class SideWork:
             number = await divergence.awaited_removed_segment(config, self._observer, source)
         except (Refused, Unavailable):
             return
-        if number != self._awaited and self._found == divergence.GONE:
-            self.left_at, self._found = 0, None
-        if number is None:
-            return
         if number != self._awaited:
             self._awaited, self._awaited_since = number, now()
-        if (
-            not config.restore_command
-            or now() - self._awaited_since >= catch_up_from_archive.MISSING_AFTER
-        ):
-            self._note(divergence.GONE)
+            if self.divergence is not None and self.divergence.lsn == NEEDS_CLONE:
+                self.divergence = None
+        if number is None:
+            return
+        self._note_removed_wal(config, now() - self._awaited_since)
         try:
             if config.restore_command:
                 await catch_up_from_archive.feed_starting(
@@ -171,7 +170,7 @@ class SideWork:
     def end_feeding(self) -> None:
         """Get no more WAL from the archive: the server is to stream from another member, or from
         nobody."""
-        self.left_at, self._found = 0, None
+        self.divergence, self._can_follow = None, False
         self._feeder, self._last = None, divergence.Finding()
         self._awaited, self.problems = None, ()
         if self._comparing is not None:

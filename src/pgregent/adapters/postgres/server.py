@@ -60,6 +60,7 @@ from pgregent.adapters.postgres.wal.timelines import (
     is_stub,
     newest_history,
 )
+from pgregent.core.divergence import diverged_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
 from pgregent.core.types import MEMBER_UNFIT, PgState, Postgres, Problem
@@ -266,7 +267,8 @@ class LocalServer:
         seen = await self._observer.look()
         self._settings.begin(seen, self._role[1])
         self._side_work.begin(self.config, seen, self._role[2])
-        seen = replace(seen, left_at=self._side_work.left_at if seen.state in RECOVERING else 0)
+        if seen.state in RECOVERING:
+            seen = replace(seen, divergence=self._side_work.divergence)
         in_lineage = self._side_work.in_lineage(self.config, seen)
         self._archiving.begin(self.config, seen, self._origin(), in_lineage)
         source = self._role[2]
@@ -391,7 +393,8 @@ class LocalServer:
             if now() - max(began, await self._observer.recovered_at()) > config.start_timeout:
                 limit = f"{config.start_timeout:.0f} s"
                 raise Unavailable("postgres", f"not started in {limit} without progress")
-            if self._observer.unopened is not None or self._side_work.left_at:
+            diverged = diverged_at(Postgres(divergence=self._side_work.divergence))
+            if self._observer.unopened is not None or diverged:
                 break
             self._side_work.find_end(self.config)
             self._side_work.check_for_removed_wal(self.config, self._role[2])

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from pgregent.core.divergence import diverged_at
 from pgregent.core.requests import write
 from pgregent.core.state import State
 from pgregent.core.types import Incarnation, PgState, Register
@@ -50,7 +51,7 @@ def replace_leader(state: State, register: Register) -> None:
     logs = logs_of(state)
     if record is not None and not record.leaving:
         # Who has left the other cluster's log could not stream from there, either.
-        gone = bool(logs) and not state.postgres.left_at and state.now - ran_at >= DOWN_LIMIT
+        gone = bool(logs) and not diverged_at(state.postgres) and state.now - ran_at >= DOWN_LIMIT
     else:
         limit = state.settings.suspect_after if logs else CREATE_LIMIT
         gone = state.now - silent_since >= limit or (record is not None and record.leaving)

@@ -18,6 +18,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.segment_files import extra_time
 from pgregent.adapters.postgres.wal.segments import segment_name, segment_number
+from pgregent.core.divergence import diverged_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import ARCHIVE_FAILING, PgState, Postgres, Problem
 from pgregent.ports.postgres import FOLLOWED, Upstream
@@ -102,11 +103,11 @@ class Archiving:
         self._standby = seen.state is PgState.STANDBY
         leads = upstream is not None and upstream.name == FOLLOWED
         # The other site may need these files before it can be promoted and followed.
-        swaps = leads and bool(config.restore_command) and not seen.left_at
+        swaps = leads and bool(config.restore_command) and not diverged_at(seen)
         if self._standby and (in_lineage or swaps) and self._pushing is None:
             work = backlog.archive(config, self._observer.connection)
             self._pushing = asyncio.create_task(work)
-        elif self._pushing is not None and seen.left_at:
+        elif self._pushing is not None and diverged_at(seen):
             self._pushing.cancel()
             self._pushing = None
 

@@ -30,8 +30,6 @@ from pgregent.ports.postgres import Upstream
 
 RETRY_S = 1.0
 POLL = 0.02
-MISSING_AFTER = 60.0
-"""Seconds for which restore_command has to fail before the archive counts as lacking a segment."""
 REPLAY_PATIENCE = 15.0
 """Seconds without progress after which replay counts as stuck."""
 READERS_PATIENCE = 2.0
@@ -61,8 +59,8 @@ class Feeder:
         self.timelines = upstream_archive.Timelines(config, self._timeout)
         self.placed: set[str] = set()
         """The segments that came from the archive, and that recovery may still wait in."""
-        self.archive_lacks = False
-        """Whether the archive has long failed to give a segment that the upstream has removed."""
+        self.failed_for = 0.0
+        """Seconds for which the archive has lacked a segment that the upstream has removed."""
         self._failing_since: float | None = None
 
     async def run(self, source: Upstream) -> None:
@@ -79,13 +77,13 @@ class Feeder:
                 await self._feed_for(source)
                 needed = config.nostream
             except Unavailable:  # The upstream, or this standby.
-                self._failing_since, self.archive_lacks = None, False
+                self._failing_since, self.failed_for = None, 0.0
                 needed = config.followed is None or await self._feed_without_upstream()
             except Refused as error:
                 if not config.nostream:  # Else the segment may only not be archived yet.
                     absent = isinstance(error, restore_command.NotArchived)
                     self._failing_since = (absent and self._failing_since) or now()
-                    self.archive_lacks = now() - self._failing_since >= MISSING_AFTER
+                    self.failed_for = now() - self._failing_since
                     if str(error) != told:
                         told = str(error)
                         text = "%s has removed WAL that this standby needs: %s"
@@ -108,7 +106,7 @@ class Feeder:
             if config.nostream:
                 await self._files(restore_command.keep_history, config, config.data_dir, lineage)
             await self._feed(lineage, None if config.nostream else conn)
-        self._failing_since, self.archive_lacks = None, False
+        self._failing_since, self.failed_for = None, 0.0
 
     async def _has_left(self, lineage: restore_command.Lineage) -> bool:
         """Whether this standby's WAL has diverged from `lineage`."""
@@ -159,7 +157,7 @@ class Feeder:
                 name,
                 *(n for n in self.placed if segment_number(n, size) >= wanted),
             }
-            self._failing_since, self.archive_lacks = None, False
+            self._failing_since, self.failed_for = None, 0.0
 
     def _place(self, path: Path, name: str, lineage: restore_command.Lineage) -> None:
         restore_command.keep_history(self._config, self._config.data_dir, lineage)

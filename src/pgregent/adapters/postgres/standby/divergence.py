@@ -23,13 +23,12 @@ from pgregent.adapters.postgres.wal.segment_files import written_until
 from pgregent.adapters.postgres.wal.segments import format_lsn, segment_size
 from pgregent.adapters.postgres.wal.timelines import file_of, history_files, parse_history
 from pgregent.core.errors import Refused
-from pgregent.core.types import Position
+from pgregent.core.types import NEEDS_CLONE, Position
 from pgregent.ports.postgres import Upstream
 
 LOOKS = 5
 LOOK_EVERY = 0.1
 """Recovery that reads WAL has no segment open for a moment, too, between two of them."""
-GONE = -1
 ENDLESS = 1 << 64
 """Where the newest timeline ends: after any LSN."""
 COMPARED_BYTES = 65536
@@ -42,7 +41,7 @@ class Finding:
     """The result of one comparison."""
 
     left_at: int | None = 0
-    """See core.types.Postgres; None if that could not be told this time."""
+    """See core.types.Divergence.lsn; 0 if it can follow; None if unknown."""
     removed: bool = False
     """Whether the upstream has removed the WAL that comes next. An archive may still have it."""
     no_primary: bool = False
@@ -84,8 +83,8 @@ async def compare(
 async def _diverged_at(
     config: ServerConfig, conn: sql.Connection, status: status_queries.PgStatus, end: Position
 ) -> int:
-    """Where the log that ends at `end` leaves that of the server at `conn`; 0 if it does not. GONE
-    if both have written one timeline: pg_rewind goes by timelines, and would miss the fork."""
+    """Where the WAL that ends at `end` leaves that of the server at `conn`; 0 if it does not.
+    NEEDS_CLONE if both have written one timeline: pg_rewind would miss that fork."""
     timeline, reached = upstream_host.timeline(status), upstream_host.wal_end(status)
     theirs = await wal_queries.history(conn, timeline)
     ours = (await asyncio.to_thread(history_files, config.data_dir)).get(end.timeline, b"")
@@ -93,7 +92,7 @@ async def _diverged_at(
     if status.in_recovery:
         return left if left < reached else 0  # Else that standby is only behind.
     if left and timeline == end.timeline:
-        return GONE
+        return NEEDS_CLONE
     size = status.wal_segment_size
 
     async def read(lsn: int, length: int) -> bytes:
@@ -107,14 +106,14 @@ async def _diverged_at(
     segment = config.data_dir / "pg_wal" / name
     start, own = await asyncio.to_thread(_last_bytes, segment, common, size)
     if own and await read(start, len(own)) not in (own, b""):
-        return GONE
+        return NEEDS_CLONE
     # The walreceiver may have overwritten that segment with the other side's, but not pg_control.
     control = await asyncio.to_thread(controldata, config.bin_dir, config.data_dir)
     at = control.checkpoint_lsn
     if at + _REDO.stop <= min(common, (at // PAGE + 1) * PAGE):
         redo = (await read(at, _REDO.stop))[_REDO]
         if redo and int.from_bytes(redo, sys.byteorder) != control.redo_lsn:
-            return GONE
+            return NEEDS_CLONE
     return left
 
 

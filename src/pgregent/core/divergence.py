@@ -1,0 +1,21 @@
+"""Decides whether a standby cluster's member can still follow the upstream cluster.
+
+The adapter only reports what its comparisons find. Acting on a finding rewinds or replaces a data
+directory, so one comparison, or one failure of restore_command, is not enough.
+"""
+
+from pgregent.core.types import Postgres
+
+CONFIRMATIONS = 2
+"""Comparisons in succession that must agree: the upstream cluster may just have failed over."""
+ARCHIVE_TIMEOUT = 60.0
+"""Seconds for which restore_command must fail before the archive counts as lacking a segment."""
+
+
+def diverged_at(postgres: Postgres) -> int:
+    """The LSN from which this standby's WAL differs from the upstream cluster's; NEEDS_CLONE if no
+    rewind can help; 0 if it can follow, as far as is known."""
+    found = postgres.divergence
+    if found is None or found.comparisons < CONFIRMATIONS:
+        return 0
+    return found.lsn if found.archive_failed_for >= ARCHIVE_TIMEOUT else 0
