@@ -99,7 +99,7 @@ def template(text: str) -> str:
 @cache
 def templates() -> dict[str, re.Pattern[str]]:
     """By the text, those with the most letters first."""
-    core = (ast.parse(file.read_text()) for file in (SOURCE / "core").glob("*.py"))
+    core = (ast.parse(file.read_text()) for file in (SOURCE / "core").rglob("*.py"))
     around = (f for name, own in AROUND.items() for f in functions(SOURCE / name) if f.name in own)
     found = (text for node in chain(core, around) for text in strings(node))
     said = {template(text) for text in found if is_sentence(text)}
@@ -143,7 +143,7 @@ def test_no_sentence_is_explained_twice() -> None:
 
 
 def test_agents_make_sentences_nowhere_else() -> None:
-    files = (file for file in SOURCE.rglob("*.py") if file.parent.name != "core")
+    files = (file for file in SOURCE.rglob("*.py") if SOURCE / "core" not in file.parents)
     places = {
         (str(file.relative_to(SOURCE)), function.name)
         for file in files

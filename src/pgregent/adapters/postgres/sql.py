@@ -1,4 +1,4 @@
-"""Queries and commands for a running PostgreSQL. After its timeout, a call abandons its query.
+"""Connects to PostgreSQL and runs statements. After its timeout, a call abandons its query.
 
 The query is not cancelled: psycopg's cancellation waits for a server that may be frozen, and
 cancelling a commit that waits for its standbys would make it visible without them. Instead, the
@@ -10,7 +10,7 @@ import contextlib
 import math
 import os
 import socket
-from collections.abc import Coroutine, Mapping, Sequence
+from collections.abc import AsyncGenerator, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import product
 from typing import Any, LiteralString, TypeVar, cast
@@ -154,6 +154,18 @@ async def connect(
     except TimeoutError:
         reason = f"cannot connect to {server}: no answer within {timeout:g} s"
         raise Unavailable("postgres", reason) from None
+
+
+@contextlib.asynccontextmanager
+async def session(
+    server: Server, credentials: Credentials, *, timeout: float, **options: Any
+) -> AsyncGenerator[Connection]:
+    """A connection that is closed when the block ends. The arguments are those of `connect`."""
+    conn = await connect(server, credentials, timeout=timeout, **options)
+    try:
+        yield conn
+    finally:
+        await close(conn)
 
 
 async def _log_in(
