@@ -410,7 +410,7 @@ class Checker:
             source = feeds.upstream.node.name if feeds else name
             begins = f"streaming from {source} in term {term}"
             if node.name == name:
-                begins = f"primary of term {term}, acknowledging under {register.rule}"
+                begins = f"primary of term {term}; {register.rule.effect}"
             if not why.startswith(begins):
                 return f"L3: {node.name} says {why!r}, not {begins!r}"
         return ""

@@ -1,9 +1,9 @@
-"""Restarts a primary's agent on request, while its PostgreSQL goes on serving.
+"""Restarts a primary's agent on request, while its PostgreSQL keeps serving.
 
-The agent announces the restart, and each standby answers that it awaits the next agent: it then
-takes the agent's silence for a failure only if PostgreSQL does not answer either. Once k members of
-the rule have answered, the guard lets the server run for longer without an agent (lease.py).
-Commits are safe by the seals, however long that is.
+The agent announces the restart, and each standby confirms that it awaits the next agent: it then
+treats the agent's silence as a failure only if PostgreSQL does not respond either. Once k members
+of the sync set have confirmed, the guard lets the server run longer without an agent (lease.py).
+The seals keep commits safe, however long that is.
 """
 
 from pgregent.core.effects import Detach
@@ -32,8 +32,8 @@ def awaited_term(state: State) -> int:
 
 
 def patience(state: State) -> tuple[float, float]:
-    """The seconds after which a primary is suspected: without any answer, neither of its agent nor
-    of its PostgreSQL; and without a word of its agent."""
+    """The seconds after which a primary is suspected: without any response from its agent or its
+    PostgreSQL; and without a heartbeat from its agent."""
     if awaited_term(state):
         return max(ANSWER_LIMIT, state.settings.suspect_after), AGENT_RESTART_LIMIT
     return state.settings.suspect_after, state.settings.lease
@@ -53,7 +53,7 @@ def plan_agent_restart(state: State) -> None:
 
 
 def _needs_time(state: State) -> bool:
-    """Whether the guard will stop this server when its authority ends."""
+    """Whether the guard will stop this server when its lease ends."""
     register = state.register
     if register is None or not register.rules or not state.is_primary or not state.running:
         return False

@@ -1,6 +1,6 @@
 """Creates the cluster: one member claims the register, creates the data directory, and is the first
 primary. Its term is its timeline: 1 after initdb, a later one after a recovery from a backup. If
-the cluster was given back to Patroni, the agents end instead."""
+the cluster was released to Patroni, the agents end instead."""
 
 from dataclasses import replace
 
@@ -15,8 +15,8 @@ TAKEOVER_AFTER = 30.0
 """Seconds of silence after which another member creates the cluster instead: nothing was
 acknowledged before term 1, so nothing can be lost."""
 LOOK_AROUND = 1.0
-"""Seconds after its start in which a member looks who else is there: the first by name creates the
-cluster, so that people know who will be its primary."""
+"""Seconds after its start in which a member discovers the others. The first by name creates the
+cluster, so that the first primary is predictable."""
 TURN_AFTER = 4.0
 """Seconds for which a member leaves the creation to the first one by name. They count from when it
 found the DCS empty, since all members may have waited for the DCS."""
@@ -34,7 +34,7 @@ def plan_bootstrap(state: State) -> None:
         _end(state, register)
     elif state.is_primary and state.read_at == float("-inf"):
         # An earlier agent made the claim, perhaps long ago: this disk may be an old one.
-        state.why = "looking in the DCS whether it still has to create the cluster"
+        state.why = "reading the DCS to check whether this member still has to create the cluster"
     elif state.is_primary:
         _create(state, register)
     else:
@@ -47,8 +47,8 @@ def plan_bootstrap(state: State) -> None:
 
 
 def _end(state: State, register: Register) -> None:
-    """End this agent and its server, which still ran when the cluster went back to Patroni."""
-    state.why = f"{register.why}: this agent ends"
+    """Stop this agent and its server, which still ran when the cluster was released to Patroni."""
+    state.why = f"{register.why}; this agent exits"
     if state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
         state.exiting = True
         state.out.append(Exit())
@@ -57,7 +57,7 @@ def _end(state: State, register: Register) -> None:
 
 
 def _claim(state: State, seq: int) -> Register:
-    why = f"{state.me.name} creates the cluster"
+    why = f"{state.me.name} is creating the cluster"
     return Register(seq + 1, 0, 0, state.me, (), False, "", (), why, plain_slots=True)
 
 
@@ -65,23 +65,23 @@ def _take_register(state: State) -> None:
     if not state.register_absent:
         state.why = f"waiting for the DCS: {state.dcs_why}"
     elif state.postgres.state is PgState.UNKNOWN:
-        state.why = "looking at its data directory"
+        state.why = "checking the data directory"
     elif holder := _has_data(state):
         state.why = (
-            f"the DCS is empty, but {holder} has the cluster: waiting for {holder} to write the "
-            "register again"
+            f"the DCS is empty, but {holder} has the cluster's data: waiting for {holder} to "
+            "restore the register"
         )
     elif state.postgres.state is not PgState.ABSENT or state.durable.stage is not Stage.NONE:
         state.why = (
-            "its data directory is not empty but the DCS knows of no such cluster: "
-            "point it at the right DCS, or move the data directory away"
+            "the data directory is not empty, but the DCS has no such cluster: correct the DCS "
+            "or scope, or move the data directory away"
         )
     elif unfit := why_unfit(state):
         state.why = f"not creating a cluster: {unfit}"
     elif first := _whose_turn(state):
-        state.why = f"leaving it to {first} to create the cluster"
+        state.why = f"waiting for {first} to create the cluster"
     elif state.settings.follows:
-        why = f"{state.me.name} creates the standby cluster, and leads it"
+        why = f"{state.me.name} is creating the standby cluster as its leader"
         write(state, following(state, None, why))
     else:
         write(state, _claim(state, 0))
@@ -90,7 +90,7 @@ def _take_register(state: State) -> None:
 def _whose_turn(state: State) -> str:
     """Who is to create the cluster before this member does; empty: it is this member's turn."""
     if state.now - state.started_at < LOOK_AROUND:
-        return "a member that is just starting"
+        return "any member that is still starting"
     if state.now - state.absent_since >= TURN_AFTER:
         return ""
     names = [name for name, peer in state.peers.items() if peer.record is not None]
@@ -108,24 +108,32 @@ def _create(state: State, register: Register) -> None:
     postgres = state.postgres
     match postgres.state:
         case PgState.ABSENT if holder := _has_data(state):
-            state.why = f"not creating a cluster: {holder} has one, and has to write its register"
+            state.why = (
+                f"not creating a cluster: {holder} already has one, and must restore its register "
+                "in the DCS"
+            )
         case PgState.ABSENT:
-            state.why = "creating the cluster: initdb"
+            state.why = "creating the cluster: running initdb"
             do(state, Initdb())
         case PgState.STOPPED if postgres.disk_timeline:
-            state.why = "creating the cluster: first start"
+            state.why = "creating the cluster: starting PostgreSQL"
             do(state, Start(postgres.disk_timeline, Rule(state.me, 0, ()), None))
         case PgState.PRIMARY if not state.began:
             # An earlier agent started it, and may not have created the roles: start it again.
             do(state, Stop(immediate=False))
         case PgState.PRIMARY if holder := _has_data(state):
-            state.why = f"not creating a cluster: {holder} has one, and has to write its register"
+            state.why = (
+                f"not creating a cluster: {holder} already has one, and must restore its register "
+                "in the DCS"
+            )
         case PgState.PRIMARY if state.now - state.register_seen_at < CREATE_PATIENCE:
-            state.why = "creating the cluster: a member that has one may be starting"
+            state.why = (
+                "creating the cluster: waiting in case a member with existing data is starting"
+            )
         case PgState.PRIMARY if postgres.system_id and postgres.position is not None:
             _created(state, register, postgres.position.timeline)
         case _:
-            state.why = "creating the cluster: waiting for its PostgreSQL"
+            state.why = "creating the cluster: waiting for PostgreSQL"
 
 
 def _created(state: State, register: Register, term: int) -> None:

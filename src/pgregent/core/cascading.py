@@ -1,12 +1,11 @@
-"""Whom a standby streams from: the primary, or another standby that the operator names; and under
-which name.
+"""Cascading replication: which member a standby streams from, and under which name.
 
-Commits do not wait for a standby that streams from another one: the primary does not see it.
+Commits do not wait for a cascading standby, because the primary does not see it.
 
-Somebody may promote that other standby by hand, and it passes its new timeline on. The timeline of
-a later primary may get the same number, and PostgreSQL would take the one for the other. So before
-a member follows anybody else, or votes, it takes no more WAL, and finds out whose the newest
-timeline is that it has received.
+Somebody may promote a cascading upstream manually, and it then passes its new timeline on. A later
+primary's timeline may get the same number, and PostgreSQL would confuse the two. So before a member
+follows another upstream, or votes, it stops receiving WAL and verifies who wrote its newest
+timeline.
 """
 
 from dataclasses import replace
@@ -18,17 +17,16 @@ from pgregent.core.types import NOBODY, Incarnation, PgState, Record, Register, 
 from pgregent.core.upstream import origin
 
 PATIENCE = 5.0
-"""Seconds without WAL after which a standby turns from another one to the primary."""
+"""Seconds without WAL after which a standby switches from its cascading upstream to the primary."""
 AVOIDED_FOR = 300.0
 """Seconds for which it then stays with the primary."""
 PROOF_LIMIT = 10.0
-"""Seconds that a standby waits for the other one's word on a timeline that both have."""
+"""Seconds that a standby waits for its cascading upstream to confirm a timeline."""
 
 
 def called(state: State, register: Register) -> str:
-    """The application_name under which this standby streams: the member's name, as with Patroni.
-    Where commits wait for the member, the application_name also tells the member's lives apart, and
-    no other program can have it."""
+    """The application_name of this standby: the member's name, as with Patroni. If commits wait for
+    the member, it also identifies the incarnation, and no other program can have it."""
     peer = state.peers.get(register.primary.name)
     plain = peer is not None and peer.record is not None and peer.record.plain_names
     counts = any(rule.waits_for(state.me) for rule in register.rules)
@@ -54,7 +52,7 @@ def upstream(state: State, register: Register) -> Incarnation:
 
 
 def _relays_other_cluster(state: State, relay: Record) -> bool:
-    """Whether this member of a standby cluster streams from that one instead of from the leader."""
+    """Whether this member of a standby cluster streams from `cascade` instead of the leader."""
     if state.leads or relay.leaving or state.heard_lately(relay.incarnation.name) is None:
         return False
     stays = state.server.upstream == relay.incarnation and state.postgres.streaming
@@ -69,8 +67,8 @@ def _is_needed(state: State, register: Register) -> bool:
 
 
 def avoid_relay(state: State, register: Register) -> bool:
-    """Have this standby turn to the primary if nothing comes from the other standby. Returns
-    whether it still streams from there, or did until now."""
+    """Switch this standby to the primary if its cascading upstream sends no WAL. Returns whether it
+    still streams from there, or did until now."""
     if state.server.upstream in (None, register.primary):
         return False
     if state.now - state.stuck_since > PATIENCE:
@@ -85,8 +83,8 @@ def streams_from_primary(state: State, register: Register) -> bool:
 
 
 def is_proven(state: State, register: Register, source: Incarnation) -> bool:
-    """Whether this standby may turn to `source`, or be promoted, after it streamed from another
-    standby."""
+    """Whether this standby may follow `source`, or be promoted, after it streamed from a cascading
+    upstream. If that is not known yet, this seals the server to find out."""
     durable, position = state.durable, state.postgres.position
     if durable.relayed == NOBODY or (durable.relayed, durable.relayed_in) == (
         source,
@@ -96,7 +94,7 @@ def is_proven(state: State, register: Register, source: Incarnation) -> bool:
     reached = state.server.reached
     if state.postgres.state is PgState.STARTING and position is not None:
         reached = position.timeline  # It was started without an upstream.
-    state.why = f"looking what it has received from {durable.relayed.name}"
+    state.why = f"checking the timeline received from the cascading upstream {durable.relayed.name}"
     if reached:
         return examine(state, reached)
     do(state, Seal(register.round))
@@ -104,8 +102,8 @@ def is_proven(state: State, register: Register, source: Incarnation) -> bool:
 
 
 def examine(state: State, reached: int) -> bool:
-    """Whether the newest timeline that this server has, `reached`, is the cluster's. Call this only
-    while the server takes no WAL. If the timeline is another one, the member has to be cloned."""
+    """Check that this server's newest timeline, `reached`, is the cluster's; if it is not, mark the
+    member for a clone. Call this only while the server receives no WAL."""
     relay, since, register = state.durable.relayed, state.durable.relayed_in, state.register
     if relay == NOBODY or register is None:
         return True
@@ -118,8 +116,8 @@ def examine(state: State, reached: int) -> bool:
     if other or waited > PROOF_LIMIT:
         state.announce(
             "refused",
-            f"it has received timeline {reached} from {relay.name}, which somebody may have "
-            "promoted by hand: it has to be cloned",
+            f"received unknown timeline {reached} from {relay.name}, which may have been promoted "
+            "manually; this member will be recloned",
         )
         state.durable = replace(state.durable, stage=Stage.CLONE, relayed=NOBODY, relayed_in=0)
         state.server.vote = None
@@ -131,8 +129,8 @@ def _is_writers(register: Register, timeline: int, member: Incarnation) -> bool:
 
 
 def _has_it(state: State, relay: Incarnation, timeline: int) -> bool:
-    """Whether the other standby follows the primary of this timeline, or of a later one. So all
-    that it ever had is the cluster's: after a promotion by hand it would be another incarnation."""
+    """Whether the cascading upstream follows the primary of this timeline or a later one. Then all
+    its WAL is the cluster's: after a manual promotion it would be another incarnation."""
     record = state.heard_lately(relay.name)
     if record is None or record.register is None or record.incarnation != relay:
         return False
@@ -141,7 +139,7 @@ def _has_it(state: State, relay: Incarnation, timeline: int) -> bool:
 
 
 def relay_named(state: State, register: Register) -> Record | None:
-    """The standby that the operator names, unless the way from there leads back here."""
+    """The standby that the tag replicatefrom names, unless the tags form a cycle."""
     name, seen = state.settings.relay, {state.me.name}
     first = state.peers[name].record if name in state.peers else None
     while name and name != register.primary.name:

@@ -1,4 +1,4 @@
-"""Copies the cluster's data beside that of a member whose own data still counts."""
+"""Takes a base backup while the member's own data directory stays in use."""
 
 from pgregent.core.cascading import relays
 from pgregent.core.effects import Copy
@@ -8,12 +8,12 @@ from pgregent.core.types import Incarnation, Register
 from pgregent.core.upstream import data_origin
 
 COPY_RETRY = 5.0
-"""Seconds before a copy that failed is tried again."""
+"""Seconds before a failed base backup is retried."""
 
 
 def copied(state: State, register: Register) -> bool:
-    """Whether a complete copy that can follow the origin is there; begins one if not. The member
-    keeps its own data, and goes on as before, until the copy is complete."""
+    """Start a base backup unless a suitable one is complete or running; returns whether one is
+    complete. The member keeps its own data until then."""
     source, of = data_origin(state, register), copy_source(state, register)
     wanted = Copy(source, register.term, of, state.copies_leader)
     if state.copied == wanted:
@@ -26,8 +26,7 @@ def copied(state: State, register: Register) -> bool:
 
 
 def copy_source(state: State, register: Register) -> Incarnation:
-    """The member whose data directory is copied: a standby that the operator has chosen for this,
-    or else the origin."""
+    """The member to clone: a standby tagged clonefrom, or else the upstream."""
     if state.copies_primary or state.copies_leader or register.follows:
         return data_origin(state, register)
     for name in sorted(state.peers):
@@ -38,7 +37,7 @@ def copy_source(state: State, register: Register) -> Incarnation:
 
 
 def copy_answered(state: State, answer: Done | Failed) -> None:
-    """Note that the copy is complete or has failed. An answer about an earlier copy is ignored."""
+    """Note that the base backup is complete or has failed. Results of earlier ones are ignored."""
     effect = state.copy
     if effect is None or effect != answer.effect:
         return
@@ -47,11 +46,11 @@ def copy_answered(state: State, answer: Done | Failed) -> None:
         state.copied, state.copies_primary = effect, False
     elif effect.of not in (None, effect.source):
         state.copies_primary = True
-        state.announce("failed", f"copy of {effect.of.name}: {answer.reason}")
+        state.announce("failed", f"base backup of {effect.of.name}: {answer.reason}")
     else:
         state.copy_failed_at = state.now
-        state.announce("failed", f"copy: {answer.reason}")
+        state.announce("failed", f"base backup: {answer.reason}")
         if state.reinitializing:
             # The member's own data is intact: the operator decides whether to try again.
             state.reinitializing, state.clone_failure = None, answer.reason
-            state.announce("refused", "reinitialize: given up: the copy failed")
+            state.announce("refused", "reinitialize: cancelled: the base backup failed")

@@ -1,4 +1,4 @@
-"""Takes in what the DCS and the peers show: the newest register, grants, and lost data."""
+"""Updates the state from the DCS and from peers: the register, lease grants, DCS data loss."""
 
 from dataclasses import replace
 
@@ -13,12 +13,12 @@ from pgregent.core.types import PgState, Record, Register, Stage
 from pgregent.core.wal_high_water import note_proved
 
 SPEAKS_EVERY = 0.5
-"""Seconds within which a living agent is heard at least once, even if another agent with the same
+"""Seconds within which a live agent is heard at least once, even if another agent with the same
 name interrupts its channel."""
 
 
 def see(state: State, register: Register) -> None:
-    """Keep `register` as the newest one, if it is newer than the one known."""
+    """Keep `register` if it is newer than the known one."""
     known = state.register
     if known is not None and register.seq <= known.seq:
         return
@@ -43,7 +43,11 @@ def see(state: State, register: Register) -> None:
     _restored(state, register)
     if changed:
         state.register_seen_at = state.now
-        state.announce("election" if register.electing else "register", register.why)
+        if register.electing:
+            name = register.primary.name
+            state.announce("election", f"started round {register.round} to replace primary {name}")
+        else:
+            state.announce("register", register.why)
     if register.electing or register.primary != state.me:
         state.server.opened = state.server.opened and register.primary == state.me
         state.suspicion = None
@@ -60,7 +64,7 @@ def _may_have_created(state: State, register: Register) -> bool:
 def register_read(
     state: State, register: Register | None, asked_at: float, members: tuple[Record, ...]
 ) -> None:
-    """Take in what a linearizable read of the DCS showed."""
+    """Apply the result of a linearizable read of the DCS."""
     if state.put_failure and not state.dcs_reads:
         state.put_at = float("-inf")  # The DCS is back: see at once whether it takes writes.
     state.dcs_reads, state.dcs_foreign = True, False
@@ -75,7 +79,7 @@ def register_read(
     elif is_anothers(known, register):
         state.dcs_ok, state.dcs_foreign = False, True
         state.dcs_why = (
-            "it shows the register of another cluster: point this member at its own DCS and scope"
+            "the DCS holds the register of another cluster: correct this member's DCS or scope"
         )
     else:
         see(state, register)
@@ -99,7 +103,7 @@ def register_read(
 
 def member_put(state: State, failure: str) -> None:
     """Note whether the DCS takes writes. One that is full, for instance, still answers reads."""
-    state.put_failure = f"it takes no writes: {failure}" if failure else ""
+    state.put_failure = f"writes to the DCS fail: {failure}" if failure else ""
     if state.dcs_reads and not state.dcs_foreign:
         state.dcs_ok, state.dcs_why = not failure, state.put_failure
 
@@ -113,7 +117,7 @@ def is_anothers(known: Register | None, shown: Register) -> bool:
 
 def _lost(state: State, shown: int) -> None:
     if not state.register_lost:
-        state.announce("dcs_lost", "the DCS shows less than this member has seen")
+        state.announce("dcs_lost", "the DCS lost data: the register is missing or outdated")
         state.lost_beat = state.beat + 1
     state.register_lost, state.lost_seq = True, shown
 
@@ -143,7 +147,8 @@ def _is_somebody_else(state: State, record: Record) -> bool:
 
 
 def _tell_of_namesake(state: State, peer: Peer, record: Record) -> None:
-    """Announce that two agents use one name, if another one was heard since this agent was."""
+    """Report that two agents use one name, if another one was heard since this one's last
+    record."""
     same = peer.record is not None and _place(peer.record) == _place(record)
     # The DCS may have shown meanwhile that the supposed second agent is the member's next one.
     another = peer.namesake not in ("", _where(record))
@@ -152,8 +157,8 @@ def _tell_of_namesake(state: State, peer: Peer, record: Record) -> None:
         state.announce(
             "refused",
             f"there are two agents named {record.incarnation.name}, at {_where(record)} and at "
-            f"{peer.namesake}: the second one is ignored; stop it, and give it a name and a "
-            "data_dir of its own",
+            f"{peer.namesake}; the second is ignored: stop it, and give it its own name and "
+            "data_dir",
         )
     peer.namesake = ""
 
@@ -174,7 +179,7 @@ def _member_read(state: State, record: Record) -> None:
     is_news = peer.record is None or record.beat > peer.record.beat
     if is_news and _is_somebody_else(state, record):
         return
-    # How far a log has reached stays true, also if an earlier agent of the member said so.
+    # A WAL high-water mark stays valid, even if an earlier agent of the member reported it.
     note_proved(state, record)
     note_told(state, record)
     if record.beat != peer.beat_seen:
@@ -204,11 +209,11 @@ def cas_answered(state: State, answer: CasAnswer) -> None:
         # The DCS may have changed, and others may have acted on that: only newer answers count.
         state.lost_beat = state.beat + 1
         if answer.done is None:
-            state.dcs_why = f"the outcome of a write is unknown: {answer.reason}"
+            state.dcs_why = f"the outcome of a write to the DCS is unknown: {answer.reason}"
 
 
 def peer_heard(state: State, record: Record) -> None:
-    """Take in a peer's record that came over the channel."""
+    """Apply a peer's record that arrived over the channel."""
     if _is_somebody_else(state, record):
         return
     peer = state.peer(record.incarnation.name)
@@ -262,7 +267,7 @@ def peer_evidence(state: State, event: PeerClosed | Probed) -> None:
 
 
 def _note_serving_without_agent(state: State, peer: Peer, at: float) -> None:
-    """A primary whose agent is gone takes writes until its guard ends it: that is no downtime."""
+    """A primary whose agent is down takes writes until its guard ends it: that is no downtime."""
     register, record = state.register, peer.record
     if register is None or record is None or register.electing:
         return

@@ -3,7 +3,7 @@
 Members of two releases run side by side during an upgrade, and change the same register in turn.
 
 - A new field needs a default, and must be one that older members may ignore without harm. They keep
-  unknown fields of a `Stored` class and write them back; members of the first release (e2f6530)
+  unknown fields of a `Stored` class and write them back; members of the early 0.1.0 builds
   drop them. A default never changes, since fields that have it are left out of the JSON.
 - Whatever an older member would misread needs a new format with a higher VERSION: another meaning
   or type, a new value of an enum, a field that nobody may ignore. A member that does not know the

@@ -1,16 +1,16 @@
-"""A DCS that shows nothing, or less than this member has seen: who may write the register again.
+"""Restores the register after the DCS was emptied, or restored from a backup.
 
-Members save a register before they act on it, so their copies show all that anybody acted on. The
-primary of the newest copy writes the register again once enough members of its rule say that they
-see the loss, too, and hold the same copy: the others alone could not have elected another primary.
-Only the last rule counts, since the write that drops the older ones may have taken effect without
-an answer. A primary that acknowledges alone needs nobody's word.
+Members save a register before they act on it, so their copies show everything that anybody acted
+on. The primary of the newest copy restores it once enough members of its sync set confirm the loss
+and hold the same copy: the others alone could not have elected another primary. Only the last sync
+set counts, since the write that drops the older ones may have succeeded without a reply. A primary
+without synchronous standbys needs no confirmation.
 
-If the newest copy is from an election or a handover, there may be a new primary that no answering
-member knows of. Then, and if members are missing, only the operator can say that nothing is lost,
-or accept the loss.
+If the newest copy is from an election or a switchover, there may be a new primary that no reachable
+member knows of. In that case, and if members are missing, only the operator can confirm that
+nothing is lost, or accept the loss.
 
-The argument as a model that can be run: tests/model/amnesia.py.
+tests/model/amnesia.py checks this argument.
 """
 
 from dataclasses import replace
@@ -22,23 +22,21 @@ from pgregent.core.state import State
 from pgregent.core.types import NOBODY, Incarnation, Postgres, Register, Term
 
 JUMP = 10
-"""A register that is written again has a seq and round that are higher by at least this much, or
-the time in milliseconds if that is more. No earlier election may have had the same round: its votes
-would count."""
+"""A restored register's seq and round grow by at least this much, or to the time in milliseconds if
+that is more. No earlier election may have had the same round: its votes would count."""
 BURNED_TERMS = 16
-"""Terms that are skipped if the operator has a copy written again: an unknown primary may have had
-them."""
+"""Terms that are skipped if the operator restores a copy: an unknown primary may have used them."""
 
 
 def plan_restore(state: State) -> None:
-    """Write the register again, if this member may."""
+    """Restore the register, if this member may."""
     register = state.register
     if register is None or state.cas is not None or state.now - state.cas_failed_at < CAS_RETRY:
         return
     if state.postgres == Postgres() and state.now - state.started_at < state.settings.startup_grace:
-        return  # Its data directory has not been looked at yet, and may hold a restored backup.
+        return  # Its data directory has not been checked yet, and may hold a restored backup.
     if is_restored(state, register):
-        state.lost_why = "waiting until all other members answer with empty data directories"
+        state.lost_why = "waiting until all other members report empty data directories"
         if state.postgres.disk_timeline > register.term and others_have_no_data(state, register):
             begun = serving_backup(state, register)
             _write(state, begun, begun.why)
@@ -49,7 +47,9 @@ def plan_restore(state: State) -> None:
         state.cas = WriteRegister(state.lost_seq, register)
         state.out.append(state.cas)
     elif not state.lost_why:
-        _write(state, register, "the DCS was emptied or restored: written again from the copies")
+        _write(
+            state, register, "the DCS lost data; the register was restored from the members' copies"
+        )
 
 
 def restore_by_operator(state: State, seq: int) -> None:
@@ -58,9 +58,9 @@ def restore_by_operator(state: State, seq: int) -> None:
     register = state.register
     if register is None or register.seq != seq or not state.register_lost or state.cas is not None:
         return
-    why = "the DCS was emptied or restored: the operator had this copy written again"
+    why = "the DCS lost data; the register was restored by `pgregent dcs restore`"
     newest = max([register.term, *(t.term for t in register.terms)])
-    # A primary that is missing may have acknowledged commits alone: its log must not be rewound.
+    # A primary that is missing may have acknowledged commits alone: its WAL must not be rewound.
     primary, end = state.heard_lately(register.primary.name), state.postgres.position
     is_there = state.is_primary or (primary is not None and primary.incarnation == register.primary)
     lost_from = 0 if is_there else end.lsn if end is not None else 1
@@ -78,32 +78,25 @@ def _write(state: State, register: Register, why: str) -> None:
 
 
 def _why_not(state: State, register: Register) -> str:
-    """Empty if this member may write the register again."""
+    """Why this member may not restore the register; empty if it may."""
     primary = register.primary
     if register.term == 0:
         return "" if primary == state.me else f"{primary.name} has to create the cluster"
     if register.electing:
-        return (
-            "an election was under way, and only other members may know who won: "
-            "see `pgregent dcs restore`"
-        )
+        return "an election was in progress, and its result is unknown: run `pgregent dcs restore`"
     if state.durable.handing == register.seq:
-        return (
-            "this member was handing over, and only others may know who is the primary now: "
-            "see `pgregent dcs restore`"
-        )
+        return "a switchover was in progress, and its result is unknown: run `pgregent dcs restore`"
     if primary != state.me:
-        return f"{primary.name}, its primary, has to write the register again"
+        return f"waiting for the primary {primary.name} to restore the register"
     absent = register.named - _agreeing(state, register)
     if not register.rule.lets_elect(absent):
         return ""
     names = " or ".join(sorted(m.name for m in absent))
-    return f"waiting for {names}, who could have elected another primary meanwhile"
+    return f"waiting for {names}, which could have elected another primary in the meantime"
 
 
 def _agreeing(state: State, register: Register) -> set[Incarnation]:
-    """Those who said, after this member had seen the loss, that they see it too, and who hold the
-    same copy."""
+    """The members that confirmed the loss after this member had seen it, and hold the same copy."""
     found = {state.me}
     for name in state.peers:
         record = state.heard_lately(name)

@@ -1,5 +1,6 @@
-"""What becomes of the state when an effect was done, when it failed, and when the server ended."""
+"""Updates the state when an effect has succeeded or failed, and when the server has exited."""
 
+import re
 from dataclasses import replace
 
 from pgregent.core.cascading import examine
@@ -35,7 +36,7 @@ DIED_SOON = 10.0
 
 
 def server_exited(state: State, why: str, *, data_at_fault: bool = True) -> None:
-    """The guard saw the server end, or it was found gone."""
+    """Handle the end of the server, which the guard reported or an observation showed."""
     if isinstance(state.pg, Stop):
         return
     if state.running or state.pg is not None:
@@ -69,7 +70,7 @@ def _forget_server(state: State) -> None:
 
 
 def effect_done(state: State, answer: Done) -> None:
-    """An effect was done; an answer to one that is no longer in hand changes nothing."""
+    """Handle a successful effect, unless another one has replaced it."""
     effect = answer.effect
     if isinstance(effect, Barrier):
         if state.server.barrier == effect:
@@ -103,12 +104,12 @@ def _conclude(
             state.deadline_told_at = float("-inf")
             _apply(state, rule)
             if upstream is not None:
-                why = f"streams from {upstream.name} in term {term}"
+                why = f"following {upstream.name} in term {term}"
                 state.announce("follow", why, how="follow")
             state.server.upstream, state.server.upstream_term = upstream, term if upstream else 0
         case Follow(upstream, term):
             state.server.upstream, state.server.upstream_term = upstream, term
-            state.announce("follow", f"streams from {upstream.name} in term {term}", how="follow")
+            state.announce("follow", f"following {upstream.name} in term {term}", how="follow")
         case Seal() | CatchUp() | CompleteLog() | ReadLog():
             state.server.archive_read = isinstance(effect, Seal) and effect.read_archive
             _sealed(state, result)
@@ -137,7 +138,7 @@ def _conclude(
 def _sealed(state: State, result: Sealed | Promoted | Created | None) -> None:
     state.server.upstream, state.server.upstream_term = None, 0
     if isinstance(result, Sealed):
-        # The end that was seen before may be too low, and lie before a fork that the log has passed
+        # The end that was seen before may be too low, and lie before a fork that the WAL has passed
         # since.
         state.postgres = replace(state.postgres, position=result.position)
         state.server.reached = max(result.position.timeline, result.newest_history)
@@ -186,7 +187,9 @@ def _vote(state: State, sealed: Sealed) -> None:
 def _promoted(state: State, effect: Promote, promoted: Promoted) -> None:
     if promoted.timeline != effect.term:
         state.announce(
-            "fenced", f"promoted to timeline {promoted.timeline} instead of {effect.term}"
+            "fenced",
+            f"PostgreSQL was promoted to timeline {promoted.timeline} instead of "
+            f"{effect.term}; this member does not become the primary",
         )
         return
     state.durable = replace(state.durable, promoted=effect.term, promoting=0)
@@ -200,10 +203,10 @@ def _promoted(state: State, effect: Promote, promoted: Promoted) -> None:
 
 
 def effect_failed(state: State, answer: Failed) -> None:
-    """An effect failed, or it is not known whether it was done."""
+    """Handle an effect that failed, or whose outcome is unknown."""
     if isinstance(answer.effect, Barrier):
         if state.server.barrier == answer.effect:
-            # Perhaps other names are in force: apply the rule again before the next barrier.
+            # Perhaps other names are in force: apply the sync set again before the next barrier.
             state.server.barrier = state.server.applied = None
         return
     if isinstance(answer.effect, Copy):
@@ -218,13 +221,14 @@ def effect_failed(state: State, answer: Failed) -> None:
         state.postgres = answer.postgres
     if isinstance(answer.effect, Checkpoint):
         _note_checkpoint(state)
-    state.announce("failed", f"{type(answer.effect).__name__.lower()}: {answer.reason}")
+    action = re.sub("(?<=.)(?=[A-Z])", " ", type(answer.effect).__name__).lower()
+    state.announce("failed", f"{action}: {answer.reason}")
     if isinstance(answer.effect, Promote):
         _promotion_failed(state)
     if isinstance(answer.effect, ReadLog):
         state.server.unread = True
     if isinstance(answer.effect, CatchUp | CompleteLog):
-        # Its log may have become longer than its vote says: it has to vote again.
+        # Its WAL may have become longer than its vote says: it has to vote again.
         state.server.vote = None
     if isinstance(answer.effect, Clone):
         # If the old directory is usable, a start shows again what it needs.

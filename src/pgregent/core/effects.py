@@ -15,9 +15,9 @@ class WriteRegister:
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """Start PostgreSQL. With `rule`: as the primary, under that rule, and closed to clients until
-    Admit. Without: as a standby that streams from `upstream` (None: sealed). The guard knows
-    `deadline` before the server starts."""
+    """Start PostgreSQL. With `sync_set`: as the primary, closed to clients until AdmitClients.
+    Without: as a standby of `upstream` (None: sealed). The guard gets `deadline` before the server
+    starts."""
 
     term: int
     rule: Rule | None
@@ -29,8 +29,8 @@ class Start:
 
 @dataclass(frozen=True, slots=True)
 class Admit:
-    """Let clients into a server that was started as a primary: until then only the agent and the
-    standbys get in, since the server may show commits that were never acknowledged."""
+    """Open a server that was started as a primary to clients. Until then only the agent and the
+    standbys can connect, since the server may show commits that were never acknowledged."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class Stop:
 
 @dataclass(frozen=True, slots=True)
 class Follow:
-    """Make the running standby stream from `upstream`, under the application_name `called`."""
+    """Make the running standby stream from `upstream`."""
 
     upstream: Incarnation
     term: int
@@ -52,18 +52,18 @@ class Follow:
 
 @dataclass(frozen=True, slots=True)
 class Seal:
-    """Stop taking WAL: clear primary_conninfo and restore_command, reload, and answer (Sealed)
-    only when the walreceiver is gone and local WAL is known to its end."""
+    """Stop receiving WAL: clear primary_conninfo and restore_command, reload, and answer (Sealed)
+    only when the walreceiver has exited and the end of WAL is known."""
 
     round: int
     read_archive: bool = False
-    """First take all WAL that the other cluster has archived: a standby cluster is about to be
+    """First take all WAL that the upstream cluster has archived: a standby cluster is about to be
     promoted. The answer's `newest_history` then also counts the archive's timelines."""
 
 
 @dataclass(frozen=True, slots=True)
 class CatchUp:
-    """Stream from `source`, another sealed voter of this election, until this member's log reaches
+    """Stream from `source`, another sealed voter of this election, until this member's WAL reaches
     `until`, and seal again. Answer: Sealed. This acknowledges no commit of the old primary: neither
     of the two takes WAL from it any more."""
 
@@ -74,7 +74,7 @@ class CatchUp:
 
 @dataclass(frozen=True, slots=True)
 class ReadLog:
-    """Find where the log of this stopped server ends, without a start. Answer: Sealed."""
+    """Find the end of this stopped server's WAL, without starting it. Answer: Sealed."""
 
     round: int
 
@@ -82,7 +82,7 @@ class ReadLog:
 @dataclass(frozen=True, slots=True)
 class CompleteLog:
     """Take the WAL that this standby lacks from the disk of `source`, a voter whose server is
-    stopped, until the log comes to `until`, and seal again. Answer: Sealed."""
+    stopped, until the WAL comes to `until`, and seal again. Answer: Sealed."""
 
     round: int
     source: Incarnation
@@ -92,9 +92,9 @@ class CompleteLog:
 @dataclass(frozen=True, slots=True)
 class Promote:
     """Finish replay and promote; the timeline has to become `term`. Answer: Promoted. A standby's
-    names stay in force, so that nothing is acknowledged before the core has seen the timeline and
-    applied a rule. Even after a failure, the server may still complete the promotion. `standbys`:
-    the members on which the first commit waits."""
+    synchronous_standby_names stay in force, so that nothing is acknowledged before the core has
+    checked the timeline and applied a sync set. Even after a failure, the server may still complete
+    the promotion. `standbys`: the members that the first commit waits for."""
 
     term: int
     standbys: tuple[str, ...]
@@ -107,9 +107,9 @@ class Promote:
 
 @dataclass(frozen=True, slots=True)
 class ApplyRule:
-    """Put `rule` into force as synchronous_standby_names, and confirm that on a fresh connection.
-    `all_walsenders`: end each walsender that does not show the new names, since it could let
-    commits through by an older k."""
+    """Set synchronous_standby_names, and confirm that on a new connection. `all_walsenders`:
+    terminate each walsender that does not show the new names, since it could release commits under
+    an older k."""
 
     rule: Rule
     checkpoint: bool
@@ -118,8 +118,8 @@ class ApplyRule:
 
 @dataclass(frozen=True, slots=True)
 class Barrier:
-    """Commit on a connection opened now and see it acknowledged without a warning. `number`
-    tells it from an earlier one under the same rule."""
+    """Commit on a new connection, and wait until that is acknowledged without a warning. `number`
+    distinguishes it from an earlier barrier under the same sync set."""
 
     rule: Rule
     term: int
@@ -148,49 +148,49 @@ class Rewind:
 
 @dataclass(frozen=True, slots=True)
 class Copy:
-    """Make a copy that can follow `source`, beside the data directory, with pg_basebackup. The
-    member's server may run meanwhile, and other effects go on; only another Copy replaces this one.
-    Answer: Done or Failed, without an observation. A complete copy survives a restart of the agent,
-    and with it a Clone takes milliseconds."""
+    """Take a base backup that can follow `source`, next to the data directory. The member's server
+    may run meanwhile, and other effects continue; only another PrepareClone replaces this one.
+    Answer: Done or Failed, without an observation. A complete base backup survives a restart of the
+    agent, and with it a Clone takes milliseconds."""
 
     source: Incarnation
     term: int
     of: Incarnation | None = field(default=None, compare=False)
-    """Whose data directory is copied; None: that of `source`."""
+    """The member that the base backup is taken from; None: `source`."""
     basebackup: bool = False
-    """Whether pg_basebackup makes the copy even where the operator has methods of their own."""
+    """Whether to use pg_basebackup even if create_replica_methods names other methods."""
 
 
 @dataclass(frozen=True, slots=True)
 class Clone:
-    """Set the data directory of the stopped server aside, and put a complete copy that can follow
-    `source` in its place. If Copy has left none, pg_basebackup makes one of `of` first."""
+    """Set the stopped server's data directory aside, and replace it by a base backup that can
+    follow `source`. If PrepareClone has left none, take one of `donor` first."""
 
     source: Incarnation
     term: int
     of: Incarnation | None = field(default=None, compare=False)
     basebackup: bool = False
-    """See Copy."""
+    """See PrepareClone."""
     backup_of: str = ""
-    """A system identifier: `source` is away, so restore a backup of that cluster instead."""
+    """A system identifier: `source` is down, so restore a backup of that cluster instead."""
 
 
 @dataclass(frozen=True, slots=True)
 class Slots:
-    """On a primary, keep physical slots for these members, and drop those of others. On a standby,
-    keep those of `fed`, and drop the slots that it had for the other members as a primary."""
+    """On a primary, keep physical slots for `members`, and drop those of others. On a standby, keep
+    those of `downstreams`, and drop the slots left from its time as a primary."""
 
     members: tuple[str, ...]
     fed: tuple[str, ...] = ()
     """The members that stream from this standby."""
     relayed: tuple[tuple[str, int], ...] = ()
-    """The members that may stream from a standby, and how far they have replayed: their idle slots
-    keep the WAL from there on."""
+    """The members that may stream from a cascading upstream, with their replay LSNs: their idle
+    slots keep the WAL from there on."""
 
 
 @dataclass(frozen=True, slots=True)
 class Probe:
-    """Make a fresh connection to a peer's PostgreSQL. Answer: Probed."""
+    """Make a new connection to a peer's PostgreSQL. Answer: Probed."""
 
     name: str
 
@@ -215,7 +215,7 @@ class PutMember:
 
     record: Record
     if_absent: bool = False
-    """Leave a key that is there as it is. That shows whether the DCS takes writes, and adds nothing
+    """Do not overwrite an existing key. That tests whether the DCS accepts writes, and adds nothing
     to its history."""
 
 

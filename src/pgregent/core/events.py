@@ -47,7 +47,7 @@ class CasAnswer:
 
 @dataclass(frozen=True, slots=True)
 class PeerHeard:
-    """A peer's record came over the channel."""
+    """A peer's record arrived over the channel."""
 
     record: Record
 
@@ -62,7 +62,7 @@ class PeerClosed:
 
 @dataclass(frozen=True, slots=True)
 class Probed:
-    """How a fresh connection to a peer's PostgreSQL, begun at `asked_at`, ended. `refused`: the
+    """How a new connection to a peer's PostgreSQL, begun at `asked_at`, ended. `refused`: the
     peer's kernel said that nobody listens. If it neither answered nor refused, it was silent."""
 
     name: str
@@ -73,7 +73,7 @@ class Probed:
 
 @dataclass(frozen=True, slots=True)
 class DeadlineKept:
-    """Asked at `asked_at`, the guard confirms that it stops the server at `at` (None: never)."""
+    """The guard confirms that it stops the server at `at` (None: never); sent at `asked_at`."""
 
     at: float | None
     asked_at: float
@@ -94,8 +94,8 @@ class PostgresExited:
 
     why: str
     data_at_fault: bool = True
-    """Whether a new copy of the data may help. If False, the settings or the machine keep the
-    server from starting, and `why` says what is wrong."""
+    """Whether a clone may help. If False, the settings or the machine keep the server from
+    starting, and `why` says what is wrong."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,7 +143,7 @@ class Failed:
 
 @dataclass(frozen=True, slots=True)
 class Leave:
-    """This node has to stop. `cluster`: all nodes stop, so the primary does not hand over."""
+    """Shut this member down. `cluster`: all members stop, so there is no switchover."""
 
     cluster: bool
 
@@ -166,12 +166,12 @@ class Switchover:
 class Restart:
     """This member's PostgreSQL is to be restarted; a primary stays primary."""
 
-    why: str = "the operator asks for a restart of its PostgreSQL"
+    why: str = "restart of PostgreSQL requested by the operator"
 
 
 @dataclass(frozen=True, slots=True)
 class Reinitialize:
-    """The operator wants this standby to get a new copy of the cluster's data."""
+    """The operator wants this standby to be recloned."""
 
     from_leader: bool = False
     """Whether pg_basebackup has to copy the primary, whatever `clonefrom` and
@@ -180,8 +180,8 @@ class Reinitialize:
 
 @dataclass(frozen=True, slots=True)
 class RestoreDcs:
-    """The operator accepts the loss of what missing members know, and has the copy of the register
-    with this `seq` written again."""
+    """The operator accepts the loss of what only missing members know, and restores the register
+    from the copy with this `seq`."""
 
     seq: int
 
@@ -197,8 +197,8 @@ class AcceptLoss:
 
 @dataclass(frozen=True, slots=True)
 class Remove:
-    """The operator takes a member out of the cluster for good. `beat` is the member's last one that
-    the operator saw: if there is a newer one, the member lives."""
+    """The operator removes a member from the cluster. `beat` is its last heartbeat that the
+    operator saw: a newer one shows that the member is alive."""
 
     name: str
     beat: int

@@ -1,4 +1,4 @@
-"""Sentences for people: what holds now, who could take over, what if a node died now."""
+"""The texts of `pgregent why`: the cluster's state, and what a failure would do now."""
 
 from pgregent.core.failover.replay_lag import BACKLOG, backlog
 from pgregent.core.state import State
@@ -59,25 +59,28 @@ def succession(state: State, own: Record) -> str:
         return _without_primary(register)
     able = successors(state, own, frozenset())
     if able:
-        why = f"if {register.primary.name} died now, {' or '.join(able)} would take over"
+        why = f"if {register.primary.name} failed now, {' or '.join(able)} would take over"
         least = min(backlog(all_records(state, own)[name]) for name in able)
         return f"{why}, after replaying {least >> 20} MB of WAL" if least > BACKLOG else why
     if state.settings.paused:
-        return f"nobody would take over from {register.primary.name}: the cluster is paused"
+        return f"no standby would take over from {register.primary.name}: the cluster is paused"
     if not state.dcs_ok:
-        return f"nobody could take over from {register.primary.name}: the DCS does not answer"
+        return f"no standby could take over from {register.primary.name}: the DCS is unavailable"
     if _all_lag(state, own, register):
         return (
-            f"nobody would take over from {register.primary.name}: all standbys lag by more than "
+            f"no standby would take over from {register.primary.name}: all lag by more than "
             "maximum_lag_on_failover"
         )
     if register.rule.k == 0 and not register.rule.asynchronous:
-        return f"nobody could take over from {register.primary.name}: no standby has all commits"
+        return (
+            f"no standby could take over from {register.primary.name}: none is known to have all "
+            "commits"
+        )
     need = f"{register.rule.electors} of "
     need += ", ".join(m.name for m in register.rule.members)
     return (
-        f"nobody could take over from {register.primary.name}: that takes {need} "
-        "(eligible, running, with the DCS)"
+        f"no standby could take over from {register.primary.name}: a failover needs {need} to be "
+        "running, eligible and connected to the DCS"
     )
 
 
@@ -91,13 +94,16 @@ def missing(state: State, name: str) -> str:
     """A sentence that says how long a member has been silent, and what depends on it."""
     peer, register = state.peer(name), state.register
     ago = state.now - max(peer.heard_at, peer.beat_changed_at, state.started_at)
-    why = f"not heard for {ago:.0f} s"
+    why = f"no heartbeat for {ago:.0f} s"
     if register is None or register.term == 0:
         return why
     if register.primary.name == name:
-        return f"{why}; it is the primary of term {register.term}, and nobody has taken over"
+        return (
+            f"{why}; this member is the primary of term {register.term}, and no standby has taken "
+            "over"
+        )
     named = any(name in (m.name for m in (r.writer, *r.members)) for r in register.rules)
-    return f"{why}; commits or an election may need it" if named else why
+    return f"{why}; commits or a failover may need this member" if named else why
 
 
 def if_dies(state: State, own: Record) -> dict[str, str]:
@@ -109,27 +115,30 @@ def if_dies(state: State, own: Record) -> dict[str, str]:
             found[name] = _without_primary(register)
         elif name == register.primary.name:
             able = successors(state, own, frozenset())
-            lost = "nothing acknowledged is lost"
+            lost = "without losing an acknowledged commit"
             if _is_durability_reduced(state, own):
-                lost = "but a setting lets it lose commits: see the warnings"
+                lost = "but a setting allows commits to be lost: see the warnings"
             if register.rule.asynchronous:
-                lost = f"after {register.rule.lease:.0f} s, perhaps without its last commits"
+                lost = f"after {register.rule.lease:.0f} s, and the last commits could be lost"
             found[name] = (
                 f"{' or '.join(able)} would take over, {lost}"
                 if able
-                else "writes would stop until it is back: " + succession(state, own)
+                else "writes would stop until this member is back: " + succession(state, own)
             )
         elif register.rule.k and any(m.name == name for m in register.rule.members):
             left = len(register.rule.members) - 1
             found[name] = (
-                "writes go on without a pause"
+                "writes would continue without a pause"
                 if left >= register.rule.k
-                else "writes would wait until the rule is changed to do without it"
+                else (
+                    "writes would pause briefly, until this member is removed from the "
+                    "synchronous standbys"
+                )
                 if state.dcs_ok
-                else "writes would wait until it or the DCS is back"
+                else "writes would be blocked until this member or the DCS is back"
             )
         else:
-            found[name] = "writes go on: no commit waits for it"
+            found[name] = "writes would continue: no commit waits for this member"
     return found
 
 
@@ -137,15 +146,16 @@ def cluster_why(state: State, own: Record) -> str:
     """One sentence on the cluster as a whole."""
     register = state.register
     if register is not None and register.follows:
-        return f"{register.primary.name} leads a standby cluster"
+        return f"this is a standby cluster, and {register.primary.name} is its leader"
     if register is None or register.term == 0:
         return state.why
     if register.electing:
-        return f"an election is under way (round {register.round}): {register.why}"
+        return f"an election is in progress (round {register.round}): {register.why}"
     record = all_records(state, own).get(register.primary.name)
     if record is not None and record.serving:
-        rule = register.rule
-        waits = "no standby" if rule.asynchronous else str(rule)
-        return f"{rule.writer.name} is primary of term {register.term}; commits wait for {waits}"
-    said = record.why if record is not None else "nothing was heard of it"
-    return f"{register.primary.name} is primary of term {register.term} but not serving yet: {said}"
+        return f"{register.primary.name} is primary of term {register.term}; {register.rule.effect}"
+    said = record.why if record is not None else "no heartbeat received"
+    return (
+        f"{register.primary.name} is primary of term {register.term} but does not accept writes: "
+        f"{said}"
+    )

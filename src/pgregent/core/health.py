@@ -1,20 +1,20 @@
 """Whether this member's server can commit, and whether it could take over.
 
-A server may answer its agent though its disk hangs, or though every new session fails. Such a
-primary makes way if a standby can do better. If all members suffer alike, as on shared storage, the
-primary stays.
+A server may respond to its agent although its disk hangs, or although every new session fails. Such
+a primary steps down if a healthy standby can take over. If all members have the fault, as on shared
+storage, the primary stays.
 """
 
 from pgregent.core.state import State
 from pgregent.core.types import MEMBER_UNFIT, Fault, PgState, Register
 
 STALL = 0.3
-"""Seconds after which the other members are told of a fault."""
+"""Seconds after which a fault is reported to the other members."""
 FAULT_LIMIT = 4.0
 """Seconds, at least, for which a fault has to last before the server is given up."""
 WELL_FOR = 2.0
-"""Seconds for which a successor must have had no fault: it may see the end of a common one a moment
-before the primary does."""
+"""Seconds for which a candidate must have had no fault: it may see the end of a shared fault
+shortly before the primary does."""
 RESTART_EVERY = 60.0
 """Seconds between restarts of a server whose new sessions fail."""
 

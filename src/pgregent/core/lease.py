@@ -1,4 +1,4 @@
-"""Until when a primary may serve, counted from when it asked the DCS or the standbys."""
+"""The primary's lease. It runs from the time of the request that the DCS or standbys answered."""
 
 from pgregent.core.effects import Deadline, Promote, Start
 from pgregent.core.state import State
@@ -21,14 +21,13 @@ def grant_for(state: State) -> int:
 
 
 def authority_until(state: State) -> float | None:
-    """When this primary's authority ends; None: no end, since no other member can be elected under
-    a rule that only this primary satisfies.
+    """When this primary's lease ends. None: never, since no other member can be elected without
+    this primary.
 
-    Authority comes from a linearizable read that showed this member as the primary, or from grants
-    of k members of the last rule: k unsealed members leave fewer than the |members| - k + 1 that an
-    election needs. In asynchronous mode one member is enough, so it takes the grants of all. The
-    older rules do not count: the write that drops them may have taken effect without an answer
-    (tests/model).
+    The lease is renewed by a linearizable read that shows this member as the primary, or by grants
+    from k members of the last sync set: k unsealed members leave fewer than the |members| - k + 1
+    that an election needs. In asynchronous mode one member can elect, so all must grant. Older sync
+    sets do not count: the write that drops them may have succeeded without a reply (tests/model).
     """
     register = state.register
     assert register is not None
@@ -41,8 +40,8 @@ def authority_until(state: State) -> float | None:
 
 
 def _lease(state: State, register: Register) -> float:
-    """How long a proof of authority holds. In asynchronous mode the rules say that, since others
-    rely on it: the shortest counts, as any of the rules may be listed no more."""
+    """How long a renewal lasts. In asynchronous mode the sync sets state that, since others rely on
+    it. The shortest counts, because any of the sets may have been dropped."""
     leases = [rule.lease for rule in register.rules if rule.lease]
     if not register.rule.lease:
         leases.append(state.settings.lease)
@@ -50,10 +49,10 @@ def _lease(state: State, register: Register) -> float:
 
 
 def stopped_at(state: State) -> float | None:
-    """When the guard has to stop this primary: when its authority ends, or later while its agent is
-    being restarted. The longer time counts from the announcement that k members of the last rule
-    have answered; members of the first release never answer one. In asynchronous mode, the rule
-    gets a longer lease instead."""
+    """When the guard has to stop this primary: when its lease ends, or later while its agent is
+    being restarted. The longer time counts from the announcement that k members of the last sync
+    set have answered; members of the early 0.1.0 builds never answer one. In asynchronous mode, the
+    sync set gets a longer lease instead."""
     until, register = authority_until(state), state.register
     if until is None or register is None or state.now < state.agent_restart_since:
         return until
@@ -86,8 +85,8 @@ def has_authority(state: State) -> bool:
 
 
 def set_deadline(state: State) -> None:
-    """Tell the guard until when this primary has authority. A primary that another one has replaced
-    keeps its last deadline until it is stopped."""
+    """Send the end of the lease to the guard. A primary that has been replaced keeps its last
+    deadline until it is stopped."""
     register, running = state.register, state.postgres.state
     if register is None or register.term == 0:
         return

@@ -1,4 +1,4 @@
-"""What the member does that the register names as primary."""
+"""What the primary does: promotion, accepting writes, restarting, and asking for a failover."""
 
 from dataclasses import replace
 
@@ -37,15 +37,17 @@ from pgregent.core.wal_high_water import disown_if_short
 SUCCESSION_WAIT = 3.0
 """Seconds that the standbys have to take over from a dead primary before it starts again."""
 UNANSWERED_LIMIT = 5.0
-"""Seconds without an answer to a fresh connection after which a primary gives up its server."""
+"""Seconds without an answer to a new connection after which a primary gives up its server."""
 PROMOTION_SEEN = 1.0
 """Seconds after which the agent has surely seen whether a promotion that failed took effect."""
 LONG_RECOVERY = 2.0
-"""Seconds. If a primary's start as a standby, to see its log, took longer, an election follows,
+"""Seconds. If a primary's start as a standby, to check its WAL, took longer, an election follows,
 which is faster than another start."""
 RECLAIM_LIMIT = 5.0
-"""Seconds for which a living primary tries to cancel an election; then it votes."""
-_READING = "reading in the DCS who is the primary, and what the standbys had of its log"
+"""Seconds for which a live primary tries to cancel an election; then it votes."""
+_READING = (
+    "checking in the DCS that this member is still the primary, and how much WAL the standbys have"
+)
 
 
 def plan_primary(state: State) -> None:
@@ -55,7 +57,7 @@ def plan_primary(state: State) -> None:
     if is_restored(state, register):
         state.down, state.why = True, why_not_served(state, register)
         if register.electing:
-            # The standbys go on with the cluster, and must not take this log for the primary's.
+            # The standbys go on with the cluster, and must not take this WAL for the primary's.
             state.durable = remake(state.durable, Stage.CLONE)
         return
     if register.electing:
@@ -66,7 +68,9 @@ def plan_primary(state: State) -> None:
     match postgres.state:
         case PgState.PRIMARY if postgres.position and postgres.position.timeline != register.term:
             timeline = state.fenced_on = postgres.position.timeline
-            state.why = f"PostgreSQL is on timeline {timeline} instead of {register.term}"
+            state.why = (
+                f"PostgreSQL runs on timeline {timeline} instead of {register.term}; stopping it"
+            )
             state.announce("fenced", state.why)
             do(state, Stop(immediate=True))
         case PgState.PRIMARY if _gives_up(state, register):
@@ -78,28 +82,30 @@ def plan_primary(state: State) -> None:
         case PgState.STOPPED:
             _restart(state, register)
         case PgState.ABSENT:
-            state.why = "its data directory is gone: another member has to take over"
+            state.why = "the data directory is missing: another member must take over"
             _ask_succession(state, register)
         case PgState.STARTING if (end := _unopened_end(state, register)) is not None:
             _restart_unopened(state, end)
         case PgState.STARTING:
-            state.why = "waiting for its PostgreSQL to finish recovery"
+            state.why = "waiting for PostgreSQL to finish recovery"
         case PgState.UNKNOWN:
             _unanswered(state)
 
 
 def _unanswered(state: State) -> None:
     silent = state.now - max(state.postgres.answered_at, state.attentive_since)
-    state.why = "waiting for its PostgreSQL to answer"
+    state.why = "waiting for PostgreSQL to respond"
     limit = UNANSWERED_LIMIT if state.server.opened else state.settings.primary_start_timeout
     if silent > limit and state.pg is None and not state.settings.paused:
-        state.why = f"its PostgreSQL has not answered a fresh connection for {silent:.0f} s"
+        state.why = (
+            f"PostgreSQL has not responded to a new connection for {silent:.0f} s; stopping it"
+        )
         do(state, Stop(immediate=True), preempt=True)
 
 
 def _gives_up(state: State, register: Register) -> bool:
-    """Ask for a successor, or restart, if the server has long been unable to serve. Nothing is
-    announced or saved for a hanging disk: the agent would wait for it, too."""
+    """Ask for a failover, or restart, if the server has a lasting fault; returns whether it did.
+    Nothing is announced or saved for a hanging disk, which would block the agent too."""
     fault = lasting_fault(state)
     if fault is None or state.settings.paused:
         return False
@@ -113,40 +119,42 @@ def _in_office(state: State, register: Register) -> None:
     state.down = _cannot_open(state, register)
     rule = register.rule
     if state.durable.promoted != register.term or state.durable.stage is not Stage.NONE:
-        # The promotion's answer was lost, or somebody promoted it by hand just when the register
-        # named it: this log is the term's.
+        # The promotion's answer was lost, or somebody promoted it manually just when the register
+        # named it: this WAL is the term's.
         state.durable = replace(
             state.durable, promoted=register.term, promoting=0, stage=Stage.NONE
         )
         state.promotions_failed = 0
     if rule.asynchronous and len(register.rules) > 1 and not _deadline_is_kept(state, rule):
         # From here on, others rely on the guard.
-        state.why = "waiting for its guard to confirm until when it may serve"
+        state.why = "waiting for the guard to confirm the lease"
     elif state.server.applied != rule:
-        state.why = f"applying the rule {rule}"
+        state.why = f"setting synchronous_standby_names, so that {rule.effect}"
         _apply(state, register)
     elif state.server.barriered != rule and rule.strict:
         # A barrier would wait for a standby. None is needed: this primary has all that it
         # acknowledged.
         state.server.barriered = rule
     elif state.server.barriered != rule:
-        state.why = f"waiting for a commit to be acknowledged under the rule {rule}"
+        state.why = f"waiting for a test commit (barrier) to confirm that {rule.effect}"
         commit_barrier(state, rule, register.term)
     elif len(register.rules) > 1 and not _deadline_is_kept(state, rule):
-        state.why = "waiting for its guard to confirm until when it may serve"
+        state.why = "waiting for the guard to confirm the lease"
     elif len(register.rules) > 1:
-        done = "commits wait" if rule.strict else "a barrier was acknowledged"
-        state.why = f"{done} under {rule}: dropping the older rules"
+        state.why = f"the change of synchronous standbys is complete: {rule.effect}"
         write(state, _with_start(state, dropped(register, state.why)))
     elif state.server.closed:
-        state.why = "all of its commits are acknowledged: letting clients in"
+        state.why = "all local commits are replicated: opening PostgreSQL to clients"
         do(state, Admit())
     elif not state.server.opened:
         _open(state, register)
     else:
-        state.why = f"primary of term {register.term}, acknowledging under {rule}"
+        state.why = f"primary of term {register.term}; {rule.effect}"
         if not has_authority(state):
-            state.why = "its authority has run out: neither the DCS nor the standbys answer"
+            state.why = (
+                "the lease has expired: this primary reaches neither the DCS nor its standbys, "
+                "and is being stopped"
+            )
     for member in rule.members:
         if state.peer(member.name).closed:
             probe(state, member.name)
@@ -155,8 +163,8 @@ def _in_office(state: State, register: Register) -> None:
 
 
 def _deadline_is_kept(state: State, rule: Rule) -> bool:
-    """Whether the guard stops this primary in time, once only `rule` is listed. The members of an
-    asynchronous rule rely on its lease, which may be shorter than the one before."""
+    """Whether the guard stops this primary in time, once only `sync_set` is listed. The members of
+    an asynchronous sync set rely on its lease, which may be shorter than the one before."""
     kept = state.server.deadline_kept
     if rule.asynchronous:
         return kept is not None and kept <= state.now + rule.lease
@@ -165,7 +173,7 @@ def _deadline_is_kept(state: State, rule: Rule) -> bool:
 
 def _cannot_open(state: State, register: Register) -> bool:
     """Whether this primary was promoted but cannot begin to serve, and another member could:
-    without the DCS it cannot drop the rules of its predecessors."""
+    without the DCS it cannot drop the sync sets of its predecessors."""
     since = max(state.register_seen_at, state.server_started_at, state.started_at)
     late = state.now - since >= state.settings.startup_grace
     if state.server.opened or not late or state.settings.paused or state.dcs_ok:
@@ -179,7 +187,7 @@ def _apply(state: State, register: Register) -> None:
     rule = register.rule
     empty = not synchronous_standby_names(rule)
     checkpoint = state.names_were_empty and not empty
-    # An older rule of k = 0 may have been dropped while a walsender slept through it all.
+    # An older sync set of k = 0 may have been dropped while a walsender slept through it all.
     effect = ApplyRule(rule, checkpoint, all_walsenders=rule.k > 1)
     do(state, effect, preempt=isinstance(state.pg, ApplyRule | Checkpoint))
 
@@ -200,15 +208,16 @@ def _open(state: State, register: Register) -> None:
     state.server.opened, state.start_failures, state.whole = True, 0, False
     state.has_served, state.fenced_on = True, -1
     outage = max(0.0, state.now - state.served_at) if state.served_at > 0 else 0.0
-    entry = next((t for t in register.terms if t.term == register.term), None)
-    why = entry.why if entry is not None and entry.why else "the register names it as the primary"
+    why = f"accepting writes as the primary of term {register.term}"
     if state.restarted:
-        why = "started again as the primary, since no other member had taken over"
-    state.why = f"primary of term {register.term}, acknowledging under {register.rule}"
+        why = "restarted as the primary, because no standby had taken over"
+    state.why = f"primary of term {register.term}; {register.rule.effect}"
     if state.began:
         state.announce("primary", why, outage=outage)
     else:
-        state.announce("resume", f"took over the running primary of term {register.term}")
+        state.announce(
+            "resume", f"a new agent took over the running primary of term {register.term}"
+        )
 
 
 def _change_rule(state: State, register: Register) -> None:
@@ -223,52 +232,54 @@ def _change_rule(state: State, register: Register) -> None:
     if len(register.rules) > 1 and met:
         return
     if state.cas is None:
-        write(state, appended(register, wanted, f"{why}: the rule becomes {wanted}"))
+        write(state, appended(register, wanted, f"{why}; now {wanted.effect}"))
         if state.cas is not None and state.told_rule != wanted:
             state.told_rule = wanted
-            state.announce("rule", f"{why}: the rule becomes {wanted}")
+            state.announce("rule", f"{why}; now {wanted.effect}")
 
 
 def _take_office(state: State, register: Register) -> None:
     end_catching_up(state, register)
     state.down, postgres = False, state.postgres
     if postgres.position is None:
-        state.why = "looking where its log ends before it is promoted"
+        state.why = "finding the end of WAL before the promotion"
         return
     if not is_proven(state, register, state.me):
         return
     durable = state.durable
     if durable.stage is not Stage.NONE:
-        state.why = "its data directory is unusable: another member has to take over"
+        state.why = "the data directory is unusable: another member must take over"
         _ask_succession(state, register)
         return
     if _may_be_promoted(state, register):
-        state.why = "looking whether its promotion took effect after all"
+        state.why = "checking whether the interrupted promotion has completed"
         return
     if disown_if_short(state, postgres.position):
-        state.why = "its log was longer before, so it cannot be the primary any more"
+        state.why = "this member has lost WAL, so it can no longer be the primary"
         return
     if max(postgres.position.timeline, postgres.newest_history) >= register.term:
         if durable.promoted == register.term:
             _resume_office(state, register)
             return
-        state.why = f"its promotion to term {register.term} was cut short: a new election is needed"
+        state.why = (
+            f"the promotion to term {register.term} was interrupted: a new election is needed"
+        )
         _ask_succession(state, register)
         return
     if postgres.replay_paused:
-        state.why = "its replay is paused, so it cannot be promoted: another one has to take over"
+        state.why = "cannot promote while WAL replay is paused: another member must take over"
         _ask_succession(state, register)
         return
     if cannot_be_promoted(state) and _others_could_succeed(state, register, state.me):
-        state.why = "PostgreSQL failed to promote it: another one has to take over"
+        state.why = "the promotion failed: another member must take over"
         _ask_succession(state, register)
         return
     if not has_authority(state):
-        state.why = "named as the new primary: confirming that in the DCS before the promotion"
+        state.why = "elected as the new primary: confirming the election in the DCS"
         return
     if durable.promoting != register.term:
         state.durable = replace(durable, promoting=register.term)
-    state.why = f"named as the primary of term {register.term}: promoting"
+    state.why = f"elected as the primary of term {register.term}: promoting"
     standbys = tuple(member.name for member in register.rule.members)
     timeline = postgres.position.timeline
     sent = sent_by_earlier_primaries(state, timeline)
@@ -286,37 +297,39 @@ def _may_be_promoted(state: State, register: Register) -> bool:
 
 
 def _resume_office(state: State, register: Register) -> None:
-    """Go on as the primary of this term, whose log is whole. That takes another start and recovery;
-    if the first recovery took long, begin an election, which is faster."""
+    """Continue as the primary of this term, whose WAL is complete. That takes another start and
+    recovery; if the first recovery was slow, start an election instead."""
     long = not state.whole and state.now - state.look_began_at > LONG_RECOVERY
     able = vote_is_eligible(state)[0] and satisfies_all(register, frozenset({state.me}))
     if long and able and not state.settings.paused:
-        state.why = "its log is whole, and an election is faster than another recovery"
+        state.why = (
+            "local WAL is complete; starting an election, which is faster than a second recovery"
+        )
         write(state, elect(register, state.why))
         return
     state.whole = True
-    state.why = "restarting as the primary that it was"
+    state.why = "local WAL is complete: restarting as the primary"
     do(state, Stop(immediate=False))
 
 
 def _unopened_end(state: State, register: Register) -> Position | None:
-    """Where this primary's log ends, if it was started as a standby and lets nobody in."""
+    """This primary's end of WAL, if it was started as a standby and accepts no connections."""
     postgres, promoted = state.postgres, state.durable.promoted == register.term
     return postgres.position if postgres.state is PgState.STARTING and promoted else None
 
 
 def _restart_unopened(state: State, end: Position) -> None:
-    """Start a server as the primary again that was started as a standby, to see its log. As a
-    standby it lets nobody in: it waits for the end of transactions that died with the primary."""
+    """Restart as the primary a server that was started as a standby to check its WAL. As a standby
+    it accepts no connections: it waits for the end of transactions that died with the primary."""
     if not disown_if_short(state, end):
         state.whole = True
-        state.why = "restarting as the primary that it was"
+        state.why = "local WAL is complete: restarting as the primary"
         do(state, Stop(immediate=False))
 
 
 def _restart(state: State, register: Register) -> None:
     if state.durable.stage is not Stage.NONE:
-        state.why = "its data directory is unusable: another member has to take over"
+        state.why = "the data directory is unusable: another member must take over"
         _ask_succession(state, register)
         return
     at_once = state.restart_is_starting or state.settings.paused or state.whole
@@ -324,15 +337,15 @@ def _restart(state: State, register: Register) -> None:
     # In asynchronous mode a standby can take what it lacks from this member's disk.
     voters = (state.me,) if register.rule.asynchronous else ()
     if not at_once and waited < SUCCESSION_WAIT and _others_could_succeed(state, register, *voters):
-        state.why = "its PostgreSQL died: waiting for a standby to take over"
+        state.why = "PostgreSQL is down: waiting for a standby to take over"
         state.down = True
         return
     state.down = False
     if state.postgres.disk_timeline == 0 or state.pg is not None:
-        state.why = "looking at its data directory (pg_controldata)"
+        state.why = "checking the data directory (pg_controldata)"
         return
     if state.durable.promoted != register.term:
-        state.why = "starting as a standby, to be promoted"
+        state.why = "starting PostgreSQL as a standby, to promote it"
         do(state, Start(register.term, None, None))
         return
     if not state.dcs_ok:
@@ -345,10 +358,12 @@ def _restart(state: State, register: Register) -> None:
         state.why = _READING
         return
     if state.server.written_seq != register.seq:
-        state.why = "confirming in the DCS that it is still the primary before it starts"
+        state.why = (
+            "confirming in the DCS that this member is still the primary before starting PostgreSQL"
+        )
         write(state, replace(register, seq=register.seq + 1))
         return
-    state.why = "no other member has taken over: starting as the primary again"
+    state.why = "no standby has taken over: starting PostgreSQL as the primary again"
     state.restarted = True
     do(state, Start(register.term, register.rule, None, authority_until(state)))
 
@@ -361,22 +376,22 @@ def _awaits_standbys(state: State, register: Register) -> bool:
 
 
 def _check_log(state: State, register: Register) -> None:
-    """Compare this stopped primary's log with what the standbys had: the machine may have been
-    restored from a snapshot. After a start that did not last, the WAL on disk tells the end."""
+    """Compare this stopped primary's WAL with the standbys': the machine may have been restored
+    from a snapshot. After a failed start, the end of WAL is read from disk."""
     started = state.server_started_at > float("-inf") or state.start_failures
     if state.postgres.position is not None:
         state.whole = not disown_if_short(state, state.postgres.position)
     elif started and not state.server.unread:
-        state.why = "looking on its disk whether its log is whole"
+        state.why = "checking that local WAL is complete"
         do(state, ReadLog(register.round))
     else:
-        state.why = "starting as a standby first, to see whether its log is whole"
+        state.why = "starting PostgreSQL as a standby first, to check that local WAL is complete"
         if do(state, Start(register.term, None, None)):
             state.look_began_at = state.now
 
 
 def _others_could_succeed(state: State, register: Register, *voters: Incarnation) -> bool:
-    """Whether the votes of the standbys and of `voters` suffice to appoint a standby."""
+    """Whether the votes of the standbys and of `voters` suffice to elect a standby."""
     able = [
         record
         for name in state.peers
@@ -410,25 +425,32 @@ def _in_election(state: State, register: Register) -> None:
     postgres = state.postgres
     waited = state.now - state.register_seen_at
     if postgres.state is PgState.PRIMARY and _may_reclaim(state, register):
-        state.why = "an election has begun, but this primary is alive: cancelling the election"
+        state.why = "this primary is healthy: cancelling the election that was started against it"
         if state.server.applied is None:
             _apply(state, register)
         elif postgres.answered_at > state.register_seen_at:
             # Another barrier re-arms it, and shows that acknowledgements still come.
             state.reclaim_armed, state.reclaim_round = False, register.round
             state.server.barriered = state.server.barrier = None
-            write(state, cancel(register, f"{state.me.name} is alive and stays primary"))
+            write(
+                state,
+                cancel(
+                    register,
+                    f"election cancelled: {state.me.name} is healthy and remains the primary",
+                ),
+            )
         return
     if (end := _unopened_end(state, register)) is not None:
-        # It cannot vote, and perhaps nobody can: all lost their power with the same log.
+        # It cannot vote, and perhaps nobody can: all lost their power with the same WAL.
         short = disown_if_short(state, end)
         if not short and not _others_could_succeed(state, register):
-            write(state, cancel(register, f"{state.me.name} has its whole log, and starts again"))
+            why = f"election cancelled: {state.me.name} has all its WAL, and restarts"
+            write(state, cancel(register, why))
         return
     gone = postgres.state in (PgState.PRIMARY, PgState.STOPPED)
     gone = gone and not votes_from_disk(state, register)
     if gone and waited < state.settings.reclaim_after:
-        state.why = "leaving the election to the others"
+        state.why = "election in progress: waiting for the standbys to elect a new primary"
         return
     seal_and_vote(state, register)
     try_appoint(state, register)

@@ -18,7 +18,10 @@ def problems(state: State) -> tuple[Problem, ...]:
         return (*state.postgres.problems, Problem(MEMBER_UNFIT, fault.text))
     upstream = state.server.upstream
     if upstream is not None and state.now - state.server.without_wal_since > NO_WAL_TOLERATED:
-        text = f"no WAL from {upstream.name} for over a minute; PostgreSQL's log says why"
+        text = (
+            f"no WAL from {upstream.name} for over a minute; see PostgreSQL's log on this standby "
+            "for the cause"
+        )
         return (*state.postgres.problems, Problem(STANDBY_STUCK, text))
     if state.server.lagged_for <= LAG_TOLERATED or not _all_lag(state):
         return state.postgres.problems
@@ -31,7 +34,7 @@ def problems(state: State) -> tuple[Problem, ...]:
 
 
 def note_problems(state: State) -> None:
-    """Take in a new observation: time the lag, and announce new problems."""
+    """Apply a new observation: time the lag, and announce new problems."""
     server, postgres = state.server, state.postgres
     end = max(postgres.replay_lsn, postgres.position.lsn if postgres.position else 0)
     waits = end == server.wal_end and _upstream_has_more(state, end)

@@ -1,4 +1,4 @@
-"""What this member tells the others: over the channel, and through its key in the DCS."""
+"""Sends this member's heartbeats: over the channel, and through its key in the DCS."""
 
 from dataclasses import replace
 
@@ -18,9 +18,9 @@ IDLE_WAL = 64
 """Bytes of WAL that are not worth a write: some seconds after its last commit, PostgreSQL logs
 which transactions are running."""
 PUT_EVERY_DECISIVE = 0.3
-"""Seconds between beats in the DCS while another member may not hear this one, if less than a
-majority of the nodes can elect. Such members need a second sign that the primary is gone, which is
-that its beat in the DCS has stopped."""
+"""Seconds between heartbeats in the DCS while another member may not hear this one, if less than a
+majority of the nodes can elect. Such members need a second sign that the primary is down, which is
+that its heartbeat in the DCS has stopped."""
 UNHEARD_AFTER = 0.45
 """The part of `suspect_after` after which a member that has confirmed no heartbeat gets them
 through the DCS."""
@@ -49,7 +49,7 @@ def serving(state: State) -> bool:
 
 
 def record_of(state: State) -> Record:
-    """This member's record as it is now (without a beat of its own)."""
+    """This member's record as it is now (without a heartbeat of its own)."""
     settings, postgres = state.settings, state.postgres
     heard = {
         name: peer.record.beat
@@ -112,14 +112,14 @@ def record_of(state: State) -> Record:
 
 
 def _proved(state: State) -> dict[str, Position]:
-    """How far the logs of the members in the register have surely been. The receiver is among them:
-    its log may have been longer than it knows."""
+    """The WAL high-water marks of the members in the register. The receiver is among them: it may
+    have lost WAL without knowing."""
     ids = {m.id for m in state.register.named} if state.register is not None else set[str]()
     return {i: p for i, p in state.proved.items() if i in ids}
 
 
 def _told(state: State) -> dict[str, Position]:
-    """How far the logs of the asynchronous primaries in the register went, by their own word."""
+    """The end of WAL that the asynchronous primaries in the register have reported."""
     rules = state.register.rules if state.register is not None else ()
     ids = {rule.writer.id for rule in rules if rule.asynchronous}
     return {i: p for i, p in state.told.items() if i in ids}
@@ -158,7 +158,7 @@ def publish(state: State) -> None:
 def _put(state: State, record: Record, last: Record | None) -> None:
     """Write this member's key, if that is due. `last` is the record before this one."""
     unheard = _may_be_unheard(state)
-    # Members of 16854a1 and earlier go by the beat in the DCS even while they hear the primary.
+    # Members of 0.1.0 go by the heartbeat in the DCS even while they hear the primary.
     doubted = state.is_primary and (not record.serving or record.answered_ago > DOUBTED_AFTER)
     decisive = _beat_decides(state.register) and (doubted or unheard)
     every = PUT_EVERY_DECISIVE if decisive else PUT_AGAIN_AFTER if state.put_failure else PUT_EVERY
@@ -174,7 +174,7 @@ def _put(state: State, record: Record, last: Record | None) -> None:
     # A standby that starts during the agent's restart learns of the restart from the DCS.
     announces = last is not None and record.agent_restarts != last.agent_restarts
     if not state.dcs_ok and state.read_at == float("-inf"):
-        # This member's key says how far its log has been: read that before overwriting the key.
+        # This member's key says how far its WAL has been: read that before overwriting the key.
         return
     if state.dcs_foreign:
         # The DCS has another cluster's register. A member there may have this one's name, and its

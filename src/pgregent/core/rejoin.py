@@ -5,7 +5,7 @@ from enum import Enum
 from pgregent.core.types import NOBODY, Position, Register, Term
 
 MAX_TERMS = 32
-"""How many terms the register keeps. A member whose log ends in an older one is cloned."""
+"""How many terms the register keeps. A member whose WAL ends in an older one is cloned."""
 
 
 class Rejoin(Enum):
@@ -29,7 +29,7 @@ def fork(register: Register, timeline: int) -> Term | None:
 
 
 def timeline_at(register: Register, timeline: int, lsn: int) -> int:
-    """The timeline of the WAL just before `lsn`, in a log that has reached `timeline`."""
+    """The timeline of the WAL just before `lsn`, in WAL that has reached `timeline`."""
     by_term = {t.term: t for t in register.terms}
     while (term := by_term.get(timeline)) is not None and term.parent and lsn <= term.start:
         timeline = term.parent
@@ -37,8 +37,8 @@ def timeline_at(register: Register, timeline: int, lsn: int) -> int:
 
 
 def extends(register: Register, longer: Position, shorter: Position) -> bool:
-    """Whether a log that ends at `longer` begins with the one that ends at `shorter`, as far as
-    the register's terms tell."""
+    """Whether the WAL up to `shorter` is a prefix of the WAL up to `longer`, by the register's
+    terms."""
     if longer.timeline == shorter.timeline:
         return longer.lsn >= shorter.lsn
     by_term = {t.term: t for t in register.terms}
@@ -49,8 +49,8 @@ def extends(register: Register, longer: Position, shorter: Position) -> bool:
 
 
 def rejoin(register: Register, position: Position) -> Rejoin:
-    """What a log that ends at `position` needs. A log on the current timeline is a prefix of it,
-    since a timeline has one writer."""
+    """What a member with this end of WAL needs. WAL on the current timeline is a prefix of the
+    primary's, since a timeline has one writer."""
     if position.timeline == register.term:
         return Rejoin.FOLLOW
     left = fork(register, position.timeline)
@@ -61,8 +61,8 @@ def rejoin(register: Register, position: Position) -> Rejoin:
 
 
 def _may_be_only_copy(register: Register, timeline: int) -> bool:
-    """Whether a log that ends on `timeline`, past the fork, may have the only copy of commits whose
-    loss the operator accepted. Such a log is set aside by a clone, not rewound in place."""
+    """Whether WAL that ends on `timeline`, past the fork, may have the only copy of commits whose
+    loss the operator accepted. Such WAL is set aside by a clone, not rewound in place."""
     if timeline not in {t.term for t in register.terms if t.writer != NOBODY}:
         # The term is from a register that was lost with the DCS, too old to be in this one, or from
         # before the backup that the cluster was created from.
@@ -77,7 +77,7 @@ def loss_accepted_after(register: Register, timeline: int) -> bool:
 
 def accepted_loss(term: int, start: int, why: str, at: float) -> Term:
     """The mark of an accepted loss in the register: a term without a writer, just before the new
-    primary's. `start` is where the new primary's log ended."""
+    primary's. `start` is where the new primary's WAL ended."""
     return Term(term, NOBODY, 0, start, why, at)
 
 
@@ -88,6 +88,6 @@ def is_accepted_loss(term: Term) -> bool:
 
 
 def fork_is_final(register: Register) -> bool:
-    """Whether the current term's promotion and barrier are recorded: only then may anything that
-    an older term's rule counts on be rewound or cloned over."""
+    """Whether the current term's promotion and barrier are recorded: only then may anything that an
+    older term's sync set counts on be rewound or cloned over."""
     return not register.electing and all(r.writer == register.primary for r in register.rules)

@@ -1,4 +1,4 @@
-"""Asking for work: one CAS, one PostgreSQL effect and one barrier at a time."""
+"""Requests effects: one CAS, one PostgreSQL effect and one barrier at a time."""
 
 from dataclasses import replace
 
@@ -44,8 +44,8 @@ def write(state: State, register: Register) -> None:
 
 
 def do(state: State, effect: PostgresEffect, *, preempt: bool = False) -> bool:
-    """Ask for a PostgreSQL effect if none is in hand; with `preempt`, also in place of that one.
-    Returns whether the effect was asked for."""
+    """Ask for a PostgreSQL effect if none is in progress; with `preempt`, also in place of that
+    one. Returns whether the effect was asked for."""
     if state.pg is not None and (not preempt or state.pg == effect):
         return False
     heavy = isinstance(effect, Start | Initdb | Rewind | Clone)
@@ -59,7 +59,7 @@ def do(state: State, effect: PostgresEffect, *, preempt: bool = False) -> bool:
             effect.rule
         )
     if isinstance(effect, ApplyRule):
-        # Nothing is known of the rule in force until it is done, also if it fails.
+        # Nothing is known of the sync set in force until it is done, also if it fails.
         state.server.applied = state.server.barriered = state.server.barrier = None
     if isinstance(effect, Seal | CatchUp | Follow | Promote):
         state.server.upstream, state.server.upstream_term = None, 0
@@ -70,14 +70,14 @@ def do(state: State, effect: PostgresEffect, *, preempt: bool = False) -> bool:
             state.server.told_at = address(state, effect.upstream)
             _note_source(state, effect.upstream, effect.term)
         if isinstance(effect, Start) or state.postgres.state is PgState.STARTING:
-            # Such a server may wait for WAL for good, also if another agent looks after it then.
+            # Such a server may wait for WAL forever, even after another agent has taken it over.
             state.durable = replace(state.durable, told=told)
     if isinstance(effect, Start | Follow | CatchUp | CompleteLog):
         state.server.reached = 0
     if isinstance(effect, CatchUp | CompleteLog):
         state.server.catches_up = True
     if isinstance(effect, CatchUp):
-        # The log grows during this effect, and its end is not looked at before the answer.
+        # The WAL grows during this effect, and its end is not checked before the answer.
         state.postgres = replace(state.postgres, position=None)
     state.pg = effect
     state.out.append(effect)
@@ -92,14 +92,15 @@ def _note_source(state: State, source: Incarnation, term: int) -> None:
 
 
 def address(state: State, member: Incarnation) -> tuple[str, int]:
-    """Where the member's PostgreSQL listens, by the member's own word."""
+    """The address that the member has published for its PostgreSQL."""
     peer = state.peers.get(member.name)
     record = peer.record if peer is not None else None
     return ("", 0) if record is None else (record.host, record.port)
 
 
 def commit_barrier(state: State, rule: Rule, term: int) -> None:
-    """Ask for a barrier under `rule`; one under another rule is abandoned, not cancelled."""
+    """Ask for a barrier under `sync_set`; one under another sync set is abandoned, not
+    cancelled."""
     if (
         state.server.barrier is None
         or state.server.barrier.rule != rule
@@ -111,7 +112,7 @@ def commit_barrier(state: State, rule: Rule, term: int) -> None:
 
 
 def probe(state: State, name: str) -> None:
-    """Ask for a fresh connection to a peer's PostgreSQL, one at a time, ten times a second."""
+    """Ask for a new connection to a peer's PostgreSQL, one at a time, ten times a second."""
     peer = state.peer(name)
     if not peer.probing and state.now - peer.probe_asked_at >= PROBE_EVERY:
         peer.probing, peer.probe_asked_at = True, state.now
@@ -122,8 +123,9 @@ def remake(durable: Durable, stage: Stage) -> Durable:
     """The durable state for a data directory that is about to be replaced or rewound. It gets a new
     incarnation, since commits that the old one acknowledged may be missing afterwards.
 
-    The number in the incarnation's id is at least the register's seq. So no rule has named that id
-    before, even if this state was restored from a snapshot with an old count."""
+    The number in the incarnation's id is at least the register's seq. So no sync set has named that
+    id before, even if this state was restored from a snapshot with an old count.
+    """
     base = durable.incarnation.id.partition(".")[0]
     seq = durable.register.seq if durable.register is not None else 0
     count = max(durable.remade + 1, seq)
@@ -143,7 +145,7 @@ def restart_if_sessions_fail(state: State) -> bool:
     """Stop the server if it needs a restart; returns whether it does. It is started as usual."""
     if not needs_restart(state):
         return False
-    state.why = f"{why_unfit(state)}: restarting its PostgreSQL"
+    state.why = f"{why_unfit(state)}; restarting PostgreSQL"
     if do(state, Stop(immediate=False)):
         state.restarted_for_fault_at = state.now
         state.announce("restart", state.why)

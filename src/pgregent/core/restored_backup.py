@@ -26,9 +26,9 @@ def is_restored(state: State, register: Register) -> bool:
 def why_not_served(state: State, register: Register) -> str:
     """The sentence with the remedy, while the backup is not served."""
     return (
-        f"its data is on timeline {state.postgres.disk_timeline}, not {register.term}: to serve a "
-        "restored backup, move its state directory away and run `pgregent adopt --standalone` on "
-        "an empty DCS"
+        f"the data directory is on timeline {state.postgres.disk_timeline}, not {register.term}: "
+        "if it is a restored backup, move the state directory away and run `pgregent adopt "
+        "--standalone` on an empty DCS"
     )
 
 
@@ -49,7 +49,10 @@ def others_have_no_data(state: State, register: Register) -> bool:
 def serving_backup(state: State, register: Register) -> Register:
     """The register of a cluster that begins with the backup. It lists no earlier terms, so that a
     member that comes back with old data sets that aside."""
-    term, why = state.postgres.disk_timeline, f"{state.me.name} serves a restored backup"
+    term, why = (
+        state.postgres.disk_timeline,
+        f"{state.me.name} starts the cluster from a restored backup",
+    )
     return replace(
         register,
         term=term,

@@ -1,4 +1,4 @@
-"""Where the entry point may route: only by the newest register, and only on the primary's word."""
+"""Routes of the entry point: only by the newest register, and only if the primary is serving."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -28,7 +28,7 @@ class Routes:
     """In which `primary` serves; another term cuts every read-write session."""
     standbys: tuple[Address, ...] = ()
     reason: str = ""
-    """One sentence for the clients that are held in vain: why there is no primary."""
+    """Why there is no primary, for clients whose wait times out."""
 
 
 def route(
@@ -41,7 +41,7 @@ def route(
     if newest_seen is not None:
         registers.append(newest_seen)
     if not registers:
-        return Routes(None, 0, (), "no member has been heard yet")
+        return Routes(None, 0, (), "no agent has been reached yet")
     newest = max(registers, key=lambda r: r.seq)
     fresh = [h.record for h in known if now - h.at <= stale_after]
     standbys = tuple(
@@ -51,10 +51,10 @@ def route(
     )
     primary = next((r for r in fresh if r.incarnation == newest.primary), None)
     if newest.electing:
-        return Routes(None, newest.term, standbys, f"an election is under way: {newest.why}")
+        return Routes(None, newest.term, standbys, f"an election is in progress: {newest.why}")
     if primary is None:
         name = newest.primary.name
-        return Routes(None, newest.term, standbys, f"nothing was heard of {name} lately")
+        return Routes(None, newest.term, standbys, f"no recent heartbeat from primary {name}")
     if not primary.serving or not _current(primary, newest):
         return Routes(None, newest.term, standbys, f"{newest.primary.name}: {primary.why}")
     return Routes((primary.host, primary.port), newest.term, standbys)

@@ -1,4 +1,4 @@
-"""Looks after the members' replication slots: a primary keeps them, a standby has to drop them."""
+"""Maintains the members' replication slots: a primary keeps them, a standby drops them."""
 
 from pgregent.core.effects import Slots
 from pgregent.core.state import State
@@ -7,7 +7,7 @@ SLOTS_EVERY = 5.0
 
 
 def look_after_slots(state: State) -> None:
-    """Have the server keep, or drop, the slots of all other members that were heard lately. A
+    """Have the server keep, or drop, the slots of all other members that were heard recently. A
     standby keeps only those of members that stream from it: idle slots, left from its time as a
     primary, would hold back its WAL until the disk is full."""
     heard = {

@@ -1,7 +1,7 @@
-"""What a member does that is not the primary: follow the primary, watch it, and elect another.
+"""What a standby does: follow its upstream, and rewind or clone when it cannot.
 
-The members of a standby cluster run their servers by the same code (`run_standby`);
-core/upstream.py and core/cascading.py tell whom each follows.
+Standby clusters use the same code (`run_standby`). core/upstream.py and core/cascading.py choose
+the upstream.
 """
 
 from dataclasses import replace
@@ -46,13 +46,13 @@ START_ATTEMPTS = 5
 """Failed starts after which a data directory is set aside, and replaced by a clone."""
 STUCK_RESTART = 5.0
 STUCK_LIMIT = 60.0
-"""Seconds without streaming and without progress after which a standby is started again, once in a
-term, and after which it has the primary copied."""
-ONLY_COPY = "its log may be the only copy of commits whose loss the operator accepted"
-LACKS_WAL = "its upstream lacks the WAL that it needs"
+"""Seconds without streaming or progress after which a standby is restarted (once per term), and
+after which it is recloned."""
+ONLY_COPY = "local WAL may be the only copy of commits whose loss the operator accepted"
+LACKS_WAL = "the upstream has removed WAL that this standby needs"
 EARLIER_LIFE = (
-    "this member was the primary, but its state or log from then is gone: put that back, or start "
-    "another member of the rule"
+    "this member was the primary, but has lost its state directory or WAL: restore them, or "
+    "start a synchronous standby"
 )
 
 
@@ -62,7 +62,7 @@ def plan_standby(state: State) -> None:
     assert register is not None
     state.down, state.left_at = False, 0
     if _source_was_superseded(state, register):
-        state.why = "the primary that it was rewound from is superseded: it has to be cloned"
+        state.why = "the primary changed during pg_rewind; this member will be recloned"
         state.durable = replace(state.durable, stage=Stage.CLONE)
         do(state, Stop(immediate=True), preempt=True)
         return
@@ -79,38 +79,44 @@ def plan_standby(state: State) -> None:
 
 
 def run_standby(state: State, register: Register) -> None:
-    """Keep the server running as a standby of its origin; rewind or clone it where needed."""
+    """Keep the server running as a standby of its upstream; rewind or clone it where needed."""
     if _stops_to_be_cloned(state) or _stops_to_rejoin_other_cluster(state, register):
         return
     match state.postgres.state:
         case PgState.PRIMARY:
-            state.why = f"superseded by {register.primary.name} in term {register.term}: stopping"
+            state.why = (
+                f"{register.primary.name} is the primary of term {register.term}; stopping this "
+                "old primary"
+            )
             if register.follows:
                 state.why = "a standby cluster has no primary"
             do(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if state.durable.promoting:
-            state.why = "another member became the primary during its promotion: stopping"
+            state.why = (
+                "another member became the primary during this member's promotion; stopping "
+                "PostgreSQL"
+            )
             do(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if restart_if_sessions_fail(state):
             pass
         case PgState.STANDBY:
             _follow(state, register)
         case PgState.STARTING if state.postgres.position is not None:
-            # It lets nobody in before WAL of a primary comes.
+            # It accepts no connections before WAL of a primary comes.
             _follow(state, register)
         case PgState.STOPPED | PgState.STARTING if _waits_for_an_earlier_origin(state, register):
-            state.why = "its PostgreSQL waits for WAL of an earlier primary: restarting it"
+            state.why = "PostgreSQL is waiting for WAL from a former primary; restarting it"
             if register.follows:
-                state.why = "its PostgreSQL waits for WAL of an earlier leader: restarting it"
+                state.why = "PostgreSQL is waiting for WAL from a former leader; restarting it"
             do(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
         case PgState.STOPPED:
             _start(state, register)
         case PgState.ABSENT if _restores_backup(state, register):
             pass
         case PgState.ABSENT:
-            _make_anew(state, register, Rejoin.CLONE, "it has no data")
+            _make_anew(state, register, Rejoin.CLONE, "the data directory is empty")
         case PgState.STARTING if register.follows or state.durable.stage is not Stage.REWOUND:
-            state.why = "waiting for its PostgreSQL to finish recovery"
+            state.why = "waiting for PostgreSQL to finish recovery"
         case PgState.STARTING | PgState.UNKNOWN:
             stop_if_silent(state, state.settings.primary_start_timeout)
 
@@ -118,14 +124,14 @@ def run_standby(state: State, register: Register) -> None:
 def _stops_to_be_cloned(state: State) -> bool:
     if state.durable.stage is not Stage.CLONE or state.postgres.state is not PgState.STANDBY:
         return False
-    state.why = "its data directory has to be cloned: stopping"
+    state.why = "the data directory must be recloned; stopping PostgreSQL"
     do(state, Stop(immediate=False), preempt=True)
     return True
 
 
 def _stops_to_rejoin_other_cluster(state: State, register: Register) -> bool:
-    """Stop a standby cluster's server that cannot follow the other cluster, once it can be rewound
-    or a copy is complete. Until then it serves, and can be promoted."""
+    """Stop a standby cluster's server that cannot follow the upstream cluster, once it can be
+    rewound or a copy is complete. Until then it serves, and can be promoted."""
     postgres, stage = state.postgres, state.durable.stage
     starts = postgres.state is PgState.STARTING
     if not register.follows or not (starts or postgres.state is PgState.STANDBY):
@@ -141,7 +147,7 @@ def _stops_to_rejoin_other_cluster(state: State, register: Register) -> bool:
     how, because = _way_back(state, left_at)
     if how is Rejoin.CLONE and stage is Stage.NONE and not copied(state, register):
         return False
-    state.left_at, state.why = left_at, f"{because}: stopping"
+    state.left_at, state.why = left_at, f"{because}; stopping PostgreSQL"
     do(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
     return True
 
@@ -154,7 +160,8 @@ def _leader_has_diverged_too(state: State, register: Register, left_at: int) -> 
         return False
     if own is None or record is None or record.position is None:
         return True
-    # The other cluster goes on neither with this member's timeline nor with this site's last one.
+    # The upstream cluster goes on neither with this member's timeline nor with this site's last
+    # one.
     ended = record.position.timeline in (own.timeline, register.last_term)
     return ended and record.position.lsn > left_at
 
@@ -164,13 +171,13 @@ def _way_back(state: State, left_at: int) -> tuple[Rejoin, str]:
     if left_at == NEEDS_CLONE:
         return Rejoin.CLONE, LACKS_WAL
     how = Rejoin.REWIND if state.settings.use_pg_rewind else Rejoin.CLONE
-    return how, "its log is not a beginning of the other cluster's"
+    return how, "local WAL has diverged from the upstream cluster"
 
 
 def _waits_for_an_earlier_origin(state: State, register: Register) -> bool:
-    """Whether its server, which lets nobody in yet, was told to stream before this term, or from an
-    earlier leader. PostgreSQL may open it only once more WAL comes, and its agent cannot redirect
-    it before."""
+    """Whether the server, which does not accept connections yet, was configured for an earlier term
+    or leader. It may accept connections only once more WAL comes, and until then its agent cannot
+    redirect it."""
     starts = isinstance(state.pg, Start) or state.postgres.state is PgState.STARTING
     earlier = starts and 0 < state.server.told_in < register.term
     lately = state.now - state.register_seen_at < STUCK_RESTART
@@ -186,7 +193,7 @@ def _waits_for_an_earlier_origin(state: State, register: Register) -> bool:
 
 
 def disown_if_promoted_by_hand(state: State, register: Register) -> None:
-    """Have this member cloned if somebody promoted it by hand. It must not vote with that log: its
+    """Have this member cloned if somebody promoted it manually. It must not vote with that WAL: its
     timeline may have the number of another primary's term."""
     postgres, durable = state.postgres, state.durable
     timeline = 0
@@ -197,7 +204,10 @@ def disown_if_promoted_by_hand(state: State, register: Register) -> None:
     own = {durable.promoting, durable.promoted}
     own |= {t.term for t in register.terms if t.writer == state.me}
     if timeline and timeline not in own and durable.stage is Stage.NONE:
-        state.announce("refused", f"it was promoted by hand to timeline {timeline}")
+        state.announce(
+            "refused",
+            f"this member was promoted manually to timeline {timeline}, and will be recloned",
+        )
         state.durable, state.server.vote = replace(durable, stage=Stage.CLONE), None
 
 
@@ -212,7 +222,7 @@ def _source_was_superseded(state: State, register: Register) -> bool:
 
 
 def primary_serves(state: State, register: Register) -> bool:
-    """Whether the register's primary says, and said lately, that it serves in its term."""
+    """Whether the register's primary says, and said recently, that it serves in its term."""
     record = state.heard_lately(register.primary.name)
     if record is None or record.incarnation != register.primary or not record.serving:
         return False
@@ -224,7 +234,10 @@ def _follow(state: State, register: Register) -> None:
     if not register.follows and not _may_follow_primary(state, register):
         return
     if is_outgrown(state):
-        state.why = "its parameters are lower than its primary's, so replay has paused: restarting"
+        state.why = (
+            "WAL replay has paused because parameters are lower than the primary's; restarting "
+            "PostgreSQL"
+        )
         do(state, Stop(immediate=False))
         return
     if not has_origin(state):
@@ -233,50 +246,52 @@ def _follow(state: State, register: Register) -> None:
     source, name = upstream(state, register), called(state, register)
     if not _was_told(state, source, register.term, name):
         if is_proven(state, register, source):
-            what = "primary" if source == register.primary else "a standby"
-            state.why = f"turning to {source.name}, {what} of term {register.term}"
+            what = "primary" if source == register.primary else "cascading upstream"
+            state.why = f"connecting to {what} {source.name} (term {register.term})"
             if register.follows:
-                state.why = f"turning to {source.name}"
+                state.why = f"connecting to {source.name}"
             do(state, Follow(source, register.term, name), preempt=isinstance(state.pg, Checkpoint))
         return
     state.why = f"streaming from {source.name}"
     if not register.follows:
         state.why = f"streaming from {source.name} in term {register.term}"
     if state.settings.nostream:
-        state.why = "replaying WAL from the archive, since it is tagged nostream"
+        state.why = "replaying WAL from the archive (tagged nostream)"
     elif not state.postgres.streaming:
         state.why = f"waiting to stream from {source.name}"
     if state.postgres.replay_paused:
-        state.why += "; replay paused (parameters lower than the primary's, or by hand)"
+        state.why += (
+            "; replay paused (manually, or because parameters are lower than the primary's)"
+        )
     if state.running:
         look_after_slots(state)
     if not register.follows:
         _clone_if_stuck(state, register)
     elif state.copy is not None:
-        state.why += f"; copying {state.copy.source.name}'s data directory"
+        state.why += f"; taking a base backup of {state.copy.source.name}"
 
 
 def _may_follow_primary(state: State, register: Register) -> bool:
-    """Whether its log is known to be a beginning of the primary's. Stops the server if it has to be
+    """Whether local WAL is known to be a prefix of the primary's. Stops the server if it has to be
     rewound."""
     position = state.postgres.position
     if position is None:
-        state.why = "looking where its log ends"
+        state.why = "finding the end of WAL"
         return False
     if register.primary.name == state.me.name:
         state.why = EARLIER_LIFE
         return False
     if state.peer(register.primary.name).record is None:
-        state.why = f"waiting to learn the address of {register.primary.name}"
+        state.why = f"waiting to learn the address of the primary {register.primary.name}"
         return False
     needed = rejoin(register, position)
     if needed is Rejoin.FOLLOW:
         return True
-    state.why = f"its log went past where term {register.term} began: waiting to rewind"
+    state.why = f"local WAL has diverged from term {register.term}: waiting to run pg_rewind"
     if state.settings.paused:
-        state.why += ", once the cluster is no longer paused"
+        state.why += ", once the cluster is resumed"
     elif state.heard_lately(register.primary.name) is None:
-        state.why += f"; {register.primary.name}'s agent is not heard here"
+        state.why += f"; the agent of {register.primary.name} is unreachable"
     elif fork_is_final(register) and primary_serves(state, register):
         state.needs_rewind = register.term
         state.needs_clone = ONLY_COPY if needed is Rejoin.CLONE else ""
@@ -285,7 +300,7 @@ def _may_follow_primary(state: State, register: Register) -> bool:
 
 
 def _was_told(state: State, source: Incarnation, term: int, name: str) -> bool:
-    """Whether the server was made to stream from `source` in this term, under this name."""
+    """Whether the server was configured to stream from `source` in this term, under this name."""
     server = state.server
     where = (server.upstream, server.upstream_term, server.told_at)
     return where == (source, term, address(state, source)) and server.called == name
@@ -303,16 +318,16 @@ def _clone_if_stuck(state: State, register: Register) -> None:
         state.server.stuck_lsn, state.stuck_since = lsn, state.now
         return
     if postgres.streaming:
-        return  # The next look tells whether it streams indeed.
+        return  # The next observation shows whether it streams indeed.
     if avoid_relay(state, register):
         return
     waited = state.now - state.stuck_since
     if waited > STUCK_RESTART and state.server_started_at < state.register_seen_at:
         # Its recovery may wait for a timeline of a promotion that came to nothing.
-        state.why = f"{state.why}: restarting its PostgreSQL"
+        state.why = f"{state.why}; restarting PostgreSQL"
         do(state, Stop(immediate=False))
     elif waited > STUCK_LIMIT and can_be_spared(state, register):
-        state.why = f"{state.why}, in vain: copying {register.primary.name}'s data directory"
+        state.why = f"no WAL from {register.primary.name} for {STUCK_LIMIT:.0f} s; recloning"
         if copied(state, register):
             state.needs_rewind, state.needs_clone = register.term, LACKS_WAL
             do(state, Stop(immediate=False))
@@ -330,7 +345,7 @@ def can_be_spared(state: State, register: Register) -> bool:
 def _start(state: State, register: Register) -> None:
     unknown = state.postgres.disk_timeline == 0 and not state.reinitializing
     if state.pg is not None or unknown:
-        state.why = state.why if state.pg else "looking at its data directory (pg_controldata)"
+        state.why = state.why if state.pg else "checking the data directory (pg_controldata)"
         return
     if not register.follows and _waits_for_primary(state, register):
         return
@@ -341,7 +356,7 @@ def _start(state: State, register: Register) -> None:
     if stage is Stage.NONE and state.told_lately(register.primary.name) is None:
         state.needs_rewind = 0  # The same without a primary: the operator may accept a loss here.
     if stage is Stage.NONE and not examine(state, reached):
-        state.why = f"looking what it has received from {relay}"
+        state.why = f"checking the timeline received from the cascading upstream {relay}"
     elif (needed := _new_data_needed(state, register)) is not None:
         _make_anew(state, register, *needed)
     elif not has_origin(state):
@@ -353,10 +368,10 @@ def _start(state: State, register: Register) -> None:
         source = upstream(state, register) if register.follows else register.primary
         state.why = f"starting as a standby of {source.name}"
         if stage is Stage.REWOUND:
-            state.why = f"rewound: starting as a standby of {source.name}"
+            state.why = f"pg_rewind has finished: starting as a standby of {source.name}"
         do(state, Start(register.term, None, source, called=called(state, register)))
     else:
-        state.why = "starting without an upstream, to see where its log ends"
+        state.why = "starting PostgreSQL without an upstream, to find the end of WAL"
         do(state, Start(register.term, None, None))
 
 
@@ -370,9 +385,9 @@ def _waits_for_primary(state: State, register: Register) -> bool:
         if state.durable.stage is Stage.NONE:
             do(state, Start(register.term, None, None))
     elif opens and not primary_serves(state, register):
-        state.why = f"starting PostgreSQL only once {name} serves"
+        state.why = f"delaying the start of PostgreSQL until the new primary {name} accepts writes"
     elif state.peer(name).record is None:
-        state.why = f"waiting to learn the address of {name}"
+        state.why = f"waiting to learn the address of the primary {name}"
         if state.durable.stage is Stage.NONE and state.now - state.started_at >= OPENING_PATIENCE:
             do(state, Start(register.term, None, None))
     else:
@@ -385,9 +400,9 @@ def _new_data_needed(state: State, register: Register) -> tuple[Rejoin, str] | N
     stage, fails = state.durable.stage, state.start_failures >= START_ATTEMPTS
     diverged = not register.follows and state.needs_rewind == register.term
     if state.reinitializing:
-        return Rejoin.CLONE, "the operator asks for it"
+        return Rejoin.CLONE, "reinitialization was requested"
     if stage in (Stage.CLONE, Stage.REWIND) or (stage is Stage.REWOUND and fails):
-        return Rejoin.CLONE, "its data directory cannot be used"
+        return Rejoin.CLONE, "the data directory is unusable"
     if state.left_at:
         return _way_back(state, state.left_at)
     if stage is Stage.REWOUND:
@@ -396,9 +411,9 @@ def _new_data_needed(state: State, register: Register) -> tuple[Rejoin, str] | N
         return Rejoin.CLONE, state.needs_clone
     if diverged:
         how = Rejoin.REWIND if state.settings.use_pg_rewind else Rejoin.CLONE
-        return how, "its log has diverged"
+        return how, "local WAL has diverged from the primary"
     if fails and not state.clone_unproven:
-        return Rejoin.CLONE, "its data directory does not start"
+        return Rejoin.CLONE, "PostgreSQL repeatedly fails to start"
     return None
 
 
@@ -414,28 +429,28 @@ def _restores_backup(state: State, register: Register) -> bool:
         return False
     effect = Clone(register.primary, register.term, backup_of=register.system_id)
     if state.leaving is None and do(state, effect):
-        # The stage stays: if this fails, the operator may put a data directory there by hand.
+        # The stage stays: if this fails, the operator may put a data directory there manually.
         state.durable, state.clone_failure = remake(state.durable, state.durable.stage), ""
-        state.why = "it has no data, and there is no primary: restoring a backup"
+        state.why = "the data directory is empty, and there is no primary: restoring a backup"
         state.announce("rejoin", state.why, how=Rejoin.CLONE.value)
     return state.pg == effect
 
 
 def _make_anew(state: State, register: Register, how: Rejoin, because: str) -> None:
-    """Rewind or clone, once nothing that an older rule counts on can be lost by it."""
+    """Rewind or clone, once that cannot destroy WAL that an older sync set relies on."""
     source, term = data_origin(state, register), register.term
     if register.follows:
         away = origin_is_away(state, register)
         state.why, ready = away or because, not away
     else:
-        state.why = f"{because}: waiting for {source.name} to serve in term {term} to {how.value}"
+        state.why = f"{because}; will {how.value} once {source.name} accepts writes in term {term}"
         ready = can_be_spared(state, register) and primary_serves(state, register)
     if not ready or state.leaving is not None or state.pg is not None:
         return
     before = state.durable
     keeps = before.stage is Stage.NONE and state.postgres.state is not PgState.ABSENT
     if how is Rejoin.CLONE and keeps and not copied(state, register):
-        state.why = f"{because}: copying {source.name}'s data directory"
+        state.why = f"{because}; taking a base backup of {source.name}"
         return
     if how is Rejoin.REWIND:
         effect = _rewind(state, register)
@@ -452,7 +467,7 @@ def _make_anew(state: State, register: Register, how: Rejoin, because: str) -> N
         state.durable = before
         return
     state.reinitializing, state.left_at, state.clone_failure = None, 0, ""
-    state.why = f"{because}: {how.value} from {of.name}"
+    state.why = f"{because}; running {how.value} from {of.name}"
     state.announce("rejoin", state.why, how=how.value)
 
 

@@ -2,12 +2,13 @@
 there.
 
 Nobody writes here, and no commit waits for these members. So any of them may become the leader at
-once when the last one is gone, by one write of the register, which has neither a term nor rules.
+once when the last one is down, by one write of the register, which has neither a term nor sync
+sets.
 
-When the operator promotes the cluster, its leader becomes the primary of a new term. The other
+When the operator promotes the cluster, its leader becomes the primary of a new term. The upstream
 cluster may have had some terms that nobody here has heard of, so the new term skips their numbers:
 two servers must never write one timeline. When a cluster is demoted, its primary first shuts down
-in good order, and leads from then on.
+cleanly, and leads from then on.
 """
 
 from dataclasses import replace
@@ -38,11 +39,11 @@ the newest dynamic configuration before it promotes the cluster."""
 
 
 def plan_standby_cluster(state: State, register: Register) -> None:
-    """Follow the other cluster, or the member that does."""
+    """Follow the upstream cluster, or the member that does."""
     state.down, state.suspicion = False, None
     state.demoting = None
     if (state.durable.relayed, state.durable.relayed_in) != (NOBODY, 0):
-        # What came from another standby before, `left_at` tells from the other cluster's log.
+        # The comparison with the upstream cluster verifies WAL from a cascading upstream.
         state.durable = replace(state.durable, relayed=NOBODY, relayed_in=0)
     disown_if_promoted_by_hand(state, register)
     if state.switchover is not None:
@@ -60,14 +61,16 @@ def plan_standby_cluster(state: State, register: Register) -> None:
     if plan_reinitialize(state, register):
         return
     if state.hands_off and state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
-        state.why = "the cluster is paused: its PostgreSQL stays as it is until a restart or resume"
+        state.why = (
+            "the cluster is paused: PostgreSQL stays stopped until `pgregent restart` or "
+            "`pgregent resume`"
+        )
         return
     run_standby(state, register)
 
 
 def _pass_lead(state: State, register: Register, candidate: str) -> None:
-    """Have another member lead, as the operator asks: the candidate, or the one whose log goes
-    furthest."""
+    """Switch the leader to `candidate`, or else to the member with the most WAL."""
     logs = logs_of(state)
     logs.pop(state.me.name, None)
     heir = candidate or max(sorted(logs), key=lambda n: logs[n], default="")
@@ -77,14 +80,14 @@ def _pass_lead(state: State, register: Register, candidate: str) -> None:
     elif why := dcs_is_away(state):
         end_switchover(state, why)
     elif record is None:
-        end_switchover(state, "its candidate cannot lead any more")
+        end_switchover(state, "the candidate can no longer take over")
     else:
-        why = f"{state.me.name} hands over to {heir} (switchover)"
+        why = f"switchover from {state.me.name} to {heir}"
         write(state, replace(register, seq=register.seq + 1, primary=record.incarnation, why=why))
 
 
 def _sign(state: State, register: Register) -> None:
-    """Put this leader's new identity, and the system identifier of its data, into the register."""
+    """Write this leader's new incarnation and system identifier into the register."""
     system_id = register.system_id or state.postgres.system_id
     signed = replace(register, primary=state.me, system_id=system_id)
     if signed != register:
@@ -100,18 +103,21 @@ def _promotes(state: State, register: Register) -> bool:
         return False
     if state.now - max(state.seq_seen_at, state.started_at) < SETTINGS_KNOWN:
         return False
-    state.why = "looking where its log ends before it is promoted"
+    state.why = "finding the end of WAL before the promotion"
     vote = state.server.vote
     if vote is None or vote.round != register.round or not state.server.archive_read:
         do(state, Seal(register.round, read_archive=True))
         return True
-    # Of equally long logs, one of a member that has the logical slots counts as longer.
+    # Among members with the same end of WAL, prefer one that has the logical slots.
     logs = {name: (*log[:2], log[2] > 0) for name, log in logs_of(state).items()}
     end = (vote.position.timeline, vote.position.lsn, state.priority > 0)
     furthest = max(sorted(logs), key=lambda n: logs[n], default=state.me.name)
     record = state.peer(furthest).record if furthest != state.me.name else None
     if record is not None and (state.me.name not in logs or logs[furthest] > end):
-        why = f"{furthest} has more WAL or logical slots, and leads the standby cluster"
+        why = (
+            f"{furthest} has more WAL or logical slots, and becomes the leader of the standby "
+            "cluster"
+        )
         heir = record.incarnation
         write(state, replace(register, seq=register.seq + 1, primary=heir, why=why))
     else:
@@ -123,8 +129,9 @@ def _promotes(state: State, register: Register) -> bool:
 
 
 def _promoted(state: State, register: Register, vote: Vote, newest: int) -> Register:
-    """The register with this leader as the primary of a term that the other cluster never had."""
-    why = f"the standby cluster is promoted, and {state.me.name} led it"
+    """The register with this leader as the primary of a term that the upstream cluster never
+    had."""
+    why = f"the standby cluster was promoted, with its leader {state.me.name} as the primary"
     newest = max(vote.position.timeline, vote.newest_history, newest)
     if newest == register.last_term:
         # That timeline is this site's own. Another site may have been promoted from it, unseen.
@@ -148,12 +155,15 @@ def _promoted(state: State, register: Register, vote: Vote, newest: int) -> Regi
 
 
 def plan_demotion(state: State, register: Register) -> bool:
-    """Shut this primary down in good order, and make the cluster a standby cluster that it leads.
-    False while the member goes on as usual."""
+    """Shut this primary down cleanly, and make the cluster a standby cluster that it leads. False
+    while the member goes on as usual."""
     postgres = state.postgres
     wanted = state.settings.follows and not state.settings.paused
     if wanted and not register.electing and _has_not_served(state):
-        why = f"{state.me.name} did not take writes again, and leads a standby cluster"
+        why = (
+            f"the cluster was demoted to a standby cluster; {state.me.name} stays read-only and "
+            "is its leader"
+        )
         write(state, following(state, register, why))
         return True
     if not wanted or register.electing or state.durable.promoted != register.term:
@@ -162,14 +172,17 @@ def plan_demotion(state: State, register: Register) -> bool:
     match postgres.state:
         case PgState.PRIMARY if not dcs_is_away(state):
             state.demoting = state.demoting or Shutdown(state.now)
-            stop_to_hand_over(state, state.demoting, "becoming a standby cluster")
+            stop_to_hand_over(state, state.demoting, "demoting to a standby cluster")
             return True
         case PgState.UNKNOWN if isinstance(state.pg, Checkpoint | Stop):
             return True
         case PgState.STOPPED if state.demoting and state.now - state.exited_at < HANDOVER_LIMIT:
             if postgres.clean and postgres.disk_timeline == register.term:
                 end = f"{postgres.checkpoint_lsn >> 32:X}/{postgres.checkpoint_lsn & 0xFFFFFFFF:X}"
-                why = f"{state.me.name} was shut down at {end} and leads a standby cluster"
+                why = (
+                    f"the cluster was demoted to a standby cluster; its leader {state.me.name} "
+                    f"was shut down at {end}"
+                )
                 write(state, following(state, register, why))
             return not postgres.disk_timeline or postgres.clean
         case _:

@@ -59,19 +59,19 @@ class Peer:
     """When this member sent the newest announcement of its own agent's restart that the peer has
     answered."""
     namesake: str = ""
-    """The address of a second agent with the peer's name, heard after the peer itself; else ""."""
+    """The address of a second agent that uses the peer's name; else empty."""
     namesake_told: str = ""
-    """The second agent that was announced last."""
+    """The duplicate that was reported last."""
     beat_seen: int = -1
     beat_changed_at: float = float("-inf")
-    """When its beat in the DCS was last seen to change."""
+    """When its heartbeat in the DCS was last seen to change."""
     stalled_at: float = float("-inf")
-    """When it last said that its server has a fault."""
+    """When it last reported a fault of its server."""
     wrote: Position | None = None
-    """How far its WAL went, by its own word, in its last term as the primary."""
+    """The end of WAL that it reported in its last term as the primary."""
 
     def keep(self, record: Record, now: float) -> None:
-        """Take `record` for the peer's newest one."""
+        """Store `record` as the peer's newest one."""
         before = self.record.vote if self.record is not None else None
         if record.vote is not None and (before is None or before.round != record.vote.round):
             self.voted_at = now
@@ -87,55 +87,54 @@ class Peer:
 
     @property
     def answers_nothing(self) -> bool:
-        """Positive evidence: its kernel closed the channel, and a fresh connection to its
-        PostgreSQL that was begun since failed."""
+        """Whether there is positive evidence of a failure: its kernel closed the channel, and a
+        later connection to its PostgreSQL failed."""
         return self.closed and self.probed_bad_at >= max(self.closed_at, self.probed_ok_at)
 
 
 @dataclass(slots=True)
 class ServerLife:
-    """What holds as long as one server runs: the next one begins with these defaults."""
+    """State that is valid for one run of PostgreSQL; the next run begins with these defaults."""
 
     upstream: Incarnation | None = None
     upstream_term: int = 0
-    """The member that this standby was last made to stream from, and in which term."""
+    """The member that this standby was last configured to stream from, and in which term."""
     told_at: tuple[str, int] = ("", 0)
-    """The host and port at which it was last told to stream."""
+    """The host and port in the last requested primary_conninfo."""
     called: str = ""
-    """The application_name under which it was last told to stream."""
+    """The application_name in the last requested primary_conninfo."""
     reached: int = 0
     """The newest timeline that this sealed server has; 0 if it may still take WAL."""
     told_in: int = 0
-    """The term in which this server was last told to stream from a member, whether that is done or
-    not; 0: in none."""
+    """The term of the last request to stream from a member, finished or not; 0: none."""
     applied: Rule | None = None
-    """The rule that PostgreSQL has in `synchronous_standby_names`; None: not known."""
+    """The sync set in PostgreSQL's synchronous_standby_names; None: unknown."""
     barrier: Barrier | None = None
-    """The barrier in hand."""
+    """The barrier in progress."""
     barriered: Rule | None = None
-    """The applied rule, once a barrier was acknowledged under it."""
+    """The applied sync set, once a barrier was acknowledged under it."""
     opened: bool = False
-    """Whether this primary has begun to serve."""
+    """Whether this primary has begun to accept writes."""
     closed: bool = True
-    """Clients may not have been let into this server: it was started as a primary, or it is not
-    known how it was started."""
+    """Whether clients may still be locked out: the server was started as a primary, or it is
+    unknown how it was started."""
     written_seq: int = -1
-    """The newest seq that a CAS of this agent produced during this life."""
+    """The newest seq that a CAS of this agent produced during this run."""
     deadline_kept: float | None = None
     """The last deadline that the guard has confirmed."""
     vote: Vote | None = None
     archive_read: bool = False
-    """Whether the Seal behind the vote first took all WAL from the other cluster's archive."""
+    """Whether the Seal behind the vote first took all WAL from the upstream cluster's archive."""
     catches_up: bool = False
-    """Whether this voter was told, since it voted, to take WAL from another one. So its log may be
-    longer than its vote says."""
+    """Whether this voter has fetched WAL from another one since it voted, so that it may have more
+    WAL than its vote says."""
     unread: bool = False
-    """Whether the agent could not tell from the disk where the log of this stopped server ends."""
+    """Whether the end of this stopped server's WAL could not be read from disk."""
     streams: bool = False
-    """The last two looks at this standby found it streaming. One look may mislead: PostgreSQL calls
-    a standby streaming for a moment at each attempt, even if the primary has removed its WAL."""
+    """Whether the last two observations showed this standby streaming. One can mislead: PostgreSQL
+    shows "streaming" briefly at each attempt, even if the primary has removed the WAL."""
     stuck_lsn: int = -1
-    """Where the log of a standby that does not stream ended when it last moved."""
+    """The end of WAL when a standby that does not stream last made progress."""
     wal_end: int = 0
     without_wal_since: float = float("inf")
     """Where this standby's WAL ended at the last observation, and since when it has got none
@@ -155,7 +154,7 @@ class State:
     started_at: float
     now: float = 0.0
     awake_since: float = float("-inf")
-    """When this member last came back from being frozen: silence before that says nothing."""
+    """When this process last resumed after being frozen: silence before that means nothing."""
     epoch: float = 0.0
     postgres: Postgres = field(default_factory=Postgres)
     peers: dict[str, Peer] = field(default_factory=dict[str, Peer])
@@ -166,11 +165,11 @@ class State:
     confirmed_at: float = float("-inf")
     """As `read_at`, but of the last read that showed no election."""
     dcs_ok: bool = False
-    """Whether the DCS answered the last read, and took the last write of this member's key."""
+    """Whether the last read of the DCS, and the last write of this member's key, succeeded."""
     dcs_reads: bool = False
     put_failure: str = ""
     stored: Record | None = None
-    """What the DCS showed last as this member's key."""
+    """This member's key, as last read from the DCS."""
     dcs_why: str = "not read yet"
     dcs_foreign: bool = False
     """The DCS shows another cluster's register, which may have the same seq."""
@@ -179,19 +178,19 @@ class State:
     absent_since: float = float("-inf")
     """When a read first showed that there is no register."""
     register_lost: bool = False
-    """The DCS shows nothing, or less than the copy on this member's disk."""
+    """The register in the DCS is missing, or older than the copy on this member's disk."""
     lost_seq: int = 0
     """The seq that the DCS shows after the loss; 0: no register."""
     lost_beat: int = 0
-    """The first beat that this member sent after it saw the loss: a peer's record that mentions
-    this beat is newer than the loss."""
+    """The first heartbeat that this member sent after it saw the loss: a peer's record that
+    mentions this heartbeat is newer than the loss."""
     lost_why: str = ""
-    """Why this member does not write the lost register again."""
+    """Why this member does not restore the lost register."""
     register_seen_at: float = float("-inf")
     """When the register's term, round or election was last seen to change."""
     seq_seen_at: float = float("-inf")
 
-    # work in hand: at most one of each kind
+    # work in progress: at most one of each kind
     cas: WriteRegister | None = None
     pg: PostgresEffect | None = None
     effects_done: int = 0
@@ -206,10 +205,10 @@ class State:
     began: bool = False
     """This agent itself started or promoted the server that runs."""
     told_rule: Rule | None = None
-    """The rule whose change was announced last, until the register has it. If the DCS fails to
-    store the change, it is tried again without another announcement."""
+    """The sync set whose change was announced last, until the register has it. If the DCS fails to
+    store the change, it is retried without another announcement."""
     names_differ: int = 0
-    """How many observations in a row showed names other than those of the applied rule."""
+    """How many observations in a row showed names other than those of the applied sync set."""
     names_were_empty: bool = True
     barriers: int = 0
     fenced_on: int = -1
@@ -220,17 +219,16 @@ class State:
     """A barrier was acknowledged since this primary last cancelled an election."""
     reclaim_round: int = -1
     copy: Copy | None = None
-    """The copy that is being made beside this member's data directory."""
+    """The base backup that is being taken next to this member's data directory."""
     copied: Copy | None = None
-    """The copy that is complete and has not replaced this member's data directory yet."""
+    """The base backup that is complete, and has not replaced the data directory yet."""
     copy_failed_at: float = float("-inf")
     copies_primary: bool = False
-    """Copying another standby has failed: the next copy is the primary's."""
+    """A base backup of a standby has failed: take the next one from the primary."""
     needs_rewind: int = 0
     """The term whose primary this member was seen to be unable to follow; 0: none."""
     left_at: int = 0
-    """See `diverged_at`: what a standby cluster's member was last seen to lack, once its server is
-    stopped."""
+    """The last result of `diverged_at`, kept while the server is stopped."""
     leader_ran_at: float = float("-inf")
     """When the PostgreSQL of a standby cluster's leader was last known to run."""
     needs_clone: str = ""
@@ -252,9 +250,10 @@ class State:
     """The result of this server's promotion; its timeline is the term."""
     stuck_since: float = float("inf")
     relay_seen_at: float = float("-inf")
-    """When the standby that this one is to stream from was last known to stream itself."""
+    """When the cascading upstream was last known to be streaming itself."""
     relay_avoided_until: float = float("-inf")
-    """Until when this standby streams from the primary, since nothing came from the other one."""
+    """Until when this standby streams from the primary, because its cascading upstream sent no
+    WAL."""
     slots_at: float = float("-inf")
     slots: tuple[bool, tuple[str, ...], tuple[str, ...]] = (False, (), ())
     """The newest request about slots: whether it was made as the primary, all members, and those
@@ -263,14 +262,13 @@ class State:
     has_served: bool = False
     """This agent has seen its server serve as the primary: the machine was not restored since."""
     look_began_at: float = float("inf")
-    """When the server of this primary was last started as a standby, to see its log."""
+    """When this primary's server was last started as a standby, to check its WAL."""
     whole: bool = False
-    """Whether this primary has shown that its log is not shorter than it once was. Then it may
-    start as a primary."""
+    """Whether this primary has verified that it lost no WAL. Then it may start as a primary."""
     proved: dict[str, Position] = field(default_factory=dict[str, Position])
-    """How far each member's log has certainly reached, by incarnation id."""
+    """The WAL position that each member has certainly reached, by incarnation id."""
     told: dict[str, Position] = field(default_factory=dict[str, Position])
-    """How far the logs of asynchronous primaries went, by their own word, by incarnation id."""
+    """The end of WAL that each asynchronous primary has reported, by incarnation id."""
     voted_at: float = float("-inf")
     suspicion: Suspicion | None = None
     suspected_at: float = float("-inf")
@@ -278,8 +276,8 @@ class State:
     """When a primary was last known to accept writes."""
     missing_since: dict[Incarnation, float] = field(default_factory=dict[Incarnation, float])
     behind: dict[str, tuple[int, float]] = field(default_factory=dict[str, tuple[int, float]])
-    """Of each walsender that has WAL to confirm, by its application_name in small letters: the LSN
-    it confirmed last, and since when."""
+    """For each walsender with unconfirmed WAL, by lower-case application_name: the LSN that it
+    confirmed last, and when."""
 
     # running operations
     leaving: Leaving | None = None
@@ -296,7 +294,7 @@ class State:
     loss_given_up: str = ""
     """Why the last accepted loss did not make this member the primary."""
     removing: dict[str, float] = field(default_factory=dict[str, float])
-    """The members that the operator takes out, and when removing their keys was last tried."""
+    """The members that are being removed, and when deleting their keys was last tried."""
     problems_seen: dict[Problem, float] = field(default_factory=dict[Problem, float])
     """The problems that were announced, and when each was last observed."""
     exiting: bool = False
@@ -315,9 +313,8 @@ class State:
 
     @classmethod
     def of_new_life(cls, settings: Settings, durable: Durable, now: float, epoch: float) -> "State":
-        """The state of an agent that starts. Its beats are above those of the member's earlier
-        agents, even if the wall clock was set back, so peers never take an old record for a new
-        one."""
+        """The state of an agent that starts. Its heartbeat numbers are above those of earlier
+        agents, even if the clock was set back, so peers never take an old record for a new one."""
         beat = max(int(epoch * 1000), durable.beats)
         durable = replace(durable, beats=beat + BEATS_PER_LIFE)
         # An earlier agent may have had the server take WAL from another voter.
@@ -352,7 +349,7 @@ class State:
         return register is not None and register.follows and register.primary.name == self.me.name
 
     def let_start(self, may_start: bool) -> None:
-        """Note, on disk, whether the stopped server may be started while the cluster is paused."""
+        """Record on disk whether the stopped server may be started while the cluster is paused."""
         if self.durable.may_start != may_start:
             self.durable = replace(self.durable, may_start=may_start)
 
@@ -365,18 +362,18 @@ class State:
 
     @property
     def priority(self) -> int:
-        """Who is promoted of several members with equally long logs: 0, the lowest, if consumers of
+        """The tie-breaker between members with the same end of WAL: 0, the lowest, if consumers of
         logical slots would miss commits here."""
         return 0 if self.postgres.lacks_slots else self.settings.priority
 
     @property
     def copies_leader(self) -> bool:
-        """Whether the operator wants the next copy made from the primary by pg_basebackup."""
+        """Whether the operator wants the next clone taken from the primary by pg_basebackup."""
         return self.reinitializing is not None and self.reinitializing.from_leader
 
     @property
     def withdraws(self) -> bool:
-        """Whether commits and elections are to do without this member."""
+        """Whether this member asks to be removed from the sync set and from elections."""
         replaced = self.reinitializing is not None and self.copied is not None
         return self.leaving is not None or replaced
 
@@ -397,14 +394,14 @@ class State:
 
     @property
     def hands_off(self) -> bool:
-        """Whether this member's server stays stopped: the cluster is paused, and somebody shut the
-        server down in good order. After a crash, or if the guard ended it, it is started again."""
+        """Whether the server stays stopped: the cluster is paused, and somebody shut it down
+        cleanly. After a crash, or if the guard stopped it, it is started again."""
         put_down = self.postgres.clean or self.postgres.state is PgState.ABSENT
         return self.settings.paused and not self.durable.may_start and put_down
 
     @property
     def is_strangers(self) -> bool:
-        """Whether its data directory is another cluster's."""
+        """Whether the data directory belongs to another cluster."""
         register, own = self.register, self.postgres.system_id
         if register is None or not register.system_id or not own:
             return False
@@ -412,7 +409,7 @@ class State:
 
     @property
     def attentive_since(self) -> float:
-        """Since when this agent could have heard an answer of its server."""
+        """Since when this agent could have received a response from its server."""
         return max(self.started_at, self.exited_at, self.awake_since)
 
     @property
@@ -436,8 +433,8 @@ class State:
         return peer.record
 
     def told_lately(self, name: str) -> Record | None:
-        """The peer's record if it arrived a moment ago, over the channel or through the DCS. The
-        DCS counts, too, since a firewall may be between the agents."""
+        """The peer's record if it arrived recently, over the channel or through the DCS. The DCS
+        counts too, since a firewall may separate the agents."""
         record = self.heard_lately(name)
         peer = self.peers.get(name)
         if record is None and peer is not None:

@@ -1,7 +1,7 @@
 """The core's entry point: `step` handles one event and returns the effects to carry out.
 
 If `state.durable` has changed, the caller has to write it to disk before it begins any effect. An
-answer to an effect that is no longer in hand changes nothing.
+answer to an effect that is no longer in progress changes nothing.
 """
 
 from dataclasses import replace
@@ -104,8 +104,8 @@ def _decide(state: State) -> None:
         plan_leaving(state, state.leaving)
     elif state.is_strangers:
         state.why = (
-            f"its data directory has system identifier {state.postgres.system_id}, not the "
-            "cluster's: it belongs to another cluster; move it away, or correct data_dir"
+            "the data directory belongs to another cluster (system identifier "
+            f"{state.postgres.system_id}): move it away, or correct data_dir"
         )
     elif register is not None and register.follows:
         plan_standby_cluster(state, register)
@@ -115,24 +115,27 @@ def _decide(state: State) -> None:
         pass
     elif state.hands_off and _is_off(state) and not register.electing:
         state.down, state.suspicion = False, None
-        state.why = "the cluster is paused: its PostgreSQL stays as it is until a restart or resume"
+        state.why = (
+            "the cluster is paused: PostgreSQL stays stopped until `pgregent restart` or "
+            "`pgregent resume`"
+        )
     elif state.is_primary:
         plan_primary(state)
     else:
         plan_standby(state)
     if state.start_complaint and not state.running:
-        state.why = f"{state.why}; its last start failed: {state.start_complaint}"
+        state.why = f"{state.why}; the last start failed: {state.start_complaint}"
     plan_accepted_loss(state)
     plan_removal(state)
     if state.register_lost:
-        lost = "the DCS was emptied or restored, it shows less than this member has seen"
-        state.why = f"{lost}: {state.lost_why or 'writing it again'}; meanwhile: {state.why}"
+        lost = "the DCS lost data"
+        state.why = f"{lost}: {state.lost_why or 'restoring the register'}; meanwhile: {state.why}"
     if state.postgres.refusal:
-        state.why += f"; its agent cannot log in: {state.postgres.refusal}"
+        state.why += f"; the agent cannot log in to PostgreSQL: {state.postgres.refusal}"
 
 
 def _plan_what_was_asked(state: State, register: Register) -> bool:
-    """Go on with the operator's request; False if the member goes on as usual instead."""
+    """Continue the running operation; False if the member continues as usual instead."""
     if state.switchover is not None:
         return plan_switchover(state, state.switchover)
     if state.restarting is not None:
@@ -221,9 +224,9 @@ def _observed(state: State, postgres: Postgres, effects_done: int) -> None:
         return
     was_running = state.running
     if was_running and postgres.state in (PgState.STOPPED, PgState.ABSENT):
-        server_exited(state, "its PostgreSQL was found stopped")
+        server_exited(state, "PostgreSQL was found stopped")
     if postgres.refusal and not state.postgres.refusal:
-        state.announce("refused", f"its PostgreSQL refuses the agent: {postgres.refusal}")
+        state.announce("refused", f"the agent cannot log in to PostgreSQL: {postgres.refusal}")
     state.server.streams = postgres.streaming and state.postgres.streaming
     state.postgres = postgres
     note_walsenders(state)

@@ -1,4 +1,4 @@
-"""Which standbys commits wait for, and when that changes."""
+"""Which standbys commits wait for (the sync set), and when that changes."""
 
 from dataclasses import replace
 
@@ -15,7 +15,7 @@ NAMES_LOOKS = 2
 
 
 def synchronous_standby_names(rule: Rule) -> str:
-    """PostgreSQL's setting for a rule. Empty only where the writer alone suffices."""
+    """PostgreSQL's setting for a sync set. Empty only where the writer alone suffices."""
     if rule.strict:
         return standby_names()
     if rule.k == 0:
@@ -31,7 +31,7 @@ def standby_names() -> str:
 
 
 def satisfies_all(register: Register, holders: frozenset[Incarnation]) -> bool:
-    """Whether `holders` hold everything that was acknowledged under any listed rule."""
+    """Whether `holders` hold everything that was acknowledged under any listed sync set."""
     return all(rule.satisfied_by(holders) for rule in register.rules)
 
 
@@ -41,12 +41,12 @@ def can_elect(register: Register, voters: frozenset[Incarnation]) -> bool:
 
 
 def with_rule(register: Register, rule: Rule) -> tuple[Rule, ...]:
-    """The listed rules with `rule` as the one to apply; a rule is listed once."""
+    """The listed sync sets with `sync_set` as the one to apply; a sync set is listed once."""
     return (*(r for r in register.rules if r != rule), rule)
 
 
 def make_rule(state: State, writer: Incarnation, members: tuple[Incarnation, ...]) -> Rule:
-    """The rule that the settings ask for with these members."""
+    """The sync set that the settings ask for with these members."""
     if not state.settings.synchronous:
         return _asynchronous_rule(state, writer, members)
     k = _wanted_k(state, len(members))
@@ -56,8 +56,8 @@ def make_rule(state: State, writer: Incarnation, members: tuple[Incarnation, ...
 
 
 def _asynchronous_rule(state: State, writer: Incarnation, members: tuple[Incarnation, ...]) -> Rule:
-    """A rule under which commits wait for nobody. A writer whose agent knows no leases could go on
-    for too long, so nobody can take over from it without its log."""
+    """A sync set under which commits wait for nobody. A writer whose agent knows no leases could go
+    on for too long, so nobody can take over from it without its WAL."""
     peer = state.peers.get(writer.name)
     knows = peer is not None and peer.record is not None and peer.record.knows_leases
     if not members or not (writer == state.me or knows):
@@ -73,13 +73,13 @@ def _wanted_k(state: State, members: int) -> int:
 
 
 def mixture(rules: tuple[Rule, ...], rule: Rule) -> tuple[Rule, ...]:
-    """The additional rule, if one is needed, for commits that are acknowledged while some
-    walsenders still work under one of `rules` and others under `rule`.
+    """The additional sync set, if one is needed, for commits that are acknowledged while some
+    walsenders still work under one of `rules` and others under `sync_set`.
 
     A walsender knows only its own k, and says itself whether it counts (syncrep.c). So on the way
     from `ANY 2 (a, b, c)` to `ANY 2 (a, b, d)`, a commit can be acknowledged by c and d, and from
     `ANY 1 (a)` to `ANY 2 (a, b)`, by b alone. With k = 1 everywhere, whoever acknowledges satisfies
-    one of the listed rules.
+    one of the listed sync sets.
     """
     real = [r for r in (*rules, rule) if r.k and r.writer == rule.writer]
     if max((r.k for r in real), default=0) < 2:
@@ -90,7 +90,7 @@ def mixture(rules: tuple[Rule, ...], rule: Rule) -> tuple[Rule, ...]:
 
 
 def note_walsenders(state: State) -> None:
-    """Keep in mind since when each walsender confirms nothing though there is WAL to confirm."""
+    """Record since when each walsender has not confirmed pending WAL."""
     position = state.postgres.position
     before, state.behind = state.behind, {}
     if position is None:
@@ -106,8 +106,8 @@ def note_walsenders(state: State) -> None:
 
 
 def streams_as(state: State, member: Incarnation) -> frozenset[str]:
-    """The application_names, in small letters, that the member may have here. While commits wait
-    for standbys, only the one counts that tells the member's lives apart."""
+    """The lower-case application_names that the member may use here. In synchronous mode only the
+    one that identifies its incarnation counts."""
     names = {member.label.lower()}
     return frozenset(names if state.settings.synchronous else names | {member.name.lower()})
 
@@ -151,7 +151,8 @@ def streaming_members(state: State) -> frozenset[Incarnation]:
 
 
 def may_count(state: State, record: Record) -> bool:
-    """Whether a rule may name the member: it stays, and no tag keeps it from confirming commits."""
+    """Whether a sync set may name the member: it stays, and no tag keeps it from confirming
+    commits."""
     return (record.sync or not state.settings.synchronous) and not record.leaving
 
 
@@ -169,9 +170,9 @@ def evidently_gone(state: State, member: Incarnation) -> bool:
 
 
 def desired_rule(state: State) -> tuple[Rule, str]:
-    """The rule that should be applied now, and why it differs from the one that is.
+    """The sync set that should be applied now, and why it differs from the one that is.
 
-    A member that is gone leaves: at once where it said so; where the rule cannot be met without
+    A member that is down leaves: at once where it said so; where the sync set cannot be met without
     it, on positive evidence or after `suspect_after`; else after `standby_grace`. Nobody leaves
     where fewer than the operator's minimum would be left: then commits wait. A new primary makes an
     exception once those members are surely gone, since nobody can clone from it before it opens.
@@ -195,8 +196,10 @@ def desired_rule(state: State) -> tuple[Rule, str]:
     left = len(members) + len(new) - len(gone)
     if left < state.settings.minimum_k and (state.server.opened or not _surely_gone(state, gone)):
         gone = []
-    why += [f"{m.name} {'is gone' if _syncs(state, m) else 'is tagged nosync'}" for m in gone]
-    why += [f"{m.name} streams" for m in new]
+    why += [
+        f"{m.name} {'is unavailable' if _syncs(state, m) else 'is tagged nosync'}" for m in gone
+    ]
+    why += [f"{m.name} is streaming" for m in new]
     wanted = make_rule(state, state.me, tuple((members - set(gone)) | streaming))
     return (wanted, " and ".join(why) or "the settings changed")
 
@@ -209,8 +212,9 @@ def is_outranked(state: State, member: Incarnation, streaming: frozenset[Incarna
 
 
 def reserves(state: State, register: Register) -> list[Record]:
-    """The other running standbys that their low sync_priority keeps out of the rule. The next
-    primary's first rule needs these standbys, or that primary would acknowledge commits alone."""
+    """The other running standbys that their low sync_priority keeps out of the sync set. The next
+    primary's first sync set needs these standbys, or that primary would acknowledge commits
+    alone."""
     members = register.rule.members if register.rule.k else ()
     highest = max((_sync_priority(state, m) for m in members), default=0)
     heard = (state.heard_lately(name) for name in sorted(state.peers))
@@ -243,7 +247,7 @@ def _is_dependable(state: State, member: Incarnation) -> bool:
 
 def _surely_gone(state: State, members: list[Incarnation]) -> bool:
     """Whether all of `members` are gone, and none is just slow to turn to this primary. Under a
-    rule without standbys, nobody could take over from it."""
+    sync set without standbys, nobody could take over from it."""
     grace = state.settings.standby_grace
     return all(
         evidently_gone(state, m) or state.now - state.missing_since[m] >= grace for m in members
@@ -252,7 +256,7 @@ def _surely_gone(state: State, members: list[Incarnation]) -> bool:
 
 def _without_agent(state: State, streaming: frozenset[Incarnation]) -> frozenset[Incarnation]:
     """The streaming members whose agents have been silent for `standby_grace`, if enough others
-    stream. The rule does without them, since a member without an agent cannot vote."""
+    stream. The sync set does without them, since a member without an agent cannot vote."""
     silent = frozenset(m for m in streaming if _silent(state, m) >= state.settings.standby_grace)
     enough = len(streaming - silent) >= max(1, state.settings.nodes_wanted_k)
     return silent if enough else frozenset()
@@ -300,18 +304,20 @@ def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
 
 
 def appended(register: Register, rule: Rule, why: str) -> Register:
-    """The register with `rule` listed last, after the `mixture` that may hold on the way."""
+    """The register with `sync_set` listed last, after the `mixture` that may hold on the way."""
     mixed = replace(register, rules=(*register.rules, *mixture(register.rules, rule)))
     return replace(register, seq=register.seq + 1, rules=with_rule(mixed, rule), why=why)
 
 
 def dropped(register: Register, why: str) -> Register:
-    """The register with the last rule only: allowed after a barrier was acknowledged under it."""
+    """The register with the last sync set only: allowed after a barrier was acknowledged under
+    it."""
     return replace(register, seq=register.seq + 1, rules=register.rules[-1:], why=why)
 
 
 def compare_names(state: State) -> None:
-    """Somebody else may have changed synchronous_standby_names: then the rule is applied again."""
+    """Somebody else may have changed synchronous_standby_names: then the sync set is applied
+    again."""
     applied, postgres = state.server.applied, state.postgres
     same = applied is None or postgres.names == synchronous_standby_names(applied)
     if same or postgres.state is not PgState.PRIMARY or state.pg is not None:
@@ -319,6 +325,10 @@ def compare_names(state: State) -> None:
         return
     state.names_differ += 1
     if state.names_differ >= NAMES_LOOKS:
-        state.announce("refused", f"synchronous_standby_names was changed to {postgres.names!r}")
+        state.announce(
+            "refused",
+            f"synchronous_standby_names was changed to {postgres.names!r} outside pgregent; "
+            "setting it back",
+        )
         state.names_were_empty = state.names_were_empty or not postgres.names
         state.server.applied = state.server.barriered = None

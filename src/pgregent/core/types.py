@@ -1,4 +1,8 @@
-"""The words of the protocol as data. LSNs are integers (bytes), times are seconds."""
+"""The protocol's data types. LSNs are integers (bytes), times are seconds.
+
+The fields of the `Stored` classes and of `Record` are JSON keys that other releases read, so they
+keep their names.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -11,17 +15,16 @@ LABEL_MAX = 63
 
 @dataclass(frozen=True, slots=True, order=True)
 class Incarnation:
-    """One life of a member's data: a clone or a rewind gets a new id under the same name."""
+    """One version of a member's data: a clone or a rewind gets a new id under the same name."""
 
     name: str
     id: str
 
     @property
     def label(self) -> str:
-        """The application_name of the member's walreceiver where commits may wait for standbys;
-        elsewhere that is the plain name. PostgreSQL compares such names without regard to case, and
-        truncates them. Since the id alone tells incarnations apart, the name is shortened here so
-        that the id stays whole."""
+        """The walreceiver's application_name if commits may wait for standbys; otherwise that is
+        the plain name. PostgreSQL compares such names case-insensitively, and truncates them. The
+        id alone identifies an incarnation, so the name is shortened to keep the id complete."""
         return f"{self.name[: LABEL_MAX - 1 - len(self.id)]}@{self.id}"
 
 
@@ -31,7 +34,7 @@ NOBODY = Incarnation("", "")
 
 @dataclass(frozen=True, slots=True, order=True)
 class Position:
-    """Where a log ends. The timeline is the term: this orders as Raft's (lastTerm, lastIndex)."""
+    """The end of WAL. The timeline is the term, so this sorts like Raft's (lastTerm, lastIndex)."""
 
     timeline: int
     lsn: int
@@ -50,15 +53,16 @@ class Stored:
 
 @dataclass(frozen=True, slots=True)
 class Rule(Stored):
-    """Commits of `writer` were acknowledged once flushed on it and on `k` of `members`.
+    """A synchronous standby set: commits of `writer` are acknowledged once they are flushed there
+    and on `k` of `members`.
 
-    `strict` (k = 0): there are fewer members than the operator's minimum, so PostgreSQL is given a
-    name that nobody has, and commits wait.
+    `strict` (k = 0): there are fewer members than synchronous_mode_strict requires, so PostgreSQL
+    gets a name that matches no standby, and commits block.
 
-    If k = 0 and there are members, replication is asynchronous. Each of them may become the primary
-    though it may lack commits, once the writer's authority is surely over: `lease` seconds after
-    its last proof. Agents of the first release drop the lease, and then nobody is appointed without
-    the writer's log.
+    If k = 0 and there are members, replication is asynchronous. Any of them may become the primary
+    although it may lack commits, but only after the writer's lease has expired: `lease` seconds
+    after its last renewal. Early 0.1.0 agents drop that field, and then no election ends without
+    the writer's vote.
     """
 
     writer: Incarnation
@@ -69,7 +73,7 @@ class Rule(Stored):
 
     @property
     def asynchronous(self) -> bool:
-        """Whether commits wait for nobody, and a member that lacks some may become the primary."""
+        """Whether commits wait for no standby, and a member that lacks some may be promoted."""
         return self.k == 0 and bool(self.members)
 
     @property
@@ -78,7 +82,7 @@ class Rule(Stored):
         return 1 if self.lease > 0.0 else len(self.members) - self.k + 1
 
     def satisfied_by(self, holders: frozenset[Incarnation]) -> bool:
-        """Whether whatever was acknowledged under this rule is held by one of `holders`."""
+        """Whether whatever was acknowledged under this sync set is held by one of `holders`."""
         if self.writer in holders:
             return True
         return sum(m in holders for m in self.members) >= len(self.members) - self.k + 1
@@ -92,6 +96,15 @@ class Rule(Stored):
         if self.writer in voters:
             return True
         return sum(m in voters for m in self.members) >= self.electors
+
+    @property
+    def effect(self) -> str:
+        """What this set means for commits, for messages."""
+        if self.strict:
+            return "commits are blocked: no synchronous standby (synchronous_mode_strict)"
+        if self.k:
+            return f"commits wait for {self}"
+        return "commits wait for no standby" + (f" ({self})" if self.members else "")
 
     def __str__(self) -> str:
         names = ", ".join(m.name for m in self.members)
@@ -131,7 +144,7 @@ class Register(Stored):
     terms: tuple[Term, ...]
     why: str = ""
     released: bool = False
-    """No member of this cluster may be promoted. See `given_back`."""
+    """No member of this cluster may be promoted. See `is_released_to_patroni`."""
     follows: bool = False
     """This is a standby cluster: it has no term and no primary of its own, and `primary` is the
     member that leads it. It is `released`, too, so that agents of older releases promote nobody."""
@@ -143,17 +156,18 @@ class Register(Stored):
 
     @property
     def rule(self) -> Rule:
-        """The rule that is being applied."""
+        """The sync set that is being applied: the last of `rules`."""
         return self.rules[-1]
 
     @property
     def given_back(self) -> bool:
-        """Whether Patroni has the cluster again, so that no agent acts on this register."""
+        """Whether the cluster was released to Patroni, so that no agent acts on this register."""
         return self.released and not self.follows
 
     @property
     def named(self) -> frozenset[Incarnation]:
-        """The members that commits or an election may need: the primary, and all in the rules."""
+        """The members that commits or an election may need: the primary, and all in the sync
+        sets."""
         return frozenset({self.primary, *(m for r in self.rules for m in (r.writer, *r.members))})
 
     def is_copy_of(self, other: "Register") -> bool:
@@ -198,23 +212,23 @@ class Durable(Stored):
     rewound: int = 0
     """While the stage is REWOUND, the term of the primary that the data was rewound from."""
     handing: int = 0
-    """The seq of the register that this primary last tried to replace by a handover; 0: never."""
+    """The seq of the register that this primary last tried to replace in a switchover; 0: never."""
     remade: int = 0
     """The number of this data directory in the incarnation's id; 0 for the member's first one."""
     rewritten: int = 0
     """The seq and round under which it last tried to write a lost register again; 0: never."""
     beats: int = 0
-    """Above every beat that this member has sent."""
+    """Higher than the number of every heartbeat that this member has sent."""
     may_start: bool = False
     """Whether the stopped server may be started while the cluster is paused: an agent has stopped
     it, or the operator wants it started."""
     told: int = 0
-    """The term in which the server, before it let anybody in, was last told to stream from a
-    member; 0: in none, or an older release told it."""
+    """The term in which the server, before it accepted connections, was last configured to stream
+    from a member; 0: never, or by an older release."""
     relayed: Incarnation = NOBODY
-    """The standby from which this one may have received WAL that nobody has examined yet."""
+    """The cascading upstream from which this standby may have WAL that is not verified yet."""
     relayed_in: int = 0
-    """The term in which this standby was told to stream from `relayed`."""
+    """The term in which this standby was configured to stream from `relayed`."""
 
 
 class PgState(Enum):
@@ -301,8 +315,8 @@ class Postgres:
 
     state: PgState = PgState.UNKNOWN
     position: Position | None = None
-    """While starting, known only of a standby without an upstream that has read its log and lets
-    nobody in."""
+    """The end of WAL. During a start it is known only for a standby without an upstream that has
+    read all its WAL and does not accept connections."""
     replay_lsn: int = 0
     streaming: bool = False
     upstream_timeline: int = 0
@@ -319,12 +333,12 @@ class Postgres:
     was_primary: bool = False
     """While stopped, whether it last ran as a primary (and is not a copy of one)."""
     checkpoint_lsn: int = 0
-    """While stopped, the LSN of a primary's shutdown checkpoint, its log's last record; else 0."""
+    """While stopped, the LSN of a primary's shutdown checkpoint, its last WAL record; else 0."""
     answered_at: float = 0.0
     """When it last answered; while starting, when it last made progress."""
     refusal: str = ""
-    """Why the server refuses its agent a fresh connection; empty if it does not. Such a server is
-    alive, and the rest of this observation is what was seen last."""
+    """Why the server rejects new connections of its agent; empty if it does not. Such a server is
+    alive, and the other fields are from the last successful observation."""
     system_id: str = ""
     newest_history: int = 0
     started_at: float = 0.0
@@ -350,7 +364,7 @@ class Postgres:
 
 @dataclass(frozen=True, slots=True)
 class Vote:
-    """Where a sealed member's log ends, for the election `round`."""
+    """The end of a sealed member's WAL, for the election `round`."""
 
     round: int
     position: Position
@@ -359,12 +373,13 @@ class Vote:
     reason: str = ""
     system_id: str = ""
     priority: int = 1
-    """Of several voters with equally long logs, the one with the highest priority is promoted."""
+    """Among voters with the same end of WAL, the one with the highest priority is promoted."""
 
 
 @dataclass(frozen=True, slots=True)
 class Suspicion:
-    """Why a member believes the primary of `term` gone; `positive`: by more than silence."""
+    """Why a member believes that the primary of `term` has failed. `positive`: there is more
+    evidence than silence."""
 
     term: int
     positive: bool
@@ -373,7 +388,7 @@ class Suspicion:
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """What a member tells the others, ten times a second and at every change."""
+    """A member's heartbeat: its state, sent ten times a second and at every change."""
 
     incarnation: Incarnation
     beat: int
@@ -388,15 +403,15 @@ class Record:
     grant: int = 0
     """The term whose primary it has not sealed against; 0: none."""
     heard: Mapping[str, int] = field(default_factory=dict[str, int])
-    """The last beat that it has of each peer."""
+    """The number of the last heartbeat received from each peer."""
     down: bool = False
     """Whether this primary cannot serve, and asks another member to take over."""
     serving: bool = False
     leaving: bool = False
     dcs_ok: bool = True
-    """Whether the DCS answers it: a new primary needs it before it can open."""
+    """Whether it reaches the DCS, which a new primary needs before it can accept writes."""
     dcs_lost: bool = False
-    """The DCS shows it nothing, or less than its copy of the register."""
+    """Whether the register in the DCS is missing, or older than this member's copy."""
     eligible: bool = True
     sync: bool = True
     priority: int = 1
@@ -414,22 +429,21 @@ class Record:
     """The term of this primary while its agent is being restarted and its PostgreSQL goes on; else
     0."""
     awaits: int = 0
-    """The term of the primary whose announced restart of the agent this member has heard of, and
-    whose next agent it awaits; 0 if there is none."""
+    """The term of the primary whose announced agent restart this member is waiting for; else 0."""
     proved: Mapping[str, Position] = field(default_factory=dict[str, Position])
-    """How far each member's log has certainly reached, by incarnation id."""
+    """The WAL position that each member has certainly reached, by incarnation id."""
     told: Mapping[str, Position] = field(default_factory=dict[str, Position])
-    """How far the logs of asynchronous primaries went, by their own word, by incarnation id."""
+    """The end of WAL that each asynchronous primary has reported, by incarnation id."""
     knows_leases: bool = False
-    """Whether its agent keeps to a rule's lease; agents of the first release do not."""
+    """Whether its agent obeys a sync set's lease; early 0.1.0 agents do not."""
     plain_names: bool = False
     """Whether standbys may stream from it under their plain names, since commits wait for none."""
     upstream: str = ""
-    """The member that it was last made to stream from."""
+    """The member that it was last configured to stream from."""
     relayed: bool = False
-    """Whether it may have WAL from another standby that nobody has examined yet."""
+    """Whether it may have WAL from a cascading upstream that is not verified yet."""
     relay: str = ""
-    """See Settings."""
+    """See Settings.replicate_from."""
     clone_source: bool = False
     """See Settings."""
     nostream: bool = False
@@ -451,7 +465,7 @@ class Record:
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What the operator chose. Durations in seconds."""
+    """The configuration, as far as the core needs it. Durations are in seconds."""
 
     name: str
     suspect_after: float = 1.0
@@ -475,9 +489,9 @@ class Settings:
     """Commits wait for this standby only while too few standbys with a higher priority stream."""
     noloadbalance: bool = False
     relay: str = ""
-    """The standby from which this one streams while that is possible; empty: the primary."""
+    """The cascading upstream (tag replicatefrom); empty: the primary."""
     clone_source: bool = False
-    """Whether others copy this member's data directory in place of the primary's."""
+    """Whether other members clone this one instead of the primary (tag clonefrom)."""
     restores_alone: bool = False
     """Whether it has a command that restores a backup while there is no primary."""
     nostream: bool = False

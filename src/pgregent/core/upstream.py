@@ -1,16 +1,16 @@
-"""Where a standby's WAL and data come from: its origin.
+"""Where a standby's WAL and clones come from.
 
-That is the primary. In a standby cluster it is the leader, and for the leader the other cluster.
+That is the primary. In a standby cluster it is the leader, and for the leader the upstream cluster.
 """
 
 from pgregent.core.state import State
 from pgregent.core.types import Incarnation, PgState, Register
 
 REMOTE = Incarnation("the other cluster", "remote")
-"""The other cluster's server, whose address is in the dynamic configuration."""
+"""The upstream cluster's server, whose address is in the dynamic configuration."""
 NOBODY_TO_FOLLOW = (
-    "the dynamic configuration has no section standby_cluster: set it again (`pgregent "
-    "edit-config`), or let this cluster write (`pgregent promote-cluster`)"
+    "the dynamic configuration has no section standby_cluster: add it again (`pgregent "
+    "edit-config`), or promote this cluster (`pgregent promote-cluster`)"
 )
 
 
@@ -25,8 +25,8 @@ def has_origin(state: State) -> bool:
 
 
 def data_origin(state: State, register: Register) -> Incarnation:
-    """The server that a new data directory is made from. A copy of the other cluster stays good if
-    this member stops leading meanwhile."""
+    """The server that a new data directory is made from. A copy of the upstream cluster stays good
+    if this member stops leading meanwhile."""
     copy = state.copied or state.copy
     begun = copy is not None and copy.source == REMOTE
     if begun and register.follows and state.settings.follows:
@@ -42,5 +42,5 @@ def origin_is_away(state: State, register: Register) -> str:
     source = data_origin(state, register)
     record = state.heard_lately(source.name)
     if source != REMOTE and (record is None or record.state is not PgState.STANDBY):
-        return f"a clone or rewind has to wait until the PostgreSQL of {source.name} runs"
+        return f"a clone or rewind must wait until PostgreSQL runs on {source.name}"
     return ""

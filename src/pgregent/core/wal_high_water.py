@@ -1,12 +1,12 @@
-"""How far the log of each member has been, as far as anybody knows.
+"""Detects members that have lost WAL, by the highest position that each is known to have reached.
 
-A log gets no shorter while its member keeps its identity. One that is shorter than it has been was
-restored from a snapshot, or its disk lost what it had synced; and the member may have acknowledged
-commits that it lacks. So the member gets a new identity, as after a rewind: it can stream on, but
-no election relies on its log for earlier commits.
+WAL never shrinks within an incarnation. If it has, the member was restored from a snapshot, or its
+disk lost synced writes, and it may have acknowledged commits that it now lacks. So the member gets
+a new incarnation, as after a rewind: it can keep streaming, but no election relies on it for
+earlier commits.
 
-The evidence is the complete records that standbys have flushed, after their primary had done so.
-A position within a record proves nothing, since recovery leaves that record out.
+The evidence is the complete records that standbys have flushed, which their primary had flushed
+before. A position within a record proves nothing, since recovery discards that record.
 """
 
 from dataclasses import replace
@@ -18,7 +18,7 @@ from pgregent.core.types import Incarnation, PgState, Position, Record
 
 
 def note_proved(state: State, record: Record) -> None:
-    """Keep what a member's record proves of its log and of others'."""
+    """Raise the high-water marks by what a member's record proves."""
     register = state.register
     if register is None or record.register is None:
         return
@@ -39,7 +39,7 @@ def note_proved(state: State, record: Record) -> None:
         # this WAL may not be from the writer of the timeline before.
         return
     if record.relayed and not record.upstream_timeline == timeline == record.register.term:
-        # Somebody may have promoted by hand the standby from which this WAL came, to the timeline
+        # Somebody may have promoted manually the standby from which this WAL came, to the timeline
         # that a later term gets.
         return
     for term in register.terms:
@@ -54,22 +54,23 @@ def _note(state: State, identity: str, position: Position) -> None:
 
 
 def is_short(state: State, member: Incarnation, end: Position) -> bool:
-    """Whether a log that ends there is shorter than this member's has been."""
+    """Whether `end` is below this member's high-water mark."""
     known = state.proved.get(member.id)
     return known is not None and end < known
 
 
 def disown_if_short(state: State, end: Position) -> bool:
-    """Give up this member's identity if its log, which ends there, has been longer."""
+    """Give this member a new incarnation if it has lost WAL; returns whether it has."""
     if not is_short(state, state.me, end):
         return False
     state.announce(
         "refused",
-        f"its log ends at {end.lsn:X} on timeline {end.timeline}, and was longer before: it was "
-        "restored from a snapshot, or its disk lost synced data; no election relies on it for "
-        "earlier commits (if the disk is at fault, copy the data again: `pgregent reinit`)",
+        f"this member has lost WAL, which now ends at {end.lsn >> 32:X}/{end.lsn & 0xFFFFFFFF:X} "
+        f"on timeline {end.timeline}: it was restored from a snapshot, or its disk lost synced "
+        "writes; failovers no longer rely on it for earlier commits (if the disk is faulty, run "
+        "`pgregent reinit`)",
     )
-    # Without `promoted`, the member would seem to have been promoted by hand.
+    # Without `promoted`, the member would seem to have been promoted manually.
     state.durable = replace(
         remake(state.durable, state.durable.stage), promoted=state.durable.promoted
     )

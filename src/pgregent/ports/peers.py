@@ -13,7 +13,7 @@ class Evidence(Enum):
     """FIN or RST from the peer's kernel: most likely its process died. Act on it only after a
     fresh connect has failed too; a node that was frozen sees this of every peer when it thaws."""
     PEER_LEFT = "peer left"
-    """The peer's process said that it closes: it is alive, or stops in good order."""
+    """The peer's process said that it closes: it is alive, or stops cleanly."""
     LOCAL = "local"
     """We closed it: peer removed, replaced by a newer connection, or protocol broken."""
     TIMEOUT = "timeout"

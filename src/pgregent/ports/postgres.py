@@ -1,7 +1,7 @@
 """The local PostgreSQL server and its data directory, as the agent uses them.
 
 Every call is bounded in time and raises Refused or Unavailable when it was not done or when it is
-not known whether it was; the agent looks again either way.
+not known whether it was; the agent checks again either way.
 """
 
 from collections.abc import Mapping
@@ -79,7 +79,7 @@ class Restoration:
 
 
 class Answer(Enum):
-    """What became of a fresh connection."""
+    """What became of a new connection."""
 
     ANSWERED = "answered"
     REFUSED = "refused"
@@ -115,8 +115,8 @@ class PostgresServer(Protocol):
         standbys: tuple[str, ...] = (),
     ) -> None:
         """Start it and wait until it answers queries. `label` is this member's application_name,
-        `names` its synchronous_standby_names; a standby without `upstream` is sealed. That one
-        may only have read its log by then, and let nobody in yet. See `apply_names` for
+        `names` its synchronous_standby_names; a standby without `upstream` is sealed. That one may
+        only have read its WAL by then, and accepts no connections yet. See `apply_names` for
         `standbys`."""
         ...
 
@@ -129,21 +129,21 @@ class PostgresServer(Protocol):
         ...
 
     async def seal(self, round_: int, names: str, read_archive: bool = False) -> Sealed:
-        """Take no more WAL; answer with the end of the log once nothing can arrive any more. See
+        """Take no more WAL; answer with the end of the WAL once nothing can arrive any more. See
         core.effects.Seal for `read_archive`."""
         ...
 
     async def catch_up(self, round_: int, names: str, source: Upstream, until: int) -> Sealed:
-        """Stream from another sealed standby until the log comes to `until`, and seal again."""
+        """Stream from another sealed standby until the WAL comes to `until`, and seal again."""
         ...
 
     async def read_log(self, round_: int) -> Sealed:
-        """Find where the log of the stopped server ends, without a start."""
+        """Find where the WAL of the stopped server ends, without a start."""
         ...
 
     async def complete_log(self, round_: int, names: str, source: Upstream, until: int) -> Sealed:
         """Take WAL from the disk of `source`, whose server is stopped, until this sealed standby's
-        log comes to `until`, and seal again."""
+        WAL comes to `until`, and seal again."""
         ...
 
     async def promote(
@@ -233,10 +233,10 @@ class PostgresServer(Protocol):
         primary: Upstream | None = None,
     ) -> None:
         """On a primary, have physical slots for exactly these members, and drop idle slots of
-        others. Idle slots of `relayed` members, which may stream from elsewhere, keep WAL from the
-        given positions on. On a standby, have slots for the members `fed`, drop those of all other
-        members, since idle ones would hold back its WAL, and copy the operator's from `primary`
-        (None: from the server that this one streams from)."""
+        others. Idle slots of `cascading` members, which may stream from elsewhere, keep WAL from
+        the given positions on. On a standby, have slots for the members `downstreams`, drop those
+        of all other members, since idle ones would hold back its WAL, and copy the operator's from
+        `primary` (None: from the server that this one streams from)."""
         ...
 
     async def set_deadline(self, at: float | None) -> None:
@@ -244,7 +244,7 @@ class PostgresServer(Protocol):
         ...
 
     async def probe(self, host: str, port: int) -> Answer:
-        """Tell how another member's server answers a fresh connection within 200 ms."""
+        """Tell how another member's server answers a new connection within 200 ms."""
         ...
 
     async def quit(self) -> None:

@@ -1,9 +1,9 @@
-"""Elections after a primary whose commits waited for no standby.
+"""Elections under asynchronous replication.
 
-Seals do not stop such a primary: it may go on acknowledging commits that no voter has. So a member
-that lacks commits becomes the primary only once the old one's authority is surely over. The old one
-had its authority from the DCS, or from all members of its rule at once, and a member that has voted
-confirms it no more (tests/model/authority.py). If the old primary's agent answers, the members wait
+Seals do not stop an asynchronous primary: it may keep acknowledging commits that no voter has. So a
+member that lacks commits is promoted only after the old primary's lease has expired. That lease is
+renewed by the DCS, or by all members of its sync set together, and a member that has voted no
+longer renews it (tests/model/authority.py). If the old primary's agent responds, the members wait
 for its vote instead, and nothing is lost.
 """
 
@@ -23,22 +23,22 @@ from pgregent.core.types import (
 )
 
 DRIFT = 1.05
-"""By how much the clocks of two machines may differ in speed, and more."""
+"""An upper bound for the ratio of two machines' clock speeds."""
 GUARD_TIME = 0.25
-"""Seconds within which a guard has ended every process of a server whose time is over."""
+"""Seconds within which a guard has killed every process of a server whose lease has expired."""
 VOTE_LIMIT = 20.0
 """Seconds for which the members wait for a former primary that answers, but does not start."""
 DISK_VOTE_LIMIT = 5.0
 """Seconds after the beginning of an election from which a former primary starts its server, to be a
 candidate itself."""
 COMPLETION_LIMIT = 20.0
-"""Seconds after the beginning of an election in which a candidate may complete its log from a voter
+"""Seconds after the beginning of an election in which a candidate may complete its WAL from a voter
 that cannot be the primary."""
 
 
 def note_told(state: State, record: Record) -> None:
-    """Keep how far the logs of asynchronous primaries went, by their own word: the members need
-    that once such a primary is silent."""
+    """Record the end of WAL that asynchronous primaries report: the members need it once such a
+    primary is silent."""
     register = state.register
     if register is None or not any(rule.asynchronous for rule in register.rules):
         return
@@ -52,8 +52,8 @@ def note_told(state: State, record: Record) -> None:
 
 
 def votes_from_disk(state: State, register: Register) -> bool:
-    """Whether this former primary, whose server has ended, votes without a start, and leaves its
-    place to a standby, which takes the WAL that it lacks from this member's disk."""
+    """Whether this stopped former primary votes without starting. A standby then fetches the
+    missing WAL from this member's disk, and is promoted."""
     if not _is_writer(state, register.rules) or state.postgres.state is not PgState.STOPPED:
         return False
     early = state.now - state.register_seen_at < DISK_VOTE_LIMIT
@@ -72,7 +72,7 @@ def present(
     state: State, register: Register, cast: Mapping[Incarnation, Vote]
 ) -> Mapping[Incarnation, Vote]:
     """The votes without those of asynchronous primaries that have voted and fallen silent since:
-    the others do not need their logs."""
+    the others do not need their WAL."""
     writers = {r.writer for r in register.rules if r.asynchronous and r.writer != state.me}
     silent = {w for w in writers & cast.keys() if state.told_lately(w.name) is None}
     return {m: vote for m, vote in cast.items() if m not in silent} if silent else cast
@@ -81,12 +81,15 @@ def present(
 def bearable(
     state: State, register: Register, cast: Mapping[Incarnation, Vote]
 ) -> tuple[Register, str]:
-    """What of the register an election has to satisfy now: all of it, or all but the rules of
-    asynchronous primaries that are surely gone; and why these rules still count, else empty."""
+    """The register with the sync sets that an election must satisfy now: all, except those of
+    asynchronous primaries that have certainly stopped. Also why these still count, if they do."""
     lost = tuple(r for r in register.rules if r.lease and r.writer not in cast)
     began = max((_voted_at(state, rule, cast) for rule in lost), default=float("inf"))
     if _is_writer(state, lost):
-        return register, "it has all commits, and votes once it knows where its log ends"
+        return register, (
+            "this former primary has all commits, and will vote once it has found the end of its "
+            "WAL"
+        )
     if began == float("inf"):
         return register, ""
     if why := _may_serve(state, lost, max(began, state.register_seen_at)):
@@ -94,15 +97,15 @@ def bearable(
     behind = lacks(state, register, cast)
     if behind > state.settings.maximum_lag:
         return register, (
-            f"{_names(lost)} had {behind} bytes of WAL more than anybody here, and "
-            f"maximum_lag_on_failover is {state.settings.maximum_lag}: start {_names(lost)} again, "
-            "or look what `pgregent failover --accept-loss` would cost"
+            f"failover is blocked: the standbys lack {behind} bytes of the WAL of {_names(lost)}, "
+            f"and maximum_lag_on_failover is {state.settings.maximum_lag}; start {_names(lost)} "
+            "again, or run `pgregent failover --accept-loss`"
         )
     return replace(register, rules=tuple(r for r in register.rules if r not in lost)), ""
 
 
 def lacks(state: State, register: Register, cast: Mapping[Incarnation, Vote]) -> int:
-    """How many bytes of WAL the furthest log here lacks, by what the missing primaries told."""
+    """How many bytes of WAL the best voter lacks, judging by the missing primaries' reports."""
     ends = [v.position for m, v in cast.items() if v.eligible or can_complete(state, m)]
     missing = {r.writer.id for r in register.rules if r.asynchronous and r.writer not in cast}
     told = max((end for identity, end in state.told.items() if identity in missing), default=None)
@@ -123,15 +126,15 @@ def can_complete(state: State, source: Incarnation) -> bool:
 
 
 def _voted_at(state: State, rule: Rule, cast: Mapping[Incarnation, Vote]) -> float:
-    """Since when a member of the rule is known to confirm its writer's authority no more."""
+    """Since when a member of the sync set is known to have stopped renewing the writer's lease."""
     voters = [m for m in rule.members if m in cast]
     times = [state.voted_at if m == state.me else state.peer(m.name).voted_at for m in voters]
     return min(times, default=float("inf"))
 
 
 def _may_serve(state: State, lost: tuple[Rule, ...], began: float) -> str:
-    """Why a primary of these rules may still acknowledge commits, or is to be waited for; empty if
-    neither is so."""
+    """Why a primary of these sync sets may still acknowledge commits, or is to be waited for; empty
+    if neither is so."""
     for writer in (rule.writer for rule in lost):
         record = state.heard_lately(writer.name)
         if record is None or record.incarnation != writer or record.state is PgState.ABSENT:
@@ -145,8 +148,8 @@ def _may_serve(state: State, lost: tuple[Rule, ...], began: float) -> str:
     over = began + max(rule.lease for rule in lost) * DRIFT + GUARD_TIME
     if state.now < over:
         return (
-            f"waiting until {_names(lost)} has surely stopped, since its commits waited for no "
-            "standby"
+            f"waiting for the lease of {_names(lost)} to expire, to prevent split brain "
+            "(asynchronous replication)"
         )
     return next((why for r in lost if (why := _answers(state, r.writer, over))), "")
 
@@ -159,9 +162,12 @@ def _answers(state: State, writer: Incarnation, over: float) -> str:
         return ""
     probe(state, writer.name)
     if max(peer.probed_ok_at, peer.probed_bad_at) < over:
-        return f"asking {writer.name}'s PostgreSQL whether it still runs"
+        return f"checking whether PostgreSQL still runs on {writer.name}"
     if peer.probed_ok_at > peer.probed_bad_at:
-        return f"{writer.name}'s PostgreSQL still answers: stop it, or start its agent"
+        return (
+            f"failover is blocked: PostgreSQL still runs on the old primary {writer.name}; stop "
+            "it, or start its agent"
+        )
     return ""
 
 

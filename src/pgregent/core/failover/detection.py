@@ -16,7 +16,7 @@ from pgregent.core.types import Register
 
 
 def watch_primary(state: State, register: Register) -> None:
-    """Look for evidence that the primary is gone, and begin an election with those who agree."""
+    """Look for evidence that the primary is down, and begin an election with those who agree."""
     if state.leaving is not None or state.settings.paused:
         state.suspicion = None
         primary = state.peer(register.primary.name)

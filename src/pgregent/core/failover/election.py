@@ -30,15 +30,15 @@ from pgregent.core.wal_high_water import is_short
 
 _NOT_RUNNING = (PgState.STOPPED, PgState.ABSENT, PgState.STARTING)
 STUCK_LIMIT = 3.0
-"""Seconds, at least, without an answer of the primary's PostgreSQL that count against it: a healthy
-one is asked afresh about every 1.5 s."""
+"""The minimum number of seconds without a response from the primary's PostgreSQL that count as a
+failure: a healthy one gets a new connection about every 1.5 s."""
 PROMOTIONS_TRIED = 2
 UNFIT_FOR = 30.0
 """Seconds for which a member is not eligible after PROMOTIONS_TRIED failed promotions."""
 
 
 def suspicion(state: State) -> Suspicion | None:
-    """This member's evidence that the primary is gone; None if it has none."""
+    """This member's evidence that the primary is down; None if it has none."""
     register = state.register
     if register is None or register.electing or register.term == 0 or state.is_primary:
         return None
@@ -47,14 +47,18 @@ def suspicion(state: State) -> Suspicion | None:
     record = peer.record
     if record is not None and not peer.closed and peer.heard_at >= state.started_at:
         if record.incarnation != register.primary:
-            return Suspicion(term, True, f"{name} came back without its earlier data or state")
+            return Suspicion(
+                term, True, f"primary {name} came back without its data or state directory"
+            )
         gives_up = _gives_up(register, record)
         if gives_up and record.state is PgState.PRIMARY:
-            return Suspicion(term, True, f"{name} says that it cannot serve: {record.why}")
+            return Suspicion(
+                term, True, f"primary {name} reports that it cannot accept writes: {record.why}"
+            )
         if gives_up:
-            return Suspicion(term, True, f"{name} says that its PostgreSQL is gone")
+            return Suspicion(term, True, f"primary {name} reports that PostgreSQL is down")
     if peer.answers_nothing:
-        why = f"{name}'s agent is gone and its PostgreSQL does not answer"
+        why = f"the agent of primary {name} has disconnected, and PostgreSQL does not respond"
         return Suspicion(term, True, why)
     grace = state.started_at + state.settings.startup_grace
     first = peer.heard_at if peer.heard_at >= state.started_at else grace
@@ -63,9 +67,13 @@ def suspicion(state: State) -> Suspicion | None:
     silent = state.now - max(heard, answered)
     answer_limit, word_limit = patience(state)
     if silent >= answer_limit:
-        return Suspicion(term, False, f"nothing was heard of {name} for {silent:.1f} s")
+        return Suspicion(term, False, f"no response from primary {name} for {silent:.1f} s")
     if state.now - heard >= word_limit:
-        return Suspicion(term, False, f"{name}'s agent was not heard for {state.now - heard:.1f} s")
+        return Suspicion(
+            term,
+            False,
+            f"no heartbeat from the agent of primary {name} for {state.now - heard:.1f} s",
+        )
     since = max(peer.not_primary_since, state.register_seen_at, state.started_at)
     restarts = record is not None and record.restarts and not peer.closed
     limit = state.settings.primary_start_timeout if restarts else state.settings.startup_grace
@@ -73,18 +81,20 @@ def suspicion(state: State) -> Suspicion | None:
         waited = state.now - since
         own_word = record is not None and record.state in _NOT_RUNNING
         return Suspicion(
-            term, own_word, f"{name} has not become a running primary in {waited:.0f} s"
+            term, own_word, f"{name} has not come up as the primary after {waited:.0f} s"
         )
     stuck = record.answered_ago if record is not None and record.serving else 0.0
     limit = max(3 * state.settings.suspect_after, STUCK_LIMIT)
     if stuck >= limit and silent < state.settings.suspect_after:
-        return Suspicion(term, False, f"{name}'s PostgreSQL has not answered for {stuck:.1f} s")
+        return Suspicion(
+            term, False, f"PostgreSQL on primary {name} has not responded for {stuck:.1f} s"
+        )
     return None
 
 
 def _gives_up(register: Register, record: Record) -> bool:
-    """Whether the primary says that another member has to take over. If it is named again, what it
-    said in an earlier term does not count."""
+    """Whether the primary asks another member to take over. If it is elected again, its request
+    from an earlier term does not count."""
     known = record.register
     return record.down and known is not None and known.term == register.term
 
@@ -100,12 +110,12 @@ def wants_probe(state: State) -> bool:
 
 
 def pre_vote(state: State) -> frozenset[Incarnation] | None:
-    """The members who agree that the primary is gone, if they could elect; else None.
+    """The members who agree that the primary is down, if they could elect; else None.
 
-    If the primary is only silent, a majority of the nodes in the rule in force has to agree. Fewer
-    are enough if the primary's beat in the DCS has stopped as well. In asynchronous mode the beat
-    has to have stopped unless the primary's agent is heard, since a primary that reaches only the
-    DCS could go on.
+    If the primary is only silent, a majority of the nodes in the sync set in force has to agree.
+    Fewer are enough if the primary's heartbeat in the DCS has stopped as well. In asynchronous mode
+    the heartbeat has to have stopped unless the primary's agent is heard, since a primary that
+    reaches only the DCS could go on.
     """
     register, mine = state.register, state.suspicion
     assert register is not None
@@ -151,7 +161,7 @@ def _beat_stopped(state: State) -> bool:
 
 
 def rank(state: State, holders: frozenset[Incarnation]) -> int:
-    """This member's place among those who could act, so that one acts first."""
+    """This member's position among those that could act, so that one acts first."""
     return sorted(holders | {state.me}).index(state.me)
 
 
@@ -172,19 +182,18 @@ def votes(state: State, register: Register) -> Mapping[Incarnation, Vote]:
 
 
 def choose(register: Register, cast: Mapping[Incarnation, Vote]) -> Incarnation | None:
-    """The eligible voter that may become the primary; None if there is none. Its log must reach as
-    far as those of a set of voters that satisfies every rule. The largest such set are all voters
-    that are not ahead of it."""
+    """The eligible voter that may become the primary, or None. It must have at least as much WAL as
+    a set of voters that satisfies every sync set. The largest such set is all voters that are not
+    ahead of it."""
     return _has_all(register, cast, frozenset(m for m, vote in cast.items() if vote.eligible))
 
 
 def catching_up(
     register: Register, cast: Mapping[Incarnation, Vote]
 ) -> tuple[Incarnation, tuple[Incarnation, ...]] | None:
-    """Who can complete whose log, if the votes suffice but no eligible voter has all commits.
-    Returns the voter that has every acknowledged commit and is not eligible, and the eligible
-    voters whose logs are a beginning of its log, the furthest first. None if an eligible voter has
-    everything."""
+    """Who can fetch WAL from whom, if there are enough votes but no eligible voter has all commits.
+    Returns the ineligible voter that has every acknowledged commit, and the eligible voters whose
+    WAL is a prefix of that voter's, the most advanced first. None if no catch-up is needed."""
     source = _has_all(register, cast, frozenset(cast))
     if source is None or cast[source].eligible:
         return None
@@ -199,8 +208,8 @@ def catching_up(
 def _has_all(
     register: Register, cast: Mapping[Incarnation, Vote], among: frozenset[Incarnation]
 ) -> Incarnation | None:
-    """The member of `among` with the longest log that surely has every acknowledged commit; of
-    several, an eligible one with the highest priority."""
+    """The most advanced member of `among` that certainly has every acknowledged commit; among
+    equals, an eligible one with the highest priority."""
     appointed = {t.term for t in register.terms if t.writer != NOBODY}
     forgotten = min(appointed, default=1)
 
@@ -236,9 +245,9 @@ def appoint(
     cast: Mapping[Incarnation, Vote],
     why: str,
 ) -> Register:
-    """The register with `winner` as the new primary. Its rule is appended: the older ones stay
-    until a barrier of the new term is acknowledged. The rule begins with the members that need no
-    rewind."""
+    """The register with `winner` as the new primary. Its sync set, which begins with the members
+    that need no rewind, is appended: the older ones stay until a barrier of the new term is
+    acknowledged."""
     vote = cast[winner]
     newest = max([register.term, *(t.term for t in register.terms)])
     term = 1 + max([newest, *(v.newest_history for v in cast.values())])
@@ -252,7 +261,9 @@ def appoint(
     )
     lossy = any(rule.asynchronous and rule.writer not in cast for rule in register.rules)
     start = vote.position
-    entry = Term(term, winner, start.timeline, start.lsn, why, state.epoch, lossy)
+    # The history keeps the cause of the election with its result.
+    both = why if why == register.why else f"{register.why}; {why}"
+    entry = Term(term, winner, start.timeline, start.lsn, both, state.epoch, lossy)
     return replace(
         register,
         seq=register.seq + 1,
@@ -273,8 +284,7 @@ def _may_count(state: State, member: Incarnation) -> bool:
 
 
 def renew_eligibility(state: State) -> None:
-    """Correct this member's vote if it has become eligible, or is no longer. What the vote says of
-    the log stays."""
+    """Update this member's vote if its eligibility has changed. The vote's WAL position stays."""
     if state.server.vote is not None:
         eligible, reason = vote_is_eligible(state)
         if eligible != state.server.vote.eligible:
@@ -282,7 +292,7 @@ def renew_eligibility(state: State) -> None:
 
 
 def cannot_be_promoted(state: State) -> bool:
-    """Whether this member's promotions have failed lately, so that another is to be promoted."""
+    """Whether this member's promotions have failed recently, so that another is to be promoted."""
     lately = state.now - state.promotion_failed_at < UNFIT_FOR
     return lately and state.promotions_failed >= PROMOTIONS_TRIED
 
@@ -290,17 +300,20 @@ def cannot_be_promoted(state: State) -> bool:
 def vote_is_eligible(state: State) -> tuple[bool, str]:
     """Whether this member may become the primary, and if not, why."""
     if state.settings.nofailover:
-        return False, "it is tagged nofailover"
+        return False, "tagged nofailover"
     if state.leaving is not None:
-        return False, "it is leaving"
+        return False, "the member is shutting down"
     if state.postgres.replay_paused:
-        return False, "its replay is paused (parameters too low, or by hand)"
+        return (
+            False,
+            "WAL replay is paused (manually, or because parameters are lower than the primary's)",
+        )
     if state.postgres.state is not PgState.STANDBY:
-        return False, "its PostgreSQL is not running"
+        return False, "PostgreSQL is not running"
     if state.durable.stage is not Stage.NONE:
-        return False, "its data directory has to be cloned"
+        return False, "the data directory must be recloned"
     if not state.dcs_ok:
-        return False, "it does not reach the DCS, without which it could not begin to serve"
+        return False, "the member cannot reach the DCS"
     if cannot_be_promoted(state):
-        return False, "PostgreSQL failed to promote it"
+        return False, "the promotion failed"
     return not why_unfit(state), why_unfit(state)

@@ -37,7 +37,7 @@ def prefer_replayed(
     able = [r for r in heard if r and r.incarnation in cast and cast[r.incarnation].eligible]
     rivals = [*able, *awaited_voters(state, cast)]
     behind = {record.incarnation for record in able if is_behind(record, rivals)}
-    reason = "its replay is far behind"
+    reason = "WAL replay is far behind"
     return {
         m: replace(vote, eligible=False, reason=reason) if m in behind else vote
         for m, vote in cast.items()

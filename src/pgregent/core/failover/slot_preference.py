@@ -7,7 +7,7 @@ from pgregent.core.state import State
 from pgregent.core.types import Incarnation, PgState, Record, Register, Vote
 
 PATIENCE = 3.0
-"""Seconds, beyond the rules' lease, in which an election holds out for a better candidate."""
+"""Seconds, in addition to the lease, for which an election waits for a better candidate."""
 
 
 def missing_slots(state: State, record: Record) -> tuple[str, ...]:
@@ -29,8 +29,8 @@ def slots_refusal(state: State, candidates: list[Record]) -> str:
         for name, slots in missing.items()
     )
     return (
-        f"{lacks}: its consumer would miss changes; wait for the copy (the consumer may have to "
-        "read first), or list the slot under ignore_slots"
+        f"{lacks}, so its consumer would miss changes; wait until the slot is copied (the "
+        "consumer may have to read first), or list it under ignore_slots"
     )
 
 
@@ -45,7 +45,7 @@ def prefer_slots(
     voted = any(vote.eligible and vote.priority > 0 for vote in cast.values())
     if not voted and not awaited_voters(state, cast):
         return cast
-    reason = "it lacks logical slots"
+    reason = "copies of logical slots are missing"
     return {
         m: replace(vote, eligible=False, reason=reason) if m in lacking else vote
         for m, vote in cast.items()
@@ -53,7 +53,7 @@ def prefer_slots(
 
 
 def election_is_young(state: State, register: Register) -> bool:
-    """Whether the election still holds out for a better candidate."""
+    """Whether the election still waits for a better candidate."""
     limit = PATIENCE + max((rule.lease for rule in register.rules), default=0.0)
     return state.now - state.register_seen_at < limit
 

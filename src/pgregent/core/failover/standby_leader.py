@@ -1,4 +1,4 @@
-"""Who leads a standby cluster: if the leader is gone, the member whose log goes furthest."""
+"""Chooses a standby cluster's leader: if it fails, the member with the most WAL replaces it."""
 
 from dataclasses import replace
 
@@ -41,7 +41,7 @@ def led_by(leader: Incarnation, seq: int, election: int, system_id: str, why: st
 
 
 def replace_leader(state: State, register: Register) -> None:
-    """Lead the cluster in place of a leader that is gone, if this member's log goes furthest."""
+    """Replace a failed leader, if this member has the most WAL."""
     name = register.primary.name
     record, peer = state.told_lately(name), state.peer(name)
     if record is not None and record.state is PgState.STANDBY and not record.leaving:
@@ -50,7 +50,7 @@ def replace_leader(state: State, register: Register) -> None:
     silent_since = max(peer.heard_at, peer.beat_changed_at, state.started_at)
     logs = logs_of(state)
     if record is not None and not record.leaving:
-        # Who has left the other cluster's log could not stream from there, either.
+        # A member that has diverged could not stream from the upstream cluster either.
         gone = bool(logs) and not diverged_at(state.postgres) and state.now - ran_at >= DOWN_LIMIT
     else:
         limit = state.settings.suspect_after if logs else CREATE_LIMIT
@@ -60,12 +60,12 @@ def replace_leader(state: State, register: Register) -> None:
     others = [n for n in state.peers if n != name and state.told_lately(n) is not None]
     first = max(sorted(logs), key=lambda n: logs[n]) if logs else min([state.me.name, *others])
     if first == state.me.name:
-        why = f"{name} is gone: {state.me.name} leads the standby cluster"
+        why = f"{name} has failed: {state.me.name} is the new leader of the standby cluster"
         write(state, replace(register, seq=register.seq + 1, primary=state.me, why=why))
 
 
 def logs_of(state: State) -> dict[str, tuple[int, int, int]]:
-    """The members that could lead or be promoted: where each one's log ends, and its priority."""
+    """The members that could become the leader or be promoted, with end of WAL and priority."""
     found: dict[str, tuple[int, int, int]] = {}
     own, settings = state.postgres, state.settings
     if own.state is PgState.STANDBY and own.position is not None and not settings.nofailover:

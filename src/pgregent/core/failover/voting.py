@@ -35,22 +35,22 @@ from pgregent.core.types import Incarnation, PgState, Register, Stage, Vote
 from pgregent.core.wal_high_water import disown_if_short
 
 TURN = 0.1
-"""Seconds between the turns of those who could begin an election or make an appointment."""
+"""Seconds between the turns of the members that could start an election or name its winner."""
 WORD_PATIENCE = 2.0
-"""Seconds from the beginning of an election in which the others' votes, and what they know of this
-member's log, come through the DCS if the members do not reach each other."""
+"""Seconds after the start of an election within which the others' votes and WAL high-water marks
+arrive through the DCS, if the members cannot reach each other."""
 RESERVE_PATIENCE = 0.5
-"""Seconds that an appointment waits for the votes of standbys with a low sync_priority."""
+"""Seconds that an election waits for the votes of standbys with a low sync_priority."""
 VOTE_PATIENCE = 5.0
 """Seconds without an answer after which a member that should vote stops its server."""
 CATCH_UP_TURN = 3.0
-"""Seconds that a voter has to complete its log before the next one tries, too."""
+"""Seconds that a voter has to complete its WAL before the next one tries, too."""
 OUTGROWN_RESTART = 10.0
 """Seconds between restarts of a standby that raise its parameters to its primary's."""
 
 
 def seal_and_vote(state: State, register: Register) -> None:
-    """Take no more WAL of earlier terms and say where one's log ends."""
+    """Stop receiving WAL of earlier terms, and report the end of WAL."""
     if state.server.vote is not None and not state.server.catches_up:
         disown_if_short(state, state.server.vote.position)
     voted = state.server.vote is not None and state.server.vote.round == register.round
@@ -61,35 +61,43 @@ def seal_and_vote(state: State, register: Register) -> None:
         return
     match state.postgres.state:
         case PgState.PRIMARY:
-            state.why = "an election has begun: stopping, to vote from what is on disk"
+            state.why = "election in progress: stopping PostgreSQL to vote from the WAL on disk"
             do(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if state.durable.stage is Stage.CLONE:
-            state.why = "its data directory has to be cloned: stopping"
+            state.why = "the data directory must be recloned; stopping PostgreSQL"
             do(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if state.server.reached and not examine(state, state.server.reached):
-            state.why = f"looking what it has received from {state.durable.relayed.name}"
+            state.why = (
+                "checking the timeline received from the cascading upstream "
+                f"{state.durable.relayed.name}"
+            )
         case PgState.STANDBY if state.durable.promoting:
-            state.why = "an election has begun: stopping, since a promotion cannot be recalled"
+            state.why = "election in progress: stopping PostgreSQL to abort its promotion"
             do(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if is_outgrown(state):
-            state.why = "an election has begun: restarting, so that its replay can go on"
+            state.why = (
+                "election in progress: restarting PostgreSQL so that WAL replay can continue"
+            )
             do(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY:
-            state.why = f"sealing for the election of round {register.round}"
+            state.why = (
+                f"election in progress (round {register.round}): disconnecting from the old "
+                "primary to vote (seal)"
+            )
             do(state, Seal(register.round), preempt=not isinstance(state.pg, Stop | Start))
         case PgState.STOPPED if from_disk:
-            state.why = "an election has begun: looking on its disk where its log ends"
+            state.why = "election in progress: reading the end of WAL from disk to vote"
             do(state, ReadLog(register.round))
         case PgState.STOPPED if state.durable.stage is Stage.NONE:
-            state.why = "starting sealed, to vote"
+            state.why = "election in progress: starting PostgreSQL without an upstream to vote"
             if state.postgres.disk_timeline:
                 do(state, Start(register.term, None, None))
         case PgState.UNKNOWN:
             stop_if_silent(state, VOTE_PATIENCE)
         case PgState.STARTING:
-            state.why = "waiting for its PostgreSQL to finish recovery, to vote"
+            state.why = "election in progress: waiting for PostgreSQL to finish recovery"
         case _:
-            state.why = "it has no usable data to vote with"
+            state.why = "election in progress: cannot vote without a usable data directory"
 
 
 def try_appoint(state: State, register: Register) -> None:
@@ -109,11 +117,13 @@ def try_appoint(state: State, register: Register) -> None:
     if winner is None:
         if state.server.vote is not None:
             have = ", ".join(sorted(m.name for m in cast))
-            state.why = f"the votes of {have} do not suffice yet for round {register.round}"
+            state.why = (
+                f"election is waiting for more votes (round {register.round}); so far: {have}"
+            )
             if {m.name for m in register.named} <= {m.name for m in cast}:
                 state.why += (
-                    ": all are back, but with less than they had; bring back what they lack, or "
-                    "look what `pgregent failover --accept-loss` would cost"
+                    "; all members have voted, but some have lost WAL: restore their data, or "
+                    "run `pgregent failover --accept-loss`"
                 )
         return
     if winner == state.me:
@@ -123,16 +133,16 @@ def try_appoint(state: State, register: Register) -> None:
     if any(record.incarnation not in cast for record in reserves(state, register)):
         turn += RESERVE_PATIENCE
     if state.now - state.register_seen_at >= turn:
-        why = f"{register.why}; {winner.name} has everything that was acknowledged"
+        why = f"{winner.name} was elected, with all acknowledged commits"
         if counted != register:
             behind = lacks(state, register, cast)
-            why = f"{register.why}; {winner.name} lacks {behind} bytes of WAL, as far as is known"
+            why = f"{winner.name} was elected, lacking {behind} bytes of WAL as far as is known"
         write(state, appoint(state, register, winner, cast, why))
 
 
 def _may_be_short(state: State, register: Register, cast: Mapping[Incarnation, Vote]) -> bool:
-    """Whether another member may know that this member's log was longer before: this agent has just
-    started, and has neither heard that member nor seen its vote."""
+    """Whether another member may know that this one has lost WAL: this agent has just started, and
+    has neither a heartbeat nor a vote from that member."""
     young = state.now - state.started_at < state.settings.startup_grace
     silent = [m for m in register.named if m not in cast and m != state.me]
     return young and any(state.peer(m.name).heard_at < state.started_at for m in silent)
@@ -147,7 +157,7 @@ def _catch_up(
 ) -> None:
     """Have the furthest eligible voter stream what only an ineligible one has."""
     vote = cast[source]
-    state.why = f"only {source.name} has all commits, and may not be primary: {vote.reason}"
+    state.why = f"only {source.name} has all commits, but cannot be promoted: {vote.reason}"
     if state.me not in heirs:
         return
     turn = heirs.index(state.me) * CATCH_UP_TURN
@@ -158,15 +168,15 @@ def _catch_up(
         state.why += f"; streaming the missing WAL from {source.name}"
         do(state, CatchUp(register.round, source, vote.position.lsn))
     elif cast[state.me].position.timeline == vote.position.timeline:
-        state.why += f"; taking the missing WAL from the disk of {source.name}"
+        state.why += f"; fetching the missing WAL from the disk of {source.name}"
         do(state, CompleteLog(register.round, source, vote.position.lsn))
 
 
 def end_catching_up(state: State, register: Register) -> None:
-    """The election is over: what this member still streams from another voter is of no use, and it
-    has to know where its log ends before it follows anybody or is promoted."""
+    """After the election, stop streaming from another voter: this member has to know its end of WAL
+    before it follows the primary or is promoted."""
     if state.postgres.state is PgState.STARTING:
-        # It lets nobody in, so it can neither have been a voter nor be sealed.
+        # It accepts no connections, so it can neither have been a voter nor be sealed.
         state.server.catches_up = False
     if state.server.catches_up:
         takes_wal = isinstance(state.pg, CatchUp | CompleteLog)
@@ -180,9 +190,9 @@ def is_silent(state: State, limit: float) -> bool:
 
 
 def stop_if_silent(state: State, limit: float) -> None:
-    state.why = "waiting for its PostgreSQL to answer"
+    state.why = "waiting for PostgreSQL to respond"
     if is_silent(state, limit):
-        state.why = "its PostgreSQL has not answered for too long: stopping it"
+        state.why = "PostgreSQL has not responded for too long; stopping it"
         state.start_failures += 1
         do(state, Stop(immediate=True))
 

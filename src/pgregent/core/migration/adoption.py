@@ -1,13 +1,11 @@
-"""Taking a cluster over from Patroni, or a server that runs alone: what is refused, and what is
-written.
+"""Adopts a Patroni cluster or a standalone server: the checks, and what is written.
 
-Patroni's primary becomes the primary of the first register, in the term that its timeline is, and
-under the rule that only it satisfies: its log holds everything that its timeline acknowledged. That
-it is Patroni's last primary is what Patroni's keys have to show. The order is safe wherever it is
-interrupted. First the member's own state is saved, so that the register never names an unknown
-incarnation; without a register, that state has no effect. Then a CAS that expects no register
-creates it, so that only one host is adopted as the primary. A second run goes on where the first
-one ended.
+Patroni's primary becomes the primary of the first register. Its term is its timeline, and its sync
+set is empty: its WAL holds everything that its timeline acknowledged. Patroni's keys have to show
+that it is Patroni's last primary. The steps are safe wherever they are interrupted. First the
+member's own state is saved, so that the register never names an unknown incarnation; without a
+register, that state has no effect. Then a CAS that expects no register creates it, so that only one
+host is adopted as the primary. A second run continues where the first one stopped.
 """
 
 from dataclasses import dataclass, replace
@@ -17,11 +15,11 @@ from pgregent.core.rejoin import MAX_TERMS, fork_is_final
 from pgregent.core.types import Durable, Incarnation, Register, Rule, Stage, Term
 
 _SHOW_PRIMARY = (
-    "start Patroni on all hosts, end its pause, switch on synchronous_mode (`patronictl "
-    "edit-config`), and when `patronictl list` shows the Leader and its Sync Standby, if it has a "
-    "standby, pause and stop Patroni, and run this again"
+    "start Patroni on all hosts, resume it, and turn on synchronous_mode (`patronictl "
+    "edit-config`); when `patronictl list` shows the Leader and its Sync Standby, if it has a "
+    "standby, pause and stop Patroni, and run this command again"
 )
-"""How Patroni's keys come to name its primary for good."""
+"""How to make Patroni's keys name its primary permanently."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +43,7 @@ class PatronisWord:
     primary: str = ""
     """The leader that the key `sync` names: Patroni keeps one for synchronous replication alone."""
     log_end: int = 0
-    """How far the primary's log went, at least: bytes."""
+    """The LSN that the primary has reached at least."""
     history: tuple[Ended, ...] = ()
     leader: str = ""
     """Who holds the key `leader`. If Patroni ends while it is paused, the key lasts for `ttl`."""
@@ -63,7 +61,7 @@ class PatronisWord:
 
 @dataclass(frozen=True, slots=True)
 class DataDir:
-    """What the data directory is. `log_end` is 0 where it cannot be told without a recovery."""
+    """The facts about a data directory. `wal_end` is 0 if finding it would need a recovery."""
 
     system_id: str
     timeline: int
@@ -108,8 +106,8 @@ def adopt(
     now: float,
     strict: bool = False,
 ) -> TakeOver | Join | Nothing:
-    """How this member's data directory comes under pgregent at `now` (epoch seconds); `strict`: the
-    primary may never acknowledge alone. Raises Refused: then nothing may be touched."""
+    """Decide how this member is adopted at `now` (epoch seconds). `strict`: the primary may never
+    acknowledge commits alone. Raises Refused, and then nothing may be changed."""
     in_force = check_scope(own, data, word, register)
     if in_force is not None:
         return _beside(own, data, in_force)
@@ -125,35 +123,38 @@ def check_scope(
     data or state belongs to another cluster."""
     if word.running:
         raise Refused(
-            f"Patroni still runs in this scope: found the keys of {', '.join(word.running)}, "
-            "expected none; pause it, stop it on all hosts, and wait until they are gone, which "
-            "takes up to `ttl`: 30 s by default"
+            f"Patroni still runs in this scope: found the keys of {', '.join(word.running)}; "
+            "pause it, stop it on all hosts, and wait until the keys expire (`ttl`, 30 s by "
+            "default)"
         )
     in_force = register if register is not None and not register.given_back else None
     expected = in_force.system_id if in_force is not None else word.system_id
     if not expected:
-        raise Refused("no key `initialize` of Patroni's in this scope: it has no cluster there")
+        raise Refused("this scope has no Patroni cluster: the key `initialize` is missing")
     if data.system_id != expected:
         raise Refused(
-            f"the data directory has system identifier {data.system_id}, the cluster in this "
-            f"scope {expected}: it belongs to another cluster; correct scope or data_dir"
+            "the data directory belongs to another cluster: it has system identifier "
+            f"{data.system_id}, and the cluster in this scope has {expected}; correct scope or "
+            "data_dir"
         )
     known = register or own.register
     if known is not None and (why := overtaken(known, word)):
         raise Refused(why)
     if in_force is None and own.register is not None:
         raise Refused(
-            "this member's state directory belongs to a cluster of pgregent that is no longer in "
+            "this member's state directory belongs to a pgregent cluster that is no longer in "
             "the DCS: run `pgregent release` here first"
             if register is not None
-            else "this member belongs to a cluster of pgregent, and its register is not in the "
-            "DCS: start the agents, which write it again"
+            else (
+                "this member belongs to a pgregent cluster whose register is missing from the "
+                "DCS: start the agents, which restore it"
+            )
         )
     return in_force
 
 
 def _beside(own: Durable, data: DataDir, register: Register) -> TakeOver | Join | Nothing:
-    """How a host comes under pgregent if the cluster has a register already."""
+    """Decide how a host is adopted if the cluster already has a register."""
     me, primary = own.incarnation, register.primary
     if primary.name == me.name:
         return _again(own, register)
@@ -162,26 +163,26 @@ def _beside(own: Durable, data: DataDir, register: Register) -> TakeOver | Join 
     if not data.is_standby:
         raise Refused(
             f"the data directory is a primary's, on timeline {data.timeline}, but the cluster's "
-            f"primary is {primary.name}, in term {register.term}: have Patroni make it a standby "
-            "before Patroni is stopped, or move it away, and the agent clones it"
+            f"primary is {primary.name}, in term {register.term}: let Patroni make it a standby "
+            "before you stop Patroni, or move it away so that the agent clones it"
         )
     if data.timeline > register.term:
         raise Refused(
-            f"the data directory is on timeline {data.timeline}, past the primary's, which is "
-            f"{register.term}: it was promoted by somebody; move it away, and the agent clones it"
+            f"the data directory is on timeline {data.timeline}, past the primary's timeline "
+            f"{register.term}, so it was promoted: move it away so that the agent clones it"
         )
     if _is_anothers(data, register):
         raise Refused(
-            f"its timeline {data.timeline} is not the primary's: it leaves timeline "
-            f"{data.lineage[-1].timeline} elsewhere, since two hosts were promoted to one number; "
-            "move the data directory away, and the agent clones it"
+            f"this host's timeline {data.timeline} is not the primary's: it forks from timeline "
+            f"{data.lineage[-1].timeline} at another LSN, because two hosts were promoted to the "
+            "same timeline; move the data directory away so that the agent clones it"
         )
     return Join(own)
 
 
 def member_already(me: Incarnation) -> Nothing:
     """Nothing is left to be done for a member that agents know."""
-    return Nothing(f"{me.name} is a member of this cluster of pgregent already")
+    return Nothing(f"{me.name} is already a member of this pgregent cluster")
 
 
 def _again(own: Durable, register: Register) -> TakeOver | Nothing:
@@ -189,12 +190,12 @@ def _again(own: Durable, register: Register) -> TakeOver | Nothing:
     me = own.incarnation
     if register.primary != me:
         raise Refused(
-            f"{me.name} is the primary of this cluster of pgregent already, but its state "
-            "directory is gone: bring it back beside the data directory"
+            f"{me.name} is already the primary of this pgregent cluster, but its state directory "
+            "is missing: restore it next to the data directory"
         )
     if own.register is None:
         return TakeOver(own, register.seq, register)
-    return Nothing(f"{me.name} is the primary of this cluster of pgregent already")
+    return Nothing(f"{me.name} is already the primary of this pgregent cluster")
 
 
 def first_member(
@@ -212,19 +213,19 @@ def first_member(
         if (register.primary.name, register.system_id) == (name, data.system_id):
             return _again(own, register)
         raise Refused(
-            f"this scope has a cluster of pgregent already, with the primary "
+            "this scope already has a pgregent cluster, with the primary "
             f"{register.primary.name}: choose another scope"
         )
     if register is not None or word != PatronisWord():
         raise Refused(
-            "this scope has the keys of a Patroni cluster: to take that cluster over, run "
-            "`pgregent adopt` without --standalone; for a new one choose another scope"
+            "this scope has the keys of a Patroni cluster: to adopt that cluster, run `pgregent "
+            "adopt` without --standalone; for a new cluster choose another scope"
         )
     if own.register is not None:
         raise Refused(
             "this member's state directory belongs to a cluster whose register is not in this "
-            "scope: correct scope or DCS; if that cluster is given up, move the state directory "
-            "away"
+            "scope: correct scope or DCS; if that cluster no longer exists, move the state "
+            "directory away"
         )
     if data.is_standby:
         raise Refused(
@@ -232,7 +233,7 @@ def first_member(
             "(pg_ctl promote)"
         )
     _check_end(data)
-    why = f"{name} ran alone before"
+    why = f"{name} was adopted as a standalone server"
     return _take_over(own, data, word, None, now=now, strict=strict, why=why)
 
 
@@ -263,34 +264,33 @@ def _check_last_primary(name: str, data: DataDir, word: PatronisWord) -> None:
     for key, who in named.items():
         if who != name:
             raise Refused(
-                f"Patroni's last primary is {who}, by its key `{key}`, and not {name}: adopt that "
-                "host first"
+                f"Patroni's last primary is {who} (key `{key}`), not {name}: adopt that host first"
             )
     if not word.primary and not data.followed:
         # While Patroni is paused, a former primary that still runs gets the key `leader`, too.
         raise Refused(
-            "no standby streams from here, so another host may have been promoted since: "
+            "no standby streams from this server, so another host may have been promoted since: "
             f"{_SHOW_PRIMARY}"
         )
     if data.timeline < word.timeline:
         raise Refused(
-            f"the data directory is on timeline {data.timeline}, and Patroni's key `history` shows "
-            f"that timeline {word.timeline} was begun: another host has newer commits; adopt the "
-            "last primary"
+            f"the data directory is on timeline {data.timeline}, but Patroni's key `history` "
+            f"shows timeline {word.timeline}: another host has newer commits; adopt the last "
+            "primary"
         )
     _check_end(data)
     if data.log_end < word.log_end:
         raise Refused(
-            f"its log ends {word.log_end - data.log_end} bytes before the position in Patroni's "
-            "key `status`: commits are missing here; adopt the last primary"
+            f"this host's WAL ends {word.log_end - data.log_end} bytes before the position in "
+            "Patroni's key `status`: commits are missing here; adopt the last primary"
         )
 
 
 def _check_end(data: DataDir) -> None:
     if not data.log_end:
         raise Refused(
-            "PostgreSQL is neither running nor shut down cleanly, so that where its log ends "
-            "cannot be told: start it (pg_ctl start), and run this again"
+            "cannot find the end of WAL, because PostgreSQL is neither running nor shut down "
+            "cleanly: start it (pg_ctl start), and run this command again"
         )
 
 
@@ -326,7 +326,7 @@ def _take_over(
 
 def fresh_number(released: Register | None, now: float) -> int:
     """A number above every seq and round that an agent may have on disk from before the cluster was
-    given back to Patroni."""
+    released to Patroni."""
     known = max(released.seq, released.round) if released is not None else 0
     return max(known + 1, int(now * 1000))
 
@@ -352,7 +352,7 @@ def overtaken(register: Register, word: PatronisWord, promoted: int = 0) -> str:
     if register.follows and word.history and word.timeline > promoted:
         # The agent of a standby cluster's leader empties the key `history`. Patroni fills it for a
         # primary alone.
-        return _go_back(f"{name} came to lead this standby cluster", word)
+        return _go_back(f"{name} became the leader of this standby cluster", word)
     # `adopt` has put this member into `sync`. An asynchronous Patroni removes that key before it
     # promotes.
     has_keys = word.primary or word.system_id
@@ -365,14 +365,14 @@ def overtaken(register: Register, word: PatronisWord, promoted: int = 0) -> str:
 def _go_back(before: str, word: PatronisWord) -> str:
     who = word.last_primary or "another host"
     return (
-        f"Patroni was started again after {before}, and by its keys {who} was made the primary "
+        f"Patroni was started again after {before}, and its keys show that it has promoted {who} "
         f"since: stop the agents, run `pgregent release` on all hosts, and adopt {who} first"
     )
 
 
 def _past(lineage: tuple[Ended, ...], told: tuple[Ended, ...]) -> tuple[Term, ...]:
-    """The terms before the last one, so that a log that ends in one of them is told from one that
-    has diverged. Their writers are names only: none of those incarnations is a member."""
+    """The terms before the last one, so that WAL that ends in one of them is told from one that has
+    diverged. Their writers are names only: none of those incarnations is a member."""
     by_timeline = {ended.timeline: ended for ended in told}
     found: list[Term] = []
     before = Ended(0, 0)

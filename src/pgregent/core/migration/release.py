@@ -26,8 +26,8 @@ class Stopped:
 
 @dataclass(frozen=True, slots=True)
 class GiveBack:
-    """Replace the register with the seq `expected` (0: none) by `register`. `in_office`: whether
-    nobody but this member can have newer commits."""
+    """Replace the register with the seq `expected` (0: none) by `register`. `is_last_primary`: no
+    other member can have newer commits."""
 
     expected: int
     register: Register
@@ -42,13 +42,13 @@ def release(
     live: tuple[str, ...],
     word: PatronisWord,
 ) -> GiveBack | None:
-    """What is written before this member's files are given back to Patroni; None: the register is
+    """What is written before this member's files are released to Patroni; None: the register is
     released already. `live`: members whose agents run. Raises Refused: then nothing may be
     touched."""
     if live:
         raise Refused(
-            f"agents of this cluster still run: {', '.join(live)}; stop all of them first, and "
-            "where one was killed, wait until its key is gone (10 s)"
+            f"agents of this cluster still run: {', '.join(live)}; stop all of them first, and if "
+            "one was killed, wait until its key expires (10 s)"
         )
     if register is not None and register.given_back:
         return None
@@ -56,8 +56,8 @@ def release(
     late = known is not None and bool(overtaken(known, word))
     if known is None or (register is None and not late):
         raise Refused(
-            "the DCS has no register of this cluster: there is nothing to give back; start the "
-            "agents if it was emptied: they write it again"
+            "the DCS has no register of this cluster, so there is nothing to release; if the DCS "
+            "was emptied, start the agents, which restore the register"
         )
     in_office = not late and not known.follows and not is_untouched(known)
     if in_office:
@@ -65,7 +65,7 @@ def release(
     # If Patroni has a newer primary, any host may do it: that primary may be all that is left. In a
     # standby cluster, no host has commits that the others could lack.
     elif not late and not known.follows and own.incarnation != known.primary:
-        raise Refused(f"release the primary's host first, which is {known.primary.name}'s")
+        raise Refused(f"release the primary, {known.primary.name}, first")
     expected = register.seq if register is not None else 0
     return GiveBack(expected, _released(own.incarnation.name, known), in_office)
 
@@ -74,21 +74,21 @@ def _check_in_office(own: Durable, data: Stopped, register: Register, word: Patr
     if word.running:
         running = ", ".join(word.running)
         raise Refused(
-            f"Patroni runs in this scope already: {running}; stop it first (its keys in the DCS "
-            "last for `ttl` if it was killed)"
+            f"Patroni already runs in this scope: {running}; stop it first (if it was killed, its "
+            "keys in the DCS last for `ttl`)"
         )
     if register.electing or register.term == 0:
         raise Refused(
-            "the cluster has no primary now, an election is under way: start the agents, and stop "
-            "them once there is one"
+            "the cluster has no primary, because an election is in progress: start the agents, "
+            "and stop them once there is a primary"
         )
     name = register.primary.name
     if own.incarnation != register.primary:
-        raise Refused(f"release the primary's host first, which is {name}'s")
+        raise Refused(f"release the primary, {name}, first")
     if not (data.clean and data.was_primary and data.timeline == register.term):
         raise Refused(
-            f"{name}'s PostgreSQL was not shut down cleanly as the primary of term "
-            f"{register.term}: start the agents, and stop them again, {name}'s last"
+            f"PostgreSQL on {name} was not shut down cleanly as the primary of term "
+            f"{register.term}: start the agents, and stop them again, {name} last"
         )
 
 
@@ -102,6 +102,6 @@ def _released(name: str, register: Register) -> Register:
         electing=False,
         system_id=register.system_id,
         terms=(),
-        why=f"the cluster was given back to Patroni on {name}'s host",
+        why=f"the cluster was released to Patroni on {name}",
         released=True,
     )

@@ -1,5 +1,5 @@
-"""Taking a standby cluster over from Patroni. Nobody writes there, and the other cluster has all
-that its members have. So the first host that comes over leads, whichever that is."""
+"""Adopts a Patroni standby cluster. It accepts no writes, and the upstream cluster has all of its
+data, so the first host that is adopted becomes the leader."""
 
 from pgregent.core.errors import Refused
 from pgregent.core.failover.standby_leader import led_by
@@ -36,6 +36,6 @@ def adopt_standby(
     if in_force is not None:  # An earlier run was interrupted.
         return TakeOver(own, in_force.seq, in_force)
     number = fresh_number(register, now)
-    why = f"{me.name} was adopted from Patroni, and leads the standby cluster"
+    why = f"{me.name} was adopted from Patroni as the leader of the standby cluster"
     led = led_by(me, number, number, data.system_id, why)
     return TakeOver(own, register.seq if register is not None else 0, led)

@@ -1,6 +1,6 @@
 """Makes a member that lacks commits the primary, if the operator accepts their loss.
 
-Where all members that have every acknowledged commit are gone for good, no election can end. The
+Where all members that have every acknowledged commit are gone permanently, no election can end. The
 operator then names the member to become the primary, and vouches that the missing members are
 stopped, or cut off, until it serves. Only the operator can know that. A missing primary that runs
 all the same goes on acknowledging commits, which are lost: this is the one exception to "at most
@@ -10,14 +10,15 @@ The member refuses if it sees that the operator is wrong. It also holds an elect
 that is alive and reaches the DCS cancels:
 
 1. It begins an election, unless one is under way.
-2. It seals and votes: its log is complete from then on, and what it lacks is known.
+2. It seals and votes: its WAL is complete from then on, and what it lacks is known.
 3. It leaves the others OBJECTION_TIME to object, and then names itself as the new primary.
 
-The new register drops the older rules, which nobody here can satisfy. In their place it lists rules
-that only this member satisfies, since another one may have even fewer commits. It also skips a
-term, which marks the loss: a member that comes back with the lost commits may have their only copy,
-so it is cloned, which keeps its old data directory, and not rewound (core/rejoin.py). A new field
-could not be that mark: agents of the first release drop fields that they do not know.
+The new register drops the older sync sets, which nobody here can satisfy. In their place it lists
+sync sets that only this member satisfies, since another one may have even fewer commits. It also
+skips a term, which marks the loss: a member that comes back with the lost commits may have their
+only copy, so it is cloned, which keeps its old data directory, and not rewound (core/rejoin.py). A
+new field could not be that mark: agents of the early 0.1.0 builds drop fields that they do not
+know.
 """
 
 from collections.abc import Iterable
@@ -34,19 +35,20 @@ from pgregent.core.synchronous_standbys import make_rule
 from pgregent.core.types import PgState, Position, Record, Register, Rule
 
 OBJECTION_TIME = 3.0
-"""Seconds from the election to the appointment: a primary that runs reads the DCS every second."""
+"""Seconds between the start and the end of the election: a live primary reads the DCS every
+second."""
 WORD_HOLDS = 30.0
-"""Seconds for which the operator's word is relied on that the missing members are stopped."""
+"""Seconds for which the operator's assurance counts that the missing members are stopped."""
 HEARD_WITHIN = 2.0
-"""Seconds since its last word within which a member counts as one that answers."""
+"""Seconds after its last heartbeat for which a member counts as reachable."""
 SIGN_OF_LIFE = 6.0
-"""Seconds that a silent member counts as running after its last sign of life: a living one that
-is not heard writes to the DCS every 5 s."""
+"""Seconds after its last heartbeat for which a member counts as running: a live one that the others
+cannot reach writes to the DCS every 5 s."""
 
 
 @dataclass(frozen=True, slots=True)
 class Missing:
-    """A member that does not answer, where its log ended when it last said so, and how many seconds
+    """A member that does not answer, where its WAL ended when it last said so, and how many seconds
     ago that was (None: not known)."""
 
     name: str
@@ -83,10 +85,16 @@ def loss_refusal(state: State, asked: AcceptLoss) -> str:
     if register is None or register.term == 0:
         return "there is no cluster yet"
     if register.seq != asked.seq:
-        return f"the register has changed since: look again ({register.why})"
+        return (
+            f"the cluster's state has changed in the meantime ({register.why}): run the command "
+            "again"
+        )
     names = tuple(m.name for m in missing_members(state, register))
     if names != asked.missing:
-        return f"others are missing by now ({', '.join(names) or 'nobody'}): look again"
+        return (
+            f"the list of unreachable members has changed ({', '.join(names) or 'nobody'}): run "
+            "the command again"
+        )
     return why_no_loss(state)
 
 
@@ -96,9 +104,9 @@ def why_no_loss(state: State) -> str:
     if register is None or register.term == 0:
         return "there is no cluster yet"
     if state.is_primary:
-        return f"{state.me.name} is the primary already: {state.why}"
+        return f"{state.me.name} is already the primary: {state.why}"
     if state.withdraws:
-        return "it is leaving, or its data is being replaced"
+        return "the member is shutting down or being reinitialized"
     eligible, reason = vote_is_eligible(state)
     if not eligible:
         return f"{state.me.name} cannot be promoted: {reason}"
@@ -106,22 +114,25 @@ def why_no_loss(state: State) -> str:
 
 
 def _objection(state: State, register: Register) -> str:
-    """Why the other members' logs or signs of life speak against it; empty if they do not."""
+    """Why the other members' WAL or heartbeats rule out accepting a loss; empty if they do not."""
     mine = state.server.vote.position if state.server.vote is not None else state.postgres.position
     if mine is None:
-        return f"{state.me.name} does not know yet where its log ends: ask again"
+        return f"{state.me.name} has not found the end of its WAL yet: run the command again"
     answering = [r for n in sorted(state.peers) if (r := _answering(state, n)) is not None]
     for record in answering:
         if why := _has_more(record, mine):
             return why
     if not unsatisfied_rules(state, register):
-        when = "once the cluster is no longer paused" if state.settings.paused else "by themselves"
-        return f"the members that answer have all commits, and elect {when}: nothing has to be lost"
+        when = "once the cluster is resumed" if state.settings.paused else "automatically"
+        return (
+            "no commits need to be lost: the reachable members have all of them, and will elect "
+            f"a primary {when}"
+        )
     return _sign_of_life(state, (m.name for m in missing_members(state, register)))
 
 
 def unsatisfied_rules(state: State, register: Register) -> tuple[Rule, ...]:
-    """The rules under which commits may have been acknowledged that no answering member has."""
+    """The sync sets under which commits may have been acknowledged that no answering member has."""
     records = (_answering(state, name) for name in state.peers)
     standbys = (r.incarnation for r in records if r is not None and r.state is PgState.STANDBY)
     holders = frozenset({state.me, *standbys})
@@ -134,13 +145,13 @@ def _has_more(record: Record, mine: Position) -> str:
         return ""
     if record.state is not PgState.STANDBY:
         return (
-            f"{name}'s agent answers, and its PostgreSQL ({record.state.value}) may have all "
-            f"commits: start that, or stop {name}'s agent for good"
+            f"the agent of {name} is running, and its PostgreSQL ({record.state.value}) may have "
+            f"all commits: start PostgreSQL there, or stop the agent of {name} permanently"
         )
     if record.position is None:
-        return f"{name} does not know yet where its log ends: ask again"
+        return f"{name} has not found the end of its WAL yet: run the command again"
     if record.position > mine:
-        return f"{name}'s log goes further: make {name} the primary, or stop its agent"
+        return f"{name} has more WAL: make {name} the primary, or stop its agent"
     return ""
 
 
@@ -151,7 +162,7 @@ def _sign_of_life(state: State, missing: Iterable[str]) -> str:
             continue
         ago = state.now - max(peer.beat_changed_at, peer.probed_ok_at)
         if ago < SIGN_OF_LIFE:
-            return f"{name} showed a sign of life {ago:.0f} s ago: stop it, then ask again"
+            return f"{name} was still alive {ago:.0f} s ago: stop it, then run the command again"
     return ""
 
 
@@ -162,7 +173,7 @@ def begin_accepted_loss(state: State, asked: AcceptLoss) -> None:
         state.announce("refused", f"failover: {refusal}")
         return
     state.accepted_loss = AcceptingLoss(state.now, asked)
-    state.announce("failover", f"{_because(asked)}, and makes this member the primary")
+    state.announce("failover", f"{_because(asked)}; this member will be promoted")
 
 
 def plan_accepted_loss(state: State) -> None:
@@ -175,14 +186,16 @@ def plan_accepted_loss(state: State) -> None:
         state.accepted_loss = None
         return
     if register.seq > asked.seq + 1 or (register.seq > asked.seq and not register.electing):
-        _give_up(state, f"the register has changed: {register.why}")
+        _give_up(state, f"the cluster's state has changed: {register.why}")
     elif state.now - operation.since > WORD_HOLDS:
-        _give_up(state, f"not done within {WORD_HOLDS:.0f} s: {state.why}")
+        _give_up(state, f"not finished within {WORD_HOLDS:.0f} s: {state.why}")
     elif not register.electing:
         if why := why_no_loss(state):
             _give_up(state, why)
             return
-        state.why = "the operator accepts a loss: beginning an election, so that others can object"
+        state.why = (
+            "failover with accepted loss: starting an election, which a live primary can cancel"
+        )
         write(state, elect(register, _because(asked)))
     elif state.server.vote is not None and state.server.vote.round == register.round:
         _appoint(state, register, asked)
@@ -190,7 +203,7 @@ def plan_accepted_loss(state: State) -> None:
 
 def _because(asked: AcceptLoss) -> str:
     names = ", ".join(asked.missing)
-    lost = f"what only {names} has" if names else "what no member has any more"
+    lost = f"commits that only {names} has" if names else "commits that no member has any more"
     return f"the operator accepts the loss of {lost}"
 
 
@@ -200,36 +213,39 @@ def _appoint(state: State, register: Register, asked: AcceptLoss) -> None:
         return
     left = state.register_seen_at + OBJECTION_TIME - state.now
     if left > 0:
-        state.why = "the operator accepts a loss: waiting in case a living primary objects"
+        state.why = (
+            "failover with accepted loss: waiting in case a live primary cancels the election"
+        )
     elif choose(register, votes(state, register)) is None:
         write(state, appointed_with_loss(state, register, _because(asked)))
 
 
 def _why_not_best(state: State, register: Register) -> str:
-    """Why this member should not be the primary, by the logs of all voters; empty if it should."""
+    """Why this member should not be the primary, by the WAL of all voters; empty if it should."""
     assert state.server.vote is not None
     only_mine = replace(register, rules=(make_rule(state, state.me, ()),))
     best = choose(only_mine, votes(state, register))
     if best is None:
-        return state.server.vote.reason or "its log is on a timeline that no known primary wrote"
-    return (
-        "" if best == state.me else f"{best.name}'s log goes further: make {best.name} the primary"
-    )
+        return (
+            state.server.vote.reason
+            or "this member's WAL is on a timeline that no known primary wrote"
+        )
+    return "" if best == state.me else f"{best.name} has more WAL: make {best.name} the primary"
 
 
 def _give_up(state: State, why: str) -> None:
     state.accepted_loss, state.loss_given_up = None, why
-    state.announce("refused", f"failover: given up: {why}")
+    state.announce("refused", f"failover: cancelled: {why}")
 
 
 def appointed_with_loss(state: State, register: Register, why: str) -> Register:
-    """The register with this member as the primary and a term skipped, under two rules that only it
-    satisfies. The write that drops the first one also records where the new timeline really
+    """The register with this member as the primary and a term skipped, under two sync sets that
+    only it satisfies. The write that drops the first one also records where the new timeline really
     begins."""
     cast = votes(state, register)
     known = [register.term, *(t.term for t in register.terms)]
     skipped = 1 + max([*known, *(v.newest_history for v in cast.values())])
-    mark = accepted_loss(skipped, cast[state.me].position.lsn, f"skipped: {why}", state.epoch)
+    mark = accepted_loss(skipped, cast[state.me].position.lsn, f"term skipped: {why}", state.epoch)
     marked = replace(register, terms=(*register.terms, mark))
     alone = make_rule(state, state.me, ())
     rules = (replace(alone, strict=not alone.strict), alone)

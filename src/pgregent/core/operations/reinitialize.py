@@ -1,4 +1,4 @@
-"""Replaces a standby's data by a new copy of the cluster's when the operator asks for it."""
+"""Reclones a standby on request (`pgregent reinit`)."""
 
 from pgregent.core.clone import copied
 from pgregent.core.effects import Clone, Rewind, Stop
@@ -13,20 +13,20 @@ from pgregent.core.upstream import origin_is_away
 
 
 def reinitialize_refusal(state: State) -> str:
-    """Why this member does not get a new copy of the cluster's data; empty if it does."""
+    """Why this member cannot be reinitialized; empty if it can."""
     register = state.register
     if register is None or (register.term == 0 and not register.follows):
         return "there is no cluster yet"
     if state.is_primary:
-        return f"{state.me.name} is the primary, and the copy is made from the primary"
+        return f"{state.me.name} is the primary, and only a standby can be reinitialized"
     if state.leaving is not None:
-        return "it is leaving"
+        return "the member is shutting down"
     if state.is_strangers:
-        return "its data directory is another cluster's: move it away, or correct data_dir"
+        return "the data directory belongs to another cluster: move it away, or correct data_dir"
     if state.reinitializing or isinstance(state.pg, Clone | Rewind):
-        return "a clone or rewind of its data is under way already"
+        return "a clone or rewind is already in progress"
     if state.restarting is not None and not state.restarting.stopped:
-        return "its PostgreSQL is being restarted"
+        return "PostgreSQL is being restarted"
     return _not_now(state, register)
 
 
@@ -34,11 +34,16 @@ def _not_now(state: State, register: Register) -> str:
     if register.follows:
         return origin_is_away(state, register)
     if register.electing:
-        return f"an election is under way: {register.why}"
+        return f"an election is in progress: {register.why}"
     if not primary_serves(state, register):
-        return f"{register.primary.name} does not serve now, and the copy is made from it"
+        return (
+            f"cannot clone from the primary {register.primary.name}, which is not accepting writes"
+        )
     if not can_be_spared(state, register):
-        return "commits or an election may depend on what it has: wait for the primary and the DCS"
+        return (
+            "commits or a failover may depend on this member's WAL: wait until the primary and "
+            "the DCS are available"
+        )
     return ""
 
 
@@ -48,22 +53,28 @@ def begin_reinitialize(state: State, from_leader: bool) -> None:
         state.announce("refused", f"reinitialize: {refusal}")
         return
     # A restart may still be waiting to start the data directory that is replaced now.
-    end_restart(state, "its data is being replaced")
+    end_restart(state, "the member is being reinitialized")
     state.reinitializing, state.clone_failure = Reinitializing(state.now, from_leader), ""
-    state.announce("reinitialize", "the operator asks for a new copy of the primary")
+    state.announce(
+        "reinitialize", "reinitialization requested by the operator: cloning the primary"
+    )
 
 
 def plan_reinitialize(state: State, register: Register) -> bool:
-    """Leave the rule and stop PostgreSQL once the copy is complete; False while the member goes on
-    as usual. Its old data counts until it is replaced: an election, or the next agent, finds a
+    """Leave the sync set and stop PostgreSQL once the copy is complete; False while the member goes
+    on as usual. Its old data counts until it is replaced: an election, or the next agent, finds a
     standby that was stopped."""
     if (reinit := state.reinitializing) is None:
         return False
-    why = "it was named as the new primary" if state.is_primary else _not_now(state, register)
+    why = (
+        "the member was elected as the new primary"
+        if state.is_primary
+        else _not_now(state, register)
+    )
     if why and state.copy is not None and not (state.is_primary or register.electing):
         return False  # The copy may take hours, and goes on while the primary is not heard.
     if why:
-        state.announce("refused", f"reinitialize: given up: {why}")
+        state.announce("refused", f"reinitialize: cancelled: {why}")
         state.reinitializing = None
         return False
     if state.postgres.state is not PgState.ABSENT and not copied(state, register):
@@ -71,7 +82,7 @@ def plan_reinitialize(state: State, register: Register) -> bool:
         reinit.since = state.now
         return False
     if still_counted(state, register, reinit.since):
-        state.why = "reinitializing: waiting for the primary to take it out of the rule"
+        state.why = "reinitializing: waiting to be removed from the synchronous standbys"
         return True
     state.let_start(True)
     if state.postgres.state in (PgState.STOPPED, PgState.ABSENT):

@@ -1,8 +1,8 @@
-"""Takes a member out of the cluster for good when the operator asks for it.
+"""Removes a member from the cluster on request (`pgregent remove`).
 
-The primary first takes the member out of the rule, as if it were leaving, and then removes its key
-from the DCS. Members forget a silent member that has no key there, and the primary then drops its
-slot. If the member comes back, it joins like a new one.
+The primary first removes the member from the sync set, as if it were shutting down, and then
+deletes its key in the DCS. Members forget a silent member without a key, and the primary then drops
+its slot. If the member comes back, it joins like a new one.
 """
 
 from collections.abc import Collection
@@ -25,20 +25,22 @@ def removal_refusal(state: State, asked: Remove) -> str:
     """Why this member refuses to take another one out; empty if it does not refuse."""
     register, name = state.register, asked.name
     if register is not None and register.follows:
-        return f"this is a standby cluster: stop {name}'s agent"
+        return f"this is a standby cluster: just stop the agent of {name}"
     if register is None or register.term == 0:
         return "there is no cluster yet"
     if name == register.primary.name:
-        return f"{name} is the primary: `pgregent switchover` first"
+        return f"{name} is the primary: run `pgregent switchover` first"
     if not serving(state):
-        return f"only a primary that serves takes members out; {state.me.name}: {state.why}"
+        return (
+            f"removing a member needs a primary that accepts writes; {state.me.name}: {state.why}"
+        )
     peer = state.peers.get(name)
     if peer is None or peer.record is None:
         return f"{state.me.name} knows no member {name!r}"
     if why := _runs(state, name):
         return why
     if peer.record.beat != asked.beat:
-        return f"{name} has been heard in the meantime: look again"
+        return f"{name} has sent a heartbeat in the meantime: check that it is stopped"
     return dcs_is_away(state) or _needed(state, register, name)
 
 
@@ -47,10 +49,13 @@ def _runs(state: State, name: str) -> str:
     assert peer.record is not None
     names = {peer.record.incarnation.label.lower(), name.lower()}
     if any(w.application_name.lower() in names for w in state.postgres.walsenders):
-        return f"{name}'s PostgreSQL still streams: stop it first"
+        return f"PostgreSQL on {name} is still streaming: stop it first"
     last = max(peer.heard_at, peer.beat_changed_at, peer.probed_ok_at)
     if state.now - last < SIGN_OF_LIFE:
-        return f"{name} ran {state.now - last:.0f} s ago: stop its agent, then ask again"
+        return (
+            f"{name} was still alive {state.now - last:.0f} s ago: stop its agent, then run the "
+            "command again"
+        )
     return ""
 
 
@@ -58,10 +63,16 @@ def _needed(state: State, register: Register, name: str) -> str:
     if not is_named(register, name):
         return ""
     if len(register.rules) > 1:
-        return f"an election would need {name}'s vote while the rule is being changed: ask again"
+        return (
+            f"the synchronous standbys are changing, and a failover would still need {name}: run "
+            "the command again"
+        )
     least = state.settings.minimum_k
     if len([m for m in streaming_members(state) if m.name != name]) < least:
-        return f"commits have to wait for {least}, and too few standbys stream without {name}"
+        return (
+            f"synchronous_mode_strict needs {least} streaming standby(s), and too few are left "
+            f"without {name}"
+        )
     return ""
 
 
@@ -79,11 +90,11 @@ def begin_removal(state: State, asked: Remove) -> None:
     assert peer.record is not None
     peer.record = replace(peer.record, leaving=True)
     state.removing[asked.name] = float("-inf")
-    state.announce("remove", f"the operator takes {asked.name} out of the cluster")
+    state.announce("remove", f"removal of {asked.name} requested by the operator")
 
 
 def plan_removal(state: State) -> None:
-    """Remove the keys of the members to be taken out that are in no rule any more."""
+    """Remove the keys of the members to be taken out that are in no sync set any more."""
     register = state.register
     for name, asked_at in [*state.removing.items()]:
         peer = state.peers.get(name)
@@ -106,5 +117,5 @@ def forget_removed(state: State, shown: Collection[str]) -> None:
         silent = peer.closed or state.now - peer.heard_at > SIGN_OF_LIFE
         if peer.record is None or name in shown or not silent or is_named(register, name):
             continue
-        state.announce("removed", f"{name} is no member any more: it has no key in the DCS")
+        state.announce("removed", f"{name} is no longer a member: it has no key in the DCS")
         del state.peers[name]

@@ -20,18 +20,18 @@ def restart_refusal(state: State) -> str:
     if register is None or (register.term == 0 and not register.follows):
         return "there is no cluster yet"
     if state.leaving is not None:
-        return "it is leaving"
+        return "the member is shutting down"
     if state.restarting is not None:
-        return "a restart is under way already"
+        return "a restart is already in progress"
     if state.switchover is not None or state.reinitializing:
-        return f"not now: {state.why}"
+        return f"not possible in this state: {state.why}"
     if register.electing:
-        return f"an election is under way: {register.why}"
+        return f"an election is in progress: {register.why}"
     unusable = state.durable.stage is not Stage.NONE or isinstance(state.pg, Clone | Rewind)
     if unusable or state.postgres.state not in _CAN:
-        return f"not now: {state.why}"
+        return f"not possible in this state: {state.why}"
     if state.is_primary and state.running and not state.server.opened:
-        return f"not now: {state.why}"
+        return f"not possible in this state: {state.why}"
     return dcs_is_away(state) if state.is_primary else ""
 
 
@@ -51,7 +51,7 @@ def plan_restart(state: State, register: Register, restart: Restarting) -> bool:
     """Stop PostgreSQL for the restart. False before and after the stop, when the member goes on as
     usual: it then also starts the stopped server."""
     if register.electing:
-        end_restart(state, "an election has begun")
+        end_restart(state, "an election has started")
         return False
     if restart.stopped:
         return False
@@ -74,11 +74,13 @@ def _why_not_to_stop(state: State) -> str:
     """Why a primary is not stopped after all, though the checkpoint may be done; empty if it is."""
     if not state.is_primary or isinstance(state.pg, Stop):
         return ""
-    return dcs_is_away(state) if state.server.opened else "it was named as the new primary"
+    return (
+        dcs_is_away(state) if state.server.opened else "the member was elected as the new primary"
+    )
 
 
 def end_restart(state: State, why: str) -> None:
     """Give up the restart, if one is under way, because of `why`."""
     if state.restarting is not None:
-        state.announce("refused", f"restart: given up: {why}")
+        state.announce("refused", f"restart: cancelled: {why}")
         state.restarting = None

@@ -1,4 +1,4 @@
-"""Switchover, and leaving: a primary hands over to a standby; a standby leaves the rule first."""
+"""Switchover and shutdown: a primary hands over to a standby; a standby leaves the sync set."""
 
 from dataclasses import replace
 
@@ -22,14 +22,14 @@ from pgregent.core.synchronous_standbys import (
 from pgregent.core.types import Incarnation, PgState, Record, Register, Term
 
 LEAVE_LIMIT = 5.0
-"""Seconds that a standby waits for the primary to take it out of the rule."""
+"""Seconds that a standby waits for the primary to take it out of the sync set."""
 SHUTDOWN_RECORD_SIZE = 1024
 """An upper bound, in bytes, for the shutdown checkpoint's record and page headers."""
 DCS_FRESH = 3.0
 """Seconds for which the DCS counts as reachable after a read that showed the newest register. The
 agent reads it every second."""
 JOIN_LIMIT = 5.0
-"""Seconds that a switchover waits for its candidate to join the rule."""
+"""Seconds that a switchover waits for its candidate to join the sync set."""
 PRIORITY_WAIT = 1.0
 """Seconds after its shutdown that a primary waits for the standby with the highest priority."""
 HANDOVER_LIMIT = 5.0
@@ -53,30 +53,30 @@ def plan_leaving(state: State, leaving: Leaving) -> None:
         hands_over = state.is_primary and not state.hands_off
         if hands_over and register is not None and _hand_over(state, register, leaving):
             return
-        state.why = "stopped: leaving"
+        state.why = "shutting down: PostgreSQL is stopped"
         state.exiting = True
         state.out.append(Exit())
         return
     since = max(leaving.since, state.postgres.answered_at)
     if state.postgres.state is PgState.UNKNOWN and state.now - since > LEAVE_LIMIT:
-        state.why = "leaving: its PostgreSQL does not answer, stopping it"
+        state.why = "shutting down: PostgreSQL does not respond, stopping it immediately"
         do(state, Stop(immediate=True), preempt=True)
         return
     if register is None or leaving.cluster or not state.is_primary:
         if register is not None and still_counted(state, register, leaving.since):
-            state.why = "leaving: waiting for the primary to take it out of the rule"
+            state.why = "shutting down: waiting to be removed from the synchronous standbys"
             return
         if register is not None and _is_voter(state, register, leaving):
-            state.why = "leaving: waiting for the end of the election, which may need its vote"
+            state.why = "shutting down: waiting for the election, which may need this member's vote"
             return
-        state.why = "leaving: stopping PostgreSQL"
+        state.why = "shutting down: stopping PostgreSQL"
         do(state, Stop(immediate=False), preempt=True)
         return
     if candidate(state) is None:
-        state.why = "leaving: nobody can take over, stopping PostgreSQL"
+        state.why = "shutting down: no standby can take over, stopping PostgreSQL"
         do(state, Stop(immediate=False), preempt=True)
     else:
-        stop_to_hand_over(state, leaving, "leaving")
+        stop_to_hand_over(state, leaving, "shutting down")
 
 
 def _is_voter(state: State, register: Register, leaving: Leaving) -> bool:
@@ -91,7 +91,7 @@ def _cluster_stops(state: State) -> bool:
 
 def still_counted(state: State, register: Register, since: float) -> bool:
     """Whether the primary is about to take this member, which withdraws since `since`, out of the
-    rule."""
+    sync set."""
     record = state.heard_lately(register.primary.name)
     if _cluster_stops(state) or record is None or record.leaving or not register.rules:
         return False
@@ -101,10 +101,9 @@ def still_counted(state: State, register: Register, since: float) -> bool:
 
 
 def candidate(state: State, asked: Switchover | None = None) -> Record | None:
-    """The standby to hand over to: of the able ones that reach the DCS and keep up, the one with
-    the highest priority; of several, the furthest. In a switchover it is the one that was asked
-    for, if that one is able, and it has to have the logical slots; a primary that leaves prefers
-    that."""
+    """The standby to switch over to: of those that reach the DCS and keep up, the one with the
+    highest priority, then the most WAL. In a switchover it has to be the requested one, if any, and
+    have the logical slots; at a shutdown the slots are only preferred."""
     asked = asked or (state.switchover.request if state.switchover else None)
     able = _able(state)
     if asked is not None:
@@ -114,8 +113,8 @@ def candidate(state: State, asked: Switchover | None = None) -> Record | None:
 
 
 def _able(state: State) -> list[Record]:
-    """The standbys that could take over: eligible, staying, and in the rule. In asynchronous mode
-    they may stream from another standby instead."""
+    """The standbys that could take over: eligible, staying, and in the sync set. In asynchronous
+    mode they may stream from another standby instead."""
     register = state.register
     if register is None or not register.rules:
         return []
@@ -137,7 +136,7 @@ def _relayed(state: State, register: Register, record: Record) -> bool:
 
 
 def _merit(state: State, record: Record, able: list[Record]) -> tuple[int, ...]:
-    """Under writes the reported positions differ by chance, so they do not beat a priority."""
+    """Rank a candidate. Under load the reported LSNs differ by chance, so priority comes first."""
     waits = state.running or state.now - state.exited_at < PRIORITY_WAIT
     keeps_up = waits or record.replay_lsn > state.postgres.checkpoint_lsn
     missing = len(missing_slots(state, record))
@@ -152,10 +151,10 @@ def _log_end(record: Record) -> int:
 def stop_to_hand_over(state: State, operation: Shutdown, doing: str) -> None:
     """Shut the primary down after a checkpoint; the entry point holds new sessions meanwhile."""
     if not operation.checkpointed:
-        state.why = f"{doing}: checkpoint first, so that the shutdown is short"
+        state.why = f"{doing}: running a checkpoint to shorten the shutdown"
         do(state, Checkpoint())
     else:
-        state.why = f"{doing}: holding the entry point and stopping PostgreSQL"
+        state.why = f"{doing}: holding new connections at the entry point and stopping PostgreSQL"
         operation.holding = True
         do(state, Stop(immediate=False), preempt=True)
 
@@ -169,13 +168,16 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
         name = register.primary.name if register is not None and register.term else "nobody"
         return f"{state.me.name} is not the primary, {name} is"
     if asked.term != register.term:
-        return f"term {register.term} has begun since: {register.primary.name} is the primary"
+        return (
+            f"the primary has changed in the meantime: {register.primary.name} is primary of term "
+            f"{register.term}"
+        )
     if register.electing or not state.server.opened or state.leaving is not None:
-        return f"not now: {state.why}"
+        return f"not possible in this state: {state.why}"
     if state.switchover is not None:
-        return "a switchover is under way already"
+        return "a switchover is already in progress"
     if state.restarting is not None:
-        return "its PostgreSQL is being restarted"
+        return "PostgreSQL is being restarted"
     if why := dcs_is_away(state):
         return why
     named = state.heard_lately(asked.candidate)
@@ -185,22 +187,25 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
     members = [m.name for m in register.rule.members]
     if asked.candidate and asked.candidate not in members + able:
         could = ", ".join(able) or "nobody"
-        return f"{asked.candidate} does not have all commits; {could} could take over"
+        return (
+            f"{asked.candidate} is not a synchronous standby, so it may lack commits; {could} "
+            "could take over"
+        )
     if candidate(state, asked) is None:
         others = [r for r in _able(state) if asked.candidate in ("", r.incarnation.name)]
         if why := slots_refusal(state, [r for r in others if r.dcs_ok]):
             return why
         who = f"{asked.candidate} cannot" if asked.candidate else "no standby can"
         return (
-            f"{who} take over now: that takes one that is eligible, running, heard lately and "
-            "reaches the DCS"
+            f"{who} take over now: a candidate must be running, eligible, reachable and connected "
+            "to the DCS"
         )
     return ""
 
 
 def _has_to_join(state: State, register: Register, name: str) -> bool:
     """Whether only its low sync_priority keeps this standby from taking over. The primary adds such
-    a candidate to the rule before the switchover."""
+    a candidate to the sync set before the switchover."""
     record = state.heard_lately(name)
     if record is None or not (record.eligible and record.dcs_ok):
         return False
@@ -212,17 +217,19 @@ def _has_to_join(state: State, register: Register, name: str) -> bool:
 def _lead_refusal(state: State, register: Register, asked: Switchover) -> str:
     """Why this member of a standby cluster does not hand over; empty if it does."""
     if not state.leads:
-        return f"{state.me.name} does not lead this standby cluster, {register.primary.name} does"
+        return (
+            f"{state.me.name} is not the leader of this standby cluster, {register.primary.name} is"
+        )
     if asked.term or state.leaving is not None or state.settings.promotes:
-        return f"not now: {state.why}"
+        return f"not possible in this state: {state.why}"
     if state.switchover is not None:
-        return "a switchover is under way already"
+        return "a switchover is already in progress"
     if why := dcs_is_away(state):
         return why
     able = sorted(logs_of(state).keys() - {state.me.name})
     if not able or (asked.candidate and asked.candidate not in able):
         could = ", ".join(able) or "nobody"
-        return f"of the other members, {could} could lead: that takes a running, eligible standby"
+        return f"the new leader must be a running, eligible standby; {could} could take over"
     return ""
 
 
@@ -230,10 +237,10 @@ def dcs_is_away(state: State) -> str:
     """Why the DCS does not count as reachable; empty if it does. Without the DCS, no member can
     become the primary, and a stopped primary cannot start again."""
     if state.register_lost:
-        return "the DCS shows less than this member has seen: no member can become the primary"
+        return "the DCS lost data, so no member can become the primary"
     if not state.dcs_ok or state.now - state.read_at > DCS_FRESH:
-        why = state.dcs_why or f"for {state.now - state.read_at:.0f} s"
-        return f"the DCS does not answer ({why}): no member can become the primary"
+        why = state.dcs_why or f"no response for {state.now - state.read_at:.0f} s"
+        return f"the DCS is unavailable ({why}), so no member can become the primary"
     return ""
 
 
@@ -248,7 +255,7 @@ def begin_switchover(state: State, asked: Switchover) -> None:
     # Before the primary stops, a write shows whether the DCS would take the handover.
     state.put_at = float("-inf")
     to = asked.candidate or "the best standby"
-    state.announce("switchover", f"the operator asks for a switchover to {to}")
+    state.announce("switchover", f"switchover to {to} requested by the operator")
 
 
 def plan_switchover(state: State, switchover: SwitchingOver) -> bool:
@@ -257,7 +264,7 @@ def plan_switchover(state: State, switchover: SwitchingOver) -> bool:
     if register is None or not state.is_primary or register.term != asked.term:
         return end_switchover(state, "")
     if register.electing:
-        return end_switchover(state, "an election has begun")
+        return end_switchover(state, "an election has started")
     stopping = isinstance(state.pg, Stop)
     if state.postgres.state is PgState.PRIMARY and not stopping and (why := dcs_is_away(state)):
         return end_switchover(state, why)
@@ -265,7 +272,9 @@ def plan_switchover(state: State, switchover: SwitchingOver) -> bool:
     match state.postgres.state:
         case PgState.PRIMARY if joins:
             if state.now - switchover.since > JOIN_LIMIT:
-                end_switchover(state, f"commits do not wait for {asked.candidate} yet")
+                end_switchover(
+                    state, f"{asked.candidate} has not become a synchronous standby in time"
+                )
             return False
         case PgState.PRIMARY if candidate(state) is not None or stopping:
             stop_to_hand_over(state, switchover, "switchover")
@@ -275,7 +284,7 @@ def plan_switchover(state: State, switchover: SwitchingOver) -> bool:
         case PgState.STOPPED if _hand_over(state, register, switchover):
             return True
         case PgState.PRIMARY:
-            return end_switchover(state, "its candidate cannot take over any more")
+            return end_switchover(state, "the candidate can no longer take over")
         case _:
             return end_switchover(state, state.why)
 
@@ -283,7 +292,7 @@ def plan_switchover(state: State, switchover: SwitchingOver) -> bool:
 def end_switchover(state: State, why: str) -> bool:
     """End the switchover, without another primary if there is a reason `why`. Returns False."""
     if why:
-        state.announce("refused", f"switchover: given up: {why}")
+        state.announce("refused", f"switchover: cancelled: {why}")
     state.switchover = None
     _note_end(state, why)
     return False
@@ -311,7 +320,7 @@ def _hand_over(state: State, register: Register, operation: Shutdown) -> bool:
     whole = postgres.clean and postgres.checkpoint_lsn and postgres.disk_timeline == register.term
     if not whole or heir is None:
         return False
-    state.why = f"waiting for {heir.incarnation.name} to have the shutdown checkpoint"
+    state.why = f"waiting for {heir.incarnation.name} to replay the shutdown checkpoint"
     if heir.replay_lsn > postgres.checkpoint_lsn:
         if state.durable.handing != register.seq:
             # The write may take effect without an answer.
@@ -321,15 +330,16 @@ def _hand_over(state: State, register: Register, operation: Shutdown) -> bool:
 
 
 def handed_over(state: State, register: Register, heir: Incarnation, end: int) -> Register:
-    """The register with `heir` as the primary. The old rules stay until its first barrier."""
+    """The register with `target` as the primary. The old sync sets stay until its first barrier."""
     newest = max([register.term, *(t.term for t in register.terms)])
     term = 1 + max(newest, state.postgres.newest_history)
-    leaves = "leaves and hands over" if state.switchover is None else "hands over (switchover)"
-    why = f"{state.me.name} {leaves} to {heir.name}"
+    why = f"switchover from {state.me.name} to {heir.name}"
+    if state.switchover is None:
+        why += f", because {state.me.name} is shutting down"
     others = tuple(m for m in register.rule.members if m != heir and _stays(state, m))
     spare = (r.incarnation for r in reserves(state, register) if _has_followed(r, register))
     others += tuple(m for m in spare if m != heir)
-    # The shutdown checkpoint is the last record; the heir's promotion will tell its exact end.
+    # The shutdown checkpoint is the last record; the candidate's promotion will tell its exact end.
     entry = Term(term, heir, register.term, end + SHUTDOWN_RECORD_SIZE, why, state.epoch)
     return replace(
         register,
