@@ -2,10 +2,10 @@
 nodes 3
 kill postgres of old
   old postgres_exited killed
-  any suspect old says that its PostgreSQL is gone
+  any suspect old reports that PostgreSQL is down
   any election
-  any register has everything that was acknowledged
+  any register was elected, with all acknowledged commits
   new primary
-  new rule old streams
+  new rule old is streaming
 settle
   never any suspect

@@ -5,6 +5,6 @@ wait 5
 start old
 start s1
 start s2
-  old primary started again as the primary
+  old primary restarted as the primary
 settle
   never any election

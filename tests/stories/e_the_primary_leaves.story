@@ -1,8 +1,8 @@
 # SIGTERM to the primary's agent: it hands over and its successor does not need an election.
 nodes 3
 leave old
-  any register old leaves and hands over
-  new primary hands over
+  any register because old is shutting down
+    new primary accepting writes
   never any election
 start old
   old follow

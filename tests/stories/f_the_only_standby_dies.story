@@ -1,9 +1,9 @@
 # With two nodes a standby that is gone leaves the rule at once, so that writes go on.
 nodes 2
 kill node s1
-  old rule s1 is gone: the rule becomes the primary alone
+  old rule s1 is unavailable; now commits wait for no standby
 wait 3
   never any election
 start s1
-  old rule s1 streams
+  old rule s1 is streaming
 settle

@@ -1,7 +1,7 @@
 # PostgreSQL calls a frozen standby streaming; it is not believed.
 nodes 2
 freeze s1
-  old rule s1 is gone: the rule becomes the primary alone
+  old rule s1 is unavailable; now commits wait for no standby
 thaw s1
-  old rule s1 streams
+  old rule s1 is streaming
 settle

@@ -67,7 +67,7 @@ def test_a_primary_that_lives_after_all_takes_its_office_back() -> None:
     story.isolate("n2", "peers", "sql")
     story.until("n1 goes on alone", lambda: story.rule() == "the primary alone", 10.0)
     story.run(2.0)
-    assert "n1 showed a sign of life" in ask(story, "n2")
+    assert "n1 was still alive" in ask(story, "n2")
     agent = story["n2"].agent
     assert agent is not None
     # As if it had been stopped for long, and came back just now.
@@ -104,7 +104,7 @@ def test_who_has_more_is_not_passed_over() -> None:
     story["n2"].start_agent()
     story["n3"].start_agent()
     story.run(PATIENCE)
-    assert "n3's log goes further: make n3 the primary" in ask(story, "n2")
+    assert "n3 has more WAL: make n3 the primary" in ask(story, "n2")
     assert ask(story, "n3") == ""
     story.primary_is("n3", within=8.0)
     story["n1"].start_agent()
@@ -113,8 +113,8 @@ def test_who_has_more_is_not_passed_over() -> None:
 
 def test_nothing_is_lost_where_the_others_can_elect() -> None:
     story = Story()
-    assert "n1's agent answers" in ask(story, "n2")
-    assert "is the primary already" in ask(story, "n1")
+    assert "the agent of n1 is running" in ask(story, "n2")
+    assert "is already the primary" in ask(story, "n1")
     story["n1"].kill()
     story.run(0.3)
     assert ask(story, "n2") != ""
@@ -128,9 +128,11 @@ def test_what_was_looked_at_has_to_be_so_still() -> None:
     story = Story(nodes=2)
     before = look(story, "n2")
     alone(story)
-    assert "has changed since" in ask(story, "n2", looked=before)
+    assert "has changed in the meantime" in ask(story, "n2", looked=before)
     now = look(story, "n2")
-    assert "others are missing by now (n1)" in ask(story, "n2", looked=AcceptLoss(now.seq, ()))
+    assert "unreachable members has changed (n1)" in ask(
+        story, "n2", looked=AcceptLoss(now.seq, ())
+    )
     assert ask(story, "n2") == ""
     story.primary_is("n2", within=8.0)
 
@@ -177,11 +179,11 @@ def test_all_members_are_restored_from_backups() -> None:
     story.run(20.0)
     assert not any(map(story.serves, names))
     agent = story["n1"].agent
-    assert agent is not None and "all are back, but with less than they had" in agent.state.why
+    assert agent is not None and "all members have voted, but some have lost WAL" in agent.state.why
     assert ask(story, "n1") == ""
     story.primary_is("n1", within=8.0)
     story.acknowledges("n1")
-    assert "the loss of what no member has any more" in story.register.terms[-1].why
+    assert "the loss of commits that no member has any more" in story.register.terms[-1].why
 
 
 def test_the_reason_for_giving_up_is_kept_for_the_operator() -> None:

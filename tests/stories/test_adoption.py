@@ -119,7 +119,7 @@ def test_seq_and_round_are_above_all_of_an_earlier_life() -> None:
     [
         ({"running": ("b",)}, {}, None, "Patroni still runs in this scope: found the keys of b"),
         ({"running": ("b",)}, {}, REGISTER, "Patroni still runs"),
-        ({"system_id": ""}, {}, None, "no key `initialize`"),
+        ({"system_id": ""}, {}, None, "the key `initialize` is missing"),
         ({}, {"system_id": "8"}, None, "system identifier 8, the cluster in this scope 7"),
         ({}, {"system_id": "8"}, REGISTER, "system identifier 8"),
         ({"primary": "b"}, {"is_standby": True}, None, "adopt the primary first: it is b"),
@@ -131,9 +131,9 @@ def test_seq_and_round_are_above_all_of_an_earlier_life() -> None:
         ),
         ({}, {"is_standby": True}, None, "see `patronictl list`"),
         ({"primary": ""}, {}, None, "Patroni's keys `leader` and `sync` name no primary"),
-        ({"leader": "b"}, {}, None, "Patroni's last primary is b, by its key `leader`"),
-        ({"primary": "b"}, {}, None, "Patroni's last primary is b, by its key `sync`"),
-        ({}, {"timeline": 2}, None, "on timeline 2, and Patroni's key `history` shows that time"),
+        ({"leader": "b"}, {}, None, "Patroni's last primary is b (key `leader`)"),
+        ({"primary": "b"}, {}, None, "Patroni's last primary is b (key `sync`)"),
+        ({}, {"timeline": 2}, None, "on timeline 2, but Patroni's key `history` shows time"),
         ({}, {"log_end": 0}, None, "neither running nor shut down cleanly"),
         ({}, {"log_end": 299}, None, "ends 1 bytes before the position in Patroni's key `status`"),
     ],
@@ -160,7 +160,7 @@ def test_two_hosts_are_not_both_adopted_as_the_primary() -> None:
 
 
 def test_a_primary_whose_state_directory_is_gone_is_not_made_anew() -> None:
-    with pytest.raises(Refused, match="its state directory is gone"):
+    with pytest.raises(Refused, match="its state directory is missing"):
         adopt(Durable(Incarnation("a", "9")), PRIMARY, WORD, REGISTER, now=NOW)
 
 
@@ -168,7 +168,7 @@ def test_a_standby_joins() -> None:
     assert adopt(Durable(B), STANDBY, WORD, REGISTER, now=NOW) == Join(Durable(B))
     older = replace(STANDBY, timeline=2, lineage=LINEAGE[:1])
     assert isinstance(adopt(Durable(B), older, WORD, REGISTER, now=NOW), Join)
-    with pytest.raises(Refused, match="on timeline 4, past the primary's, which is 3"):
+    with pytest.raises(Refused, match="on timeline 4, past the primary's timeline 3"):
         adopt(Durable(B), replace(STANDBY, timeline=4), WORD, REGISTER, now=NOW)
     there = Durable(B, REGISTER)
     assert isinstance(adopt(there, STANDBY, WORD, REGISTER, now=NOW), Nothing)
@@ -178,10 +178,10 @@ def test_a_standby_of_another_timeline_of_the_same_number_is_refused() -> None:
     """PostgreSQL cannot tell them apart: it would stream, acknowledge, and never replay."""
     for lineage in ((Ended(1, 100), Ended(2, 199)), (Ended(1, 200),)):
         other = replace(STANDBY, lineage=lineage)
-        with pytest.raises(Refused, match="its timeline 3 is not the primary's: it leaves timel"):
+        with pytest.raises(Refused, match="timeline 3 is not the primary's: it forks from timel"):
             adopt(Durable(B), other, WORD, REGISTER, now=NOW)
     earlier = replace(STANDBY, timeline=2, lineage=(Ended(1, 99),))
-    with pytest.raises(Refused, match="its timeline 2 is not the primary's"):
+    with pytest.raises(Refused, match="timeline 2 is not the primary's"):
         adopt(Durable(B), earlier, WORD, REGISTER, now=NOW)
     unknown = replace(STANDBY, lineage=())
     assert isinstance(adopt(Durable(B), unknown, WORD, REGISTER, now=NOW), Join), "as in a backup"
@@ -195,7 +195,7 @@ def test_a_standby_of_another_timeline_of_the_same_number_is_refused() -> None:
 @pytest.mark.parametrize(
     ("register", "why"),
     [
-        (None, "its register is not in the DCS: start the agents"),
+        (None, "register is missing from the DCS: start the agents"),
         (given_back(), "run `pgregent release` here first"),
     ],
 )
@@ -232,7 +232,7 @@ LATER = (*TOLD, Ended(3, 300, "", 0.0, "b"))
 def test_patroni_has_made_a_primary_since(register: Register, word: PatronisWord, who: str) -> None:
     found = overtaken(register, word)
     assert bool(found) == bool(who)
-    assert f"by its keys {who} was made the primary since" in found or not who
+    assert f"it has promoted {who} since" in found or not who
 
 
 # --- a server that runs alone ---
@@ -246,7 +246,7 @@ def test_a_server_that_ran_alone_is_the_first_member() -> None:
     register = found.register
     assert (found.expected, register.term, register.primary, register.system_id) == (0, 3, A, "7")
     assert (found.durable.promoted, register.rules) == (3, (Rule(A, 0, ()),))
-    assert register.why == "a ran alone before"
+    assert register.why == "a was adopted as a standalone server"
     again = first_member(found.durable, ALONE, NO_WORD, register, now=NOW + 1)
     assert again == replace(found, expected=register.seq), "interrupted before it was on disk"
     done = first_member(replace(found.durable, register=register), ALONE, NO_WORD, register, now=1)
@@ -256,7 +256,7 @@ def test_a_server_that_ran_alone_is_the_first_member() -> None:
 def test_the_primary_of_an_asynchronous_cluster_has_standbys() -> None:
     """While Patroni is paused, it lets a former primary lead that still runs."""
     asynchronous = replace(WORD, primary="", leader="a")
-    with pytest.raises(Refused, match="no standby streams from here, so another host may have"):
+    with pytest.raises(Refused, match="no standby streams from this server, so another host"):
         adopt(Durable(A), PRIMARY, asynchronous, None, now=NOW)
     followed = replace(PRIMARY, followed=True)
     found = adopt(Durable(A), followed, asynchronous, None, now=NOW)
@@ -266,8 +266,8 @@ def test_the_primary_of_an_asynchronous_cluster_has_standbys() -> None:
 @pytest.mark.parametrize(
     ("own", "data", "word", "register", "why"),
     [
-        (Durable(B), {}, NO_WORD, REGISTER, "a cluster of pgregent already, with the primary a"),
-        (Durable(A), {"system_id": "8"}, NO_WORD, REGISTER, "a cluster of pgregent already"),
+        (Durable(B), {}, NO_WORD, REGISTER, "already has a pgregent cluster, with the primary a"),
+        (Durable(A), {"system_id": "8"}, NO_WORD, REGISTER, "already has a pgregent cluster"),
         (Durable(A), {}, WORD, None, "run `pgregent adopt` without --standalone"),
         (Durable(A), {}, RUNNING, None, "run `pgregent adopt` without --standalone"),
         (Durable(A), {}, NO_WORD, given_back(), "run `pgregent adopt` without --standalone"),
@@ -303,9 +303,9 @@ def test_released_by_its_primary_the_register_is_newer_and_empty() -> None:
         (AFTER, STOPPED, HELD, {"live": ("b",)}, "agents of this cluster still run: b"),
         (AFTER, STOPPED, given_back(), {"live": ("b",)}, "agents of this cluster still run: b"),
         (AFTER, STOPPED, None, {}, "the DCS has no register"),
-        (AFTER, STOPPED, HELD, {"word": RUNNING}, "Patroni runs in this scope already: b"),
-        (AFTER, STOPPED, replace(HELD, electing=True), {}, "an election is under way"),
-        (Durable(B, HELD), STOPPED, HELD, {}, "release the primary's host first, which"),
+        (AFTER, STOPPED, HELD, {"word": RUNNING}, "Patroni already runs in this scope: b"),
+        (AFTER, STOPPED, replace(HELD, electing=True), {}, "an election is in progress"),
+        (Durable(B, HELD), STOPPED, HELD, {}, "release the primary, a, first"),
         (AFTER, replace(STOPPED, clean=False), HELD, {}, "was not shut down cleanly as the"),
         (AFTER, replace(STOPPED, was_primary=False), HELD, {}, "was not shut down cleanly"),
         (AFTER, replace(STOPPED, timeline=2), HELD, {}, "was not shut down cleanly"),
@@ -340,7 +340,7 @@ def test_undone_before_any_agent_ran() -> None:
 
     found = release(AFTER, unclean, REGISTER, live=(), word=RUNNING)
     assert found is not None and found.register.released
-    with pytest.raises(Refused, match="release the primary's host first, which is a's"):
+    with pytest.raises(Refused, match="release the primary, a, first"):
         release(Durable(B), unclean, REGISTER, live=(), word=RUNNING)
 
 
@@ -354,7 +354,7 @@ def test_nobody_is_told_to_move_away_what_patronis_primary_has(
     own: Durable, register: Register | None
 ) -> None:
     there = replace(PRIMARY, timeline=4)
-    with pytest.raises(Refused, match="by its keys b was made the primary since"):
+    with pytest.raises(Refused, match="it has promoted b since"):
         adopt(own, there, replace(OVERTAKEN, running=()), register, now=NOW)
 
 
@@ -411,7 +411,9 @@ def test_the_first_host_of_a_standby_cluster_leads() -> None:
     assert back is not None and back.register.given_back and not back.in_office
     with pytest.raises(Refused, match="agents of this cluster still run: b"):
         release(member, Stopped(3, True, False), led.register, live=("b",), word=NO_WORD)
-    with pytest.raises(Refused, match="came to lead this standby cluster, and by its keys a was"):
+    with pytest.raises(
+        Refused, match="this standby cluster, and its keys show that it has promoted a"
+    ):
         adopt_standby(member, STANDBY, WORD, led.register, now=NOW)
     assert overtaken(led.register, WORD) and not overtaken(led.register, WORD, promoted=3)
 
@@ -420,7 +422,7 @@ def test_the_first_host_of_a_standby_cluster_leads() -> None:
     ("data", "word", "why"),
     [
         (PRIMARY, WORD, "the data directory is a primary's, on timeline 3"),
-        (replace(STANDBY, system_id="8"), WORD, "it belongs to another cluster"),
+        (replace(STANDBY, system_id="8"), WORD, "belongs to another cluster"),
         (STANDBY, RUNNING, "Patroni still runs in this scope: found the keys of b"),
     ],
 )

@@ -125,7 +125,7 @@ def test_a_primary_whose_guard_is_dead_is_not_taken_for_stopped() -> None:
     story["n1"].kill_guard()
     story.run(12.0)
     assert not story.serves("n2") and not story.serves("n3")
-    assert "n1's PostgreSQL still answers" in state_of(story, "n2").why
+    assert "still runs on the old primary n1" in state_of(story, "n2").why
     story["n1"].start_agent()
     story.well()
 

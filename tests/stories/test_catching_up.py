@@ -78,4 +78,4 @@ def test_whose_catching_up_is_not_known_to_have_ended_votes_again(
     story["n1"].kill()
     story.primary_is("n3", within=5.0)
     assert asked[0] == "n3"
-    assert "longer before" not in story.cluster.transcript()
+    assert "has lost WAL" not in story.cluster.transcript()

@@ -82,7 +82,7 @@ def test_a_standby_with_a_full_disk_is_not_appointed() -> None:
     story["n1"].kill()
     replaced(story, 15.0)
     assert [term.writer.name for term in story.register.terms] == ["n1", "n3"], "n2 was appointed"
-    assert promised == "if n1 died now, n3 would take over"
+    assert promised == "if n1 failed now, n3 would take over"
 
 
 def test_no_promise_while_a_setting_breaks_it() -> None:
@@ -91,4 +91,4 @@ def test_no_promise_while_a_setting_breaks_it() -> None:
     assert agent is not None
     story.observes("n1", problems=(Problem(DURABILITY_REDUCED, "commits of role shop"),))
     story.run(1.0)
-    assert "lets it lose commits" in if_dies(agent.state, record_of(agent.state))["n1"]
+    assert "allows commits to be lost" in if_dies(agent.state, record_of(agent.state))["n1"]

@@ -11,7 +11,7 @@ from pgregent.core.state import State
 from pgregent.core.types import Incarnation, Position, Rule, Stage, Term, Vote
 from tests.stories.story import Story
 
-ALIVE = "is alive and stays primary"
+ALIVE = "is healthy and remains the primary"
 
 
 def _all(story: Story, names: tuple[str, ...], know: Callable[[State], bool]) -> bool:

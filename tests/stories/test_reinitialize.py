@@ -125,11 +125,11 @@ def test_refusals_change_nothing() -> None:
     story = Story()
     assert "n1 is the primary" in ask(story, "n1")
     assert ask(story, "n2") == ""
-    story.until("it is under way", lambda: "is under way already" in ask(story, "n2"), 5.0)
+    story.until("it is under way", lambda: "is already in progress" in ask(story, "n2"), 5.0)
     story.well()
     story.dcs.away = True
     story.run(3.0)
-    assert "commits or an election may depend" in ask(story, "n3")
+    assert "commits or a failover may depend" in ask(story, "n3")
     story.heal()
     story.well()
     assert story.register.term == 1
@@ -141,7 +141,7 @@ def test_a_primary_that_does_not_reach_the_dcs_needs_it() -> None:
     story.isolate("n1", "dcs")
     story.run(5.0)
     story.acknowledges("n1")
-    assert "commits or an election may depend" in ask(story, "n2")
+    assert "commits or a failover may depend" in ask(story, "n2")
     story.run(12.0)
     story.acknowledges("n1")
     story.silent("rejoin")
@@ -176,7 +176,7 @@ def test_a_strangers_directory_is_not_replaced() -> None:
     story["n2"].disk.system_id = "4711"
     story["n2"].start_agent()
     story.run(5.0)
-    assert "another cluster's: move it away" in ask(story, "n2")
+    assert "another cluster: move it away" in ask(story, "n2")
     story.run(5.0)
     story.silent("rejoin")
 

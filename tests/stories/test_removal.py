@@ -47,7 +47,7 @@ def test_one_that_left_in_good_order() -> None:
     story["n3"].leave()
     story.until("n3 has left", lambda: story["n3"].agent is None, 10.0)
     story.run(1.0)  # Until n1 has looked at its walsenders again.
-    assert "stop its agent, then ask again" in ask(story, "n3")
+    assert "stop its agent, then run the command again" in ask(story, "n3")
     story.run(7.0)
     assert ask(story, "n3") == ""
     story.until("nobody knows it", lambda: not known(story, "n3"), 5.0)
@@ -56,14 +56,14 @@ def test_one_that_left_in_good_order() -> None:
 def test_who_runs_or_is_needed_stays() -> None:
     story = Story(minimum_k=1)
     assert "n1 is the primary" in ask(story, "n1")
-    assert "streams" in ask(story, "n2")
+    assert "still streaming" in ask(story, "n2")
     assert "n1 is the primary" in ask(story, "n1", of="n2")
-    assert "only a primary" in ask(story, "n3", of="n2")
+    assert "removing a member needs a primary" in ask(story, "n3", of="n2")
     assert "knows no member 'n9'" in ask(story, "n9")
     story["n3"].kill()
     story["n2"].kill()
     story.run(7.0)
-    assert "commits have to wait for 1" in ask(story, "n2")
+    assert "synchronous_mode_strict needs 1" in ask(story, "n2")
     story["n2"].start_agent()
     story["n3"].start_agent()
     story.well()

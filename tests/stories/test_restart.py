@@ -142,12 +142,12 @@ def test_an_election_ends_it(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_refusals_change_nothing() -> None:
     story = Story()
     assert ask(story, "n2") == ""
-    under_way = "a restart is under way"
+    under_way = "a restart is already in progress"
     story.until("it is under way", lambda: under_way in refusal(story, "n2"), 5.0)
     assert under_way in ask(story, "n2")
     story.well()
     story.dcs.away = True
-    away = "the DCS does not answer"
+    away = "the DCS is unavailable"
     story.until("n1 sees it", lambda: away in refusal(story, "n1"), 10.0)
     assert away in ask(story, "n1")
     story.heal()

@@ -12,7 +12,9 @@ def test_created_from_nothing() -> None:
     story = Story()
     assert story.register.term == 1
     assert story.rule() == "ANY 1 (n2, n3)"
-    appended = [what for _, who, what in story.world.trace if who == "dcs" and "streams" in what]
+    appended = [
+        what for _, who, what in story.world.trace if who == "dcs" and "is streaming" in what
+    ]
     assert "the primary alone; n1: ANY 1" in appended[0]
 
 
@@ -194,7 +196,9 @@ def test_a_rule_that_cannot_be_stored_is_announced_once() -> None:
     story.dcs.away = True
     story["n2"].kill()
     story.run(4.0)
-    said = [what for _, who, what in story.world.trace if who == "n1" and "n2 is gone" in what]
+    said = [
+        what for _, who, what in story.world.trace if who == "n1" and "n2 is unavailable" in what
+    ]
     assert len(said) == 1, said
     story.heal()
     story["n2"].start_agent()

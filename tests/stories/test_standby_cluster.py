@@ -67,7 +67,7 @@ def test_a_server_that_waits_for_an_earlier_leader_is_started_again() -> None:
     assert [type(effect) for effect in plan(state)] == [Start]
     assert plan(state) == []
 
-    led = led_by(C, 6, 1, "7", "b is gone: c leads the standby cluster")
+    led = led_by(C, 6, 1, "7", "b has failed: c is the new leader of the standby cluster")
     state.durable, state.seq_seen_at = replace(state.durable, register=led), NOW
     assert plan(state) == []
     state.now += 6.0

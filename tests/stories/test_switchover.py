@@ -63,7 +63,7 @@ def test_an_asynchronous_standby_of_a_standby_takes_over() -> None:
 def test_refusals_change_nothing() -> None:
     story = Story()
     assert "n2 is not the primary, n1 is" in ask(story, "n2")
-    assert "n4 does not have all commits; n2, n3 could" in ask(story, "n1", "n4")
+    assert "may lack commits; n2, n3 could" in ask(story, "n1", "n4")
     story["n3"].freeze()
     story.run(1.5)
     assert "n3 cannot take over now" in ask(story, "n1", "n3")
@@ -129,7 +129,7 @@ def test_standby_dies_during_the_checkpoint(monkeypatch: pytest.MonkeyPatch) -> 
     agent = story["n1"].agent
     assert agent is not None
     ended = agent.state.switchovers_ended, agent.state.switchover_failure
-    assert ended == (1, "its candidate cannot take over any more")
+    assert ended == (1, "the candidate can no longer take over")
 
 
 def test_server_that_does_not_answer_during_the_checkpoint(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -191,14 +191,14 @@ def test_dcs_is_away() -> None:
     story = Story()
     story.dcs.away = True
     story.run(4.0)
-    assert "the DCS does not answer" in ask(story, "n1")
+    assert "the DCS is unavailable" in ask(story, "n1")
     story.run(8.0)
     story.acknowledges("n1")
     agent = story["n1"].agent
     assert agent is not None
     own = record_of(agent.state)
-    assert explain.succession(agent.state, own).endswith("the DCS does not answer")
-    assert "nobody could take over" in explain.if_dies(agent.state, own)["n1"]
+    assert explain.succession(agent.state, own).endswith("the DCS is unavailable")
+    assert "no standby could take over" in explain.if_dies(agent.state, own)["n1"]
     story.heal()
     story.well()
     assert story.register.term == 1

@@ -1,8 +1,8 @@
 # The primary is cut off from everybody: it is succeeded, and stops when its authority ends.
 nodes 3
 cut off old
-  any suspect nothing was heard of old
+  any suspect no response from primary old
   new primary
-  old says its authority ran out
+  old says the lease has expired
 heal old
 settle
