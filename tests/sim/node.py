@@ -45,7 +45,7 @@ class Guard:
         server = self.node.server
         if self.deadline is not None and self.node.clock() >= self.deadline - 1e-9 and server:
             self.deadline = None
-            server.die("its authority ran out")
+            server.die("the lease has expired")
 
 
 class Node:

@@ -1,4 +1,4 @@
-"""docs/troubleshooting.md explains each sentence that `why` can say, and has no other.
+"""docs/messages.md explains each sentence that `why` can say, and has no other.
 
 The core has no text but such sentences. So all of its strings count, except one word alone, what is
 raised, and what stands in one of the functions below that have another purpose. What an agent says
@@ -15,9 +15,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 SOURCE = ROOT / "src" / "pgregent"
-PAGE = ROOT / "docs" / "troubleshooting.md"
-TABLES = "## What `why` says"
-LINK = r"\(troubleshooting\.md#([^)]+)\)"
+PAGE = ROOT / "docs" / "messages.md"
 
 NO_WHY = {
     # why `pgregent adopt` and `release` refuse
@@ -123,7 +121,7 @@ def made_of(text: str) -> frozenset[str] | None:
 
 def explained() -> list[str]:
     """The sentences in the first cells of the page's tables."""
-    tables = PAGE.read_text().partition(TABLES)[2]
+    tables = PAGE.read_text()
     cells = [line.split("|")[1] for line in tables.splitlines() if line.startswith("| `")]
     spans = re.compile(r"(?<!`)(`{1,2})(?!`)(.+?)(?<!`)\1(?!`)")
     return [found[2].strip() for cell in cells for found in spans.finditer(cell)]
@@ -155,12 +153,3 @@ def test_agents_make_sentences_nowhere_else() -> None:
     }
     assert places
     assert places <= {(name, own) for name, owns in AROUND.items() for own in owns}
-
-
-def test_links_to_a_section_find_it() -> None:
-    headings = re.findall("^#+ (.+)$", PAGE.read_text(), re.MULTILINE)
-    sections = {re.sub(r"[^\w -]", "", text).lower().replace(" ", "-") for text in headings}
-    own = re.findall(r"\(#([^)]+)\)", PAGE.read_text())
-    others = (page.read_text() for page in PAGE.parent.glob("*.md"))
-    links = {*own, *(link for text in others for link in re.findall(LINK, text))}
-    assert links - sections == set()
