@@ -52,6 +52,17 @@ def test_a_standby_that_seems_to_stream_but_gets_no_wal_says_so() -> None:
     story.until("it is over", lambda: not record_of(stuck.state).problems, 3.0)
 
 
+def test_a_delayed_standby_says_why_it_does_not_stream() -> None:
+    """PostgreSQL reconnects only after replaying the WAL that it has, and logs nothing about it."""
+    story = Story()
+    delayed = story["n2"].agent
+    assert delayed is not None
+    seen = delayed.state.postgres
+    story.observes("n2", streaming=False, position=seen.position, replay_lsn=1)
+    story.until("it is reported", lambda: bool(record_of(delayed.state).problems), 65.0)
+    assert "recovery_min_apply_delay" in record_of(delayed.state).problems[0].text
+
+
 def test_standbys_of_an_idle_primary_are_not_stuck() -> None:
     story = Story(clients=False)
     story.run(65.0)

@@ -18,10 +18,10 @@ def problems(state: State) -> tuple[Problem, ...]:
         return (*state.postgres.problems, Problem(MEMBER_UNFIT, fault.text))
     upstream = state.server.upstream
     if upstream is not None and state.now - state.server.without_wal_since > NO_WAL_TOLERATED:
-        text = (
-            f"no WAL from {upstream.name} for over a minute; see PostgreSQL's log on this standby "
-            "for the cause"
-        )
+        cause = "see PostgreSQL's log on this standby for the cause"
+        if not state.postgres.streaming and state.postgres.replay_lsn < state.server.wal_end:
+            cause = "streaming resumes after local WAL is replayed (recovery_min_apply_delay?)"
+        text = f"no WAL from {upstream.name} for over a minute; {cause}"
         return (*state.postgres.problems, Problem(STANDBY_STUCK, text))
     if state.server.lagged_for <= LAG_TOLERATED or not _all_lag(state):
         return state.postgres.problems
