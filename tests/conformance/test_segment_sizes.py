@@ -20,7 +20,7 @@ from pgregent.adapters.postgres.standby import catch_up_from_peer
 from pgregent.adapters.postgres.wal import torn_record
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.first_segment import fill_holes
-from pgregent.adapters.postgres.wal.records import LONG_HEADER, PAGE, SHORT_HEADER
+from pgregent.adapters.postgres.wal.layout import LONG_HEADER, PAGE, SHORT_HEADER
 from pgregent.adapters.postgres.wal.segment_files import PART
 from pgregent.adapters.postgres.wal.segments import (
     format_lsn,

@@ -674,3 +674,10 @@ async def test_all_members_archive_to_one_place_across_a_failover(archive: Archi
     logs = c.log.read_text() + d.log.read_text()
     assert f"pg_wal/{end} and {archive.folder / end} differ after" in logs
     assert (archive.folder / "00000003.history").read_bytes() == STUB
+
+
+def test_the_archive_module_has_no_expensive_imports() -> None:
+    """PostgreSQL starts a process with it for every segment."""
+    code = "import sys, pgregent.adapters.postgres.archive.directory; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
+    assert not {"asyncio", "dataclasses", "logging", "psycopg", "subprocess"} & set(loaded)

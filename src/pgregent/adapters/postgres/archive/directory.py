@@ -11,28 +11,20 @@ import re
 import struct
 import time
 from contextlib import suppress
-from typing import TYPE_CHECKING, NamedTuple
+from typing import BinaryIO, NamedTuple
 
+from pgregent.adapters.postgres.wal.layout import CHUNK, check_segment, common_length, page_header
 from pgregent.core.errors import Refused
-
-if TYPE_CHECKING:
-    from io import FileIO
 
 INCOMING = "incoming"
 """The directory in which files are written before they get their names. Leftovers of killed runs
 are found there without listing the whole archive."""
 LEFTOVER_AGE_S = 3600.0
-CHUNK = 1 << 20
 
 _NAME = re.compile(
-    r"([0-9A-F]{8})([0-9A-F]{8})([0-9A-F]{8})(?P<partial>\.partial)?(?P<backup>\.[0-9A-F]{8}\.backup)?"
-    r"|(?P<history>[0-9A-F]{8})\.history"
+    r"[0-9A-F]{24}(?:\.partial|(?P<backup>\.[0-9A-F]{8}\.backup))?|[0-9A-F]{8}(?P<history>\.history)"
 )
 _TEMPORARY = re.compile(r"[0-9A-F]{8}.*\.[0-9a-f]{16}")
-# XLogLongPageHeaderData in the server's own byte order: magic, info, timeline, address, length of
-# a continued record, padding, system identifier, segment size, page size.
-_HEADER = struct.Struct("=HHIQIxxxxQII")
-_LONG_HEADER_FLAG = 2
 # The start of ControlFileData: system identifier, version of the file, version of the catalog.
 _CONTROL = struct.Struct("=QII")
 _LINK_TRIES = 5
@@ -41,14 +33,8 @@ _LINK_TRIES = 5
 class _Name(NamedTuple):  # dataclasses would cost milliseconds of each run
     text: str
     timeline: int
-    segment: tuple[int, int] | None
+    segment: bool
     history: bool
-
-
-class _Segment(NamedTuple):
-    system_id: int
-    size: int
-    start_lsn: int
 
 
 def push(archive: str, path: str, system_id: int | None = None) -> str:
@@ -78,13 +64,6 @@ def fetch(archive: str, name: str, path: str, system_id: int | None = None) -> b
         raise _refusal(error, f"cannot fetch {name} from {archive} to {path}") from error
 
 
-def check_segment(path: str, name: str, system_id: int) -> None:
-    """Raise Refused unless the file `path` is the whole segment `name` of the cluster `system_id`.
-    Raises OSError if it cannot be read."""
-    with open(path, "rb", buffering=0) as file:
-        _check_segment(file, path, _parse_name(name), system_id)
-
-
 def is_standby(path: str) -> bool:
     """Whether the server that asks for `path` is a standby, which tries again after a failure."""
     data_dir = _data_dir(path)
@@ -94,8 +73,8 @@ def is_standby(path: str) -> bool:
 def _push(archive: str, path: str, name: _Name, system_id: int | None) -> str:
     expected = _system_id(path, system_id)
     with open(path, "rb", buffering=0) as source:
-        if name.segment is not None:
-            system_id = _check_segment(source, path, name, expected).system_id
+        if name.segment:
+            system_id = check_segment(source, name.text, expected).system_id
         else:
             _check_text(source, path)
             system_id = _known(expected, path)
@@ -105,7 +84,7 @@ def _push(archive: str, path: str, name: _Name, system_id: int | None) -> str:
         return _place(folder, path, name, source)
 
 
-def _push_history(folder: str, path: str, name: _Name, source: "FileIO") -> str:
+def _push_history(folder: str, path: str, name: _Name, source: BinaryIO) -> str:
     if _names_nobody(source):
         # A stub above the newest real history would keep standbys from starting. The push of a
         # later real history archives the stub, too.
@@ -136,17 +115,17 @@ def _is_real(path: str) -> bool:
         return not _names_nobody(file)
 
 
-def _names_nobody(file: "FileIO") -> bool:
+def _names_nobody(file: BinaryIO) -> bool:
     from pgregent.adapters.postgres.wal.timelines import is_stub
 
     file.seek(0)
     try:
-        return is_stub(file.readall())
+        return is_stub(file.read())
     except Refused:
         return False  # an entry that is cut off: the history has ancestors, so it is no stub
 
 
-def _place(folder: str, path: str, name: _Name, source: "FileIO") -> str:
+def _place(folder: str, path: str, name: _Name, source: BinaryIO) -> str:
     """Copy `source` into `folder`, unless the same file is there; returns a note for the log."""
     target, temporary, note = os.path.join(folder, name.text), "", ""
     try:
@@ -201,7 +180,7 @@ class _Settled(NamedTuple):
     note: str = ""
 
 
-def _settle(target: str, path: str, name: _Name, source: "FileIO") -> _Settled | None:
+def _settle(target: str, path: str, name: _Name, source: BinaryIO) -> _Settled | None:
     """Compare `source` with `target`, its name in the archive; None if that does not exist. Raises
     Refused if they differ and neither may give way."""
     existing = _open_if_there(target)
@@ -209,13 +188,13 @@ def _settle(target: str, path: str, name: _Name, source: "FileIO") -> _Settled |
         return None
     with existing:
         ours, theirs = os.fstat(source.fileno()).st_size, os.fstat(existing.fileno()).st_size
-        common = _common(source, existing)
+        common = common_length(source, existing)
         if common == ours == theirs:
             os.fsync(existing.fileno())
             return _Settled(done=True)
         if name.history and (stubs := _settle_stubs(source, existing)):
             return stubs
-        if common == theirs < ours and (name.segment is not None or _is_cut(existing)):
+        if common == theirs < ours and (name.segment or _is_cut(existing)):
             return _set_aside(target, os.fstat(existing.fileno()), ours)
     if ours == theirs and name.segment and (lsn := _left_at(path, name, source, common)):
         return _Settled(
@@ -230,16 +209,16 @@ def _settle(target: str, path: str, name: _Name, source: "FileIO") -> _Settled |
     )
 
 
-def _settle_stubs(source: "FileIO", existing: "FileIO") -> _Settled | None:
+def _settle_stubs(source: BinaryIO, existing: BinaryIO) -> _Settled | None:
     ours, theirs = _names_nobody(source), _names_nobody(existing)
     if ours:
         return _Settled(done=True)
     return _Settled(replace=True) if theirs else None
 
 
-def _is_cut(file: "FileIO") -> bool:
+def _is_cut(file: BinaryIO) -> bool:
     file.seek(0)
-    return not file.readall().endswith(b"\n")
+    return not file.read().endswith(b"\n")
 
 
 def _set_aside(target: str, short: os.stat_result, expected: int) -> _Settled:
@@ -273,7 +252,7 @@ def _give_back(aside: str, target: str) -> None:
         if placed is None:
             continue
         with placed, open(aside, "rb", buffering=0) as ours:
-            common = _common(ours, placed)
+            common = common_length(ours, placed)
             if not common == os.fstat(ours.fileno()).st_size == os.fstat(placed.fileno()).st_size:
                 return
         break
@@ -283,7 +262,7 @@ def _give_back(aside: str, target: str) -> None:
     os.unlink(aside)
 
 
-def _left_at(path: str, name: _Name, source: "FileIO", common: int) -> str:
+def _left_at(path: str, name: _Name, source: BinaryIO, common: int) -> str:
     """The LSN where a later timeline forked from the segment's, if its first `common` bytes reach
     that far; else ""."""
     from pathlib import Path
@@ -295,32 +274,18 @@ def _left_at(path: str, name: _Name, source: "FileIO", common: int) -> str:
     contents = (here.joinpath(history.text).read_bytes() for history in _histories(str(here)))
     forks = (fork_point(content, name.timeline) for content in contents)
     last = max((lsn for lsn in forks if lsn is not None), default=0)
-    start = _read_segment(source, path).start_lsn
+    start = page_header(source, 0).address
     return format_lsn(last) if start < last <= start + common else ""
 
 
-def _common(one: "FileIO", other: "FileIO") -> int:
-    """How many bytes at the beginning of both files are the same."""
-    one.seek(0)
-    other.seek(0)
-    same = 0
-    while True:
-        a, b = one.read(CHUNK), other.read(CHUNK)
-        if a != b or not a:
-            break
-        same += len(a)
-    pairs = enumerate(zip(a, b, strict=False))
-    return same + next((i for i, (x, y) in pairs if x != y), min(len(a), len(b)))
-
-
-def _open_if_there(path: str) -> "FileIO | None":
+def _open_if_there(path: str) -> BinaryIO | None:
     try:
         return open(path, "rb", buffering=0)
     except FileNotFoundError:
         return None
 
 
-def _write_temporary(folder: str, name: _Name, source: "FileIO") -> str:
+def _write_temporary(folder: str, name: _Name, source: BinaryIO) -> str:
     """Copy `source` durably to a name that no other process uses; returns the path."""
     incoming = os.path.join(folder, INCOMING)
     with suppress(FileExistsError):
@@ -342,7 +307,7 @@ def _remove_leftovers(incoming: str) -> None:
                     os.unlink(entry.path)
 
 
-def _copy(source: "FileIO", path: str, flag: int) -> None:
+def _copy(source: BinaryIO, path: str, flag: int) -> None:
     # PostgreSQL's umask decides whether the group may read, as it does for the data directory.
     fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW | flag, 0o640)
     try:
@@ -396,8 +361,8 @@ def _fetch(archive: str, name: _Name, path: str, system_id: int | None) -> bool:
             f"archived in {archive}; is it the right archive?"
         )
     with source:
-        if name.segment is not None:
-            _check_segment(source, wanted, name, system_id)
+        if name.segment:
+            check_segment(source, name.text, system_id)
         else:
             _check_text(source, wanted)
         # The server asks for one file at a time, so no two processes use this name at once.
@@ -410,61 +375,15 @@ def _fetch(archive: str, name: _Name, path: str, system_id: int | None) -> bool:
 
 def _parse_name(text: str) -> _Name:
     match = _NAME.fullmatch(text)
-    if match is None or (match["partial"] and match["backup"]):
+    if match is None:
         raise Refused(
             f"{text!r} is not a file of pg_wal; expected a segment, .partial, .history or .backup"
         )
-    if match["history"]:
-        return _Name(text, int(match["history"], 16), None, True)
-    segment = None if match["backup"] else (int(match[2], 16), int(match[3], 16))
-    return _Name(text, int(match[1], 16), segment, False)
+    history = bool(match["history"])
+    return _Name(text, int(text[:8], 16), not history and not match["backup"], history)
 
 
-def _check_segment(file: "FileIO", path: str, name: _Name, system_id: int | None) -> _Segment:
-    """What the segment's header says. Raises Refused unless the file is the whole segment `name` of
-    the cluster `system_id` (None: any)."""
-    found = _read_segment(file, path)
-    if system_id is not None and found.system_id != system_id:
-        raise Refused(
-            f"{path} is of the cluster with system identifier {found.system_id}, expected "
-            f"{system_id}: it does not belong here; find out who put it there"
-        )
-    size = os.fstat(file.fileno()).st_size
-    if size != found.size:
-        raise Refused(
-            f"{path} has {size} bytes, expected {found.size}: an interrupted copy; move it away, "
-            "and archive it again from a server that has all of it"
-        )
-    assert name.segment is not None
-    start = (name.segment[0] << 32) + name.segment[1] * found.size
-    if found.start_lsn != start:
-        raise Refused(
-            f"{path} holds the WAL from byte {found.start_lsn} on, expected {start}, which its "
-            "name says: it was renamed or recycled; move it away"
-        )
-    return found
-
-
-def _read_segment(file: "FileIO", path: str) -> _Segment:
-    file.seek(0)
-    data = file.read(_HEADER.size)
-    if len(data) < _HEADER.size:
-        raise Refused(
-            f"{path} has {len(data)} bytes, expected a WAL segment: an interrupted copy; move it "
-            "away, and archive it again from a server that has all of it"
-        )
-    _, info, _, address, _, system_id, size, _ = _HEADER.unpack(data)
-    megabytes, rest = divmod(size, 1 << 20)
-    power_of_two = megabytes.bit_count() == 1 and megabytes <= 1024
-    if not info & _LONG_HEADER_FLAG or rest or not power_of_two or not system_id:
-        raise Refused(
-            f"{path} does not begin with the header of a WAL segment; was it made by a machine of "
-            "another byte order, compressed, or overwritten?"
-        )
-    return _Segment(system_id, size, address)
-
-
-def _check_text(file: "FileIO", path: str) -> None:
+def _check_text(file: BinaryIO, path: str) -> None:
     if _is_cut(file):
         raise Refused(
             f"{path} does not end with a full line: an interrupted copy; move it away, and archive "

@@ -4,20 +4,16 @@ import asyncio
 import contextlib
 import os
 import re
-import struct
 from collections.abc import AsyncGenerator
 from pathlib import Path
 
 from pgregent.adapters.postgres.archive.restore_command import NOTHING_REPLACED, extra_time_for
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.segment_files import CHUNK, written_until
+from pgregent.adapters.postgres.wal.layout import common_length, used_length
 from pgregent.core.errors import Refused, Unavailable
 
 COMMAND_S = 30.0
-_HEADER = struct.Struct("=I12xBB6x")
-"""Of a WAL record: its length, xl_info and resource manager."""
-_SWITCH = (_HEADER.size, 0x40, 0)
 _PATH = r"""["']?(?:[^\s"']*/)?%p["']?"""
 _COPY = re.compile(rf"(?:^|&&)\s*(?:/usr)?(?:/bin/)?cp\s+{_PATH}\s+([^\s;&|]*%f[^\s;&|]*)\s*$")
 _TOOLS = (
@@ -92,11 +88,4 @@ def is_same_wal(archived: Path, own: Path) -> bool:
         length = os.fstat(theirs.fileno()).st_size
         if not length or length != os.fstat(ours.fileno()).st_size:
             return False
-        end = -(-written_until(theirs, length) // 8) * 8
-        theirs.seek(max(0, end - _HEADER.size))
-        last = theirs.read(_HEADER.size)
-        if _HEADER.size <= end <= length and _HEADER.unpack(last) == _SWITCH:
-            length = end
-        theirs.seek(0)
-        chunks = (min(CHUNK, length - start) for start in range(0, length, CHUNK))
-        return all(theirs.read(chunk) == ours.read(chunk) for chunk in chunks)
+        return common_length(theirs, ours) >= used_length(theirs, length)

@@ -13,11 +13,12 @@ from dataclasses import dataclass, replace
 from itertools import compress
 
 from pgregent.adapters.postgres import incidents
-from pgregent.adapters.postgres.archive import archive_status, directory, lookup
+from pgregent.adapters.postgres.archive import archive_status, lookup
 from pgregent.adapters.postgres.archive.saved_state import Notes
 from pgregent.adapters.postgres.atomic_files import Files
 from pgregent.adapters.postgres.queries.archive import Status
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.layout import check_segment
 from pgregent.adapters.postgres.wal.segments import segment_number
 from pgregent.adapters.postgres.wal.timelines import (
     STUB,
@@ -146,7 +147,8 @@ class Inherited:
         for number in range(watermark, ends[-1] if ends else 0):
             name = file_of(history, self.timeline, number, size)
             try:
-                directory.check_segment(str(config.data_dir / "pg_wal" / name), name, system_id)
+                with open(config.data_dir / "pg_wal" / name, "rb") as file:
+                    check_segment(file, name, system_id)
                 here.append(name)
             except (Refused, OSError):
                 gone.append(name)

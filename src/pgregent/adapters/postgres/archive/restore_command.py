@@ -9,7 +9,6 @@ lineage: of each segment, that of the newest timeline. It has the earlier ones' 
 import asyncio
 import contextlib
 import os
-import re
 import shutil
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
@@ -17,16 +16,16 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.archive import directory
 from pgregent.adapters.postgres.atomic_files import fsync_dir, refusal, write_file
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries import wal as wal_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import segments
-from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.adapters.postgres.wal.control_file import backup_start, controldata
+from pgregent.adapters.postgres.wal.layout import check_segment
 from pgregent.adapters.postgres.wal.segment_files import PART, NewSegment, extra_time
-from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
+from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.adapters.postgres.wal.timelines import file_of, fill_history, fork_point, is_stub
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import Upstream
@@ -34,7 +33,6 @@ from pgregent.ports.postgres import Upstream
 COMMAND_S = 300.0
 NOTHING_REPLACED = "0" * 24
 """What %r stands for. PostgreSQL, too, names this file if none may be removed from the archive."""
-_BEGUN = re.compile(r"START WAL LOCATION: (\S+) \(file ([0-9A-F]{8})")
 NOT_FOUND_CODES = (1, 74)
 """The exit codes by which cp, pgBackRest and Barman, and WAL-G, say that a file is not there."""
 
@@ -117,19 +115,14 @@ async def download(
 def beginning(config: ServerConfig, data_dir: Path, system_id: int) -> tuple[int, int]:
     """The LSN and timeline at which the backup was begun. Raises Refused if it is another
     cluster's."""
-    try:
-        begun = _BEGUN.search((data_dir / "backup_label").read_text())
-    except OSError as error:
-        raise refusal(error, "no backup was restored") from error
-    if begun is None:
-        raise Refused(f"{data_dir}/backup_label does not say where the backup was begun")
+    start = backup_start(data_dir)
     found = controldata(config.bin_dir, data_dir).system_identifier
     if found != system_id:
         raise Refused(
             f"the backup has system identifier {found}, expected {system_id}: it is "
             "another cluster's"
         )
-    return parse_lsn(begun[1]), int(begun[2], 16)
+    return start
 
 
 def _first_segment(config: ServerConfig, data_dir: Path, primary: Primary) -> int:
@@ -187,7 +180,8 @@ def place(config: ServerConfig, path: Path, name: str, lineage: Lineage) -> None
     Raises Refused."""
     done = path.parent / "archive_status" / f"{name}.done"
     try:
-        directory.check_segment(str(path), name, lineage.system_id)
+        with open(path, "rb") as file:
+            check_segment(file, name, lineage.system_id)
         if done.parent.is_dir():
             write_file(done, b"", config.owner, durably=False)
         _overwrite_open_file(path, path.with_name(name))

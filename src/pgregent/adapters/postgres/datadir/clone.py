@@ -26,7 +26,8 @@ from pgregent.adapters.postgres.queries import wal as wal_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import upstream_host
 from pgregent.adapters.postgres.wal.control_file import controldata
-from pgregent.adapters.postgres.wal.segments import format_lsn
+from pgregent.adapters.postgres.wal.layout import written_until
+from pgregent.adapters.postgres.wal.segments import format_lsn, segment_names, segment_number
 from pgregent.adapters.postgres.wal.timelines import fork_point
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import Original, ReplicaMethod, Upstream
@@ -37,7 +38,6 @@ BEGUN = "copy.begun"
 BACKUP_LABEL = "backup_label"
 WAL_IS_COMPLETE = "write-ahead log end point"
 """pg_basebackup prints this once it knows the last WAL that the copy needs; it then syncs files."""
-CHUNK = 1 << 20
 RESTORED_COPY_TTL = 3600.0
 """Seconds for which a copy is reused if there is no server to tell whether it can still follow."""
 
@@ -213,19 +213,11 @@ def _record(config: ServerConfig, source: Upstream) -> Copied:
 
 def _end_of_wal(data_dir: Path, segment_size: int) -> tuple[int, int]:
     """The timeline of the newest segment, and the LSN behind its last byte that is not zero."""
-    names = [n for n in os.listdir(data_dir / "pg_wal") if len(n) == 24 and "." not in n]
-    newest = max(names, default="")
-    if not newest:
+    if not (newest := max(segment_names(data_dir), default="")):
         return 0, 0
-    number = int(newest[8:16], 16) * ((1 << 32) // segment_size) + int(newest[16:], 16)
-    written = 0
     with (data_dir / "pg_wal" / newest).open("rb") as file:
-        for start in range(segment_size - CHUNK, -1, -CHUNK):
-            file.seek(start)
-            if held := len(file.read(CHUNK).rstrip(b"\0")):
-                written = start + held
-                break
-    return int(newest[:8], 16), number * segment_size + written
+        written = written_until(file, segment_size)
+    return int(newest[:8], 16), segment_number(newest, segment_size) * segment_size + written
 
 
 async def _is_reusable(config: ServerConfig, copied: Copied, source: Upstream) -> bool:

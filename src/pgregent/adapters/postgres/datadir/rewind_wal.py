@@ -7,30 +7,23 @@ that checkpoint on. It also forgets which segments wait for the archive.
 
 import logging
 import os
-import re
 import resource
 from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres.archive import directory as archive_directory
 from pgregent.adapters.postgres.atomic_files import refusal, remove_file, write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.adapters.postgres.wal.control_file import backup_start, controldata
+from pgregent.adapters.postgres.wal.layout import check_segment
 from pgregent.adapters.postgres.wal.segment_files import NewSegment
-from pgregent.adapters.postgres.wal.segments import (
-    parse_lsn,
-    segment_names,
-    segment_number,
-    segment_size,
-)
+from pgregent.adapters.postgres.wal.segments import segment_names, segment_number, segment_size
 from pgregent.adapters.postgres.wal.timelines import file_of, history_files, parse_history
 from pgregent.core.errors import Refused
 
 MOST_BYTES = 16_000 << 20
 """The segments that are kept take at most so much space."""
-_BEGINS = re.compile(r"START WAL LOCATION: (\S+)")
 _STATES = ("ready", "done")
 
 log = logging.getLogger("pgregent")
@@ -87,7 +80,7 @@ def put_back(config: ServerConfig, held: Mapping[str, Held], timeline: int, end:
     neither server has any more."""
     data, size = config.data_dir, segment_size(config.data_dir)
     history = history_files(data).get(timeline, b"")
-    first, there = _recovery_start(data) // size, frozenset(segment_names(data))
+    first, there = backup_start(data)[0] // size, frozenset(segment_names(data))
     segments = {name: one for name, one in held.items() if "." not in name}
     waiting = {segment_number(name, size) for name, one in segments.items() if one.waits}
     for number in sorted({*waiting, *range(first, (end - 1) // size + 1)}):
@@ -108,18 +101,6 @@ def put_back(config: ServerConfig, held: Mapping[str, Held], timeline: int, end:
             _mark(config, name, "ready")
 
 
-def _recovery_start(data_dir: Path) -> int:
-    """The LSN at which recovery begins."""
-    label = data_dir / "backup_label"
-    try:
-        begins = _BEGINS.search(label.read_text())
-    except OSError as error:
-        raise refusal(error, f"cannot read {label}") from error
-    if begins is None:
-        raise Refused(f"{label} does not say where recovery begins")
-    return parse_lsn(begins[1])
-
-
 def _write(config: ServerConfig, name: str, fd: int) -> None:
     path = config.data_dir / "pg_wal" / name
     try:
@@ -133,7 +114,8 @@ def _write(config: ServerConfig, name: str, fd: int) -> None:
 def _check(config: ServerConfig, name: str) -> None:
     """Raise Refused if a segment was recycled meanwhile, and has other WAL than its name says."""
     system_id = controldata(config.bin_dir, config.data_dir).system_identifier
-    archive_directory.check_segment(str(config.data_dir / "pg_wal" / name), name, system_id)
+    with open(config.data_dir / "pg_wal" / name, "rb") as file:
+        check_segment(file, name, system_id)
 
 
 def _mark(config: ServerConfig, name: str, state: str) -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres.atomic_files import Files, refusal
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.records import PAGE
+from pgregent.adapters.postgres.wal.layout import PAGE
 from pgregent.adapters.postgres.wal.segment_files import PART, NewSegment
 from pgregent.adapters.postgres.wal.segments import segment_name, segment_size
 from pgregent.adapters.postgres.wal.timelines import newest_segments

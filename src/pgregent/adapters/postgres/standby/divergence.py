@@ -6,7 +6,6 @@ streamed for most of the time: it receives the last segment of the old timeline 
 """
 
 import asyncio
-import sys
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -18,8 +17,7 @@ from pgregent.adapters.postgres.queries import wal as wal_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import upstream_host
 from pgregent.adapters.postgres.wal.control_file import controldata
-from pgregent.adapters.postgres.wal.records import PAGE
-from pgregent.adapters.postgres.wal.segment_files import written_until
+from pgregent.adapters.postgres.wal.layout import CHECKPOINT_REDO, PAGE, written_until
 from pgregent.adapters.postgres.wal.segments import format_lsn, segment_size
 from pgregent.adapters.postgres.wal.timelines import file_of, history_files, parse_history
 from pgregent.core.errors import Refused
@@ -32,8 +30,6 @@ LOOK_EVERY = 0.1
 ENDLESS = 1 << 64
 """Where the newest timeline ends: after any LSN."""
 COMPARED_BYTES = 65536
-_REDO = slice(26, 34)
-"""Where a checkpoint's record has the redo location: behind the headers of record and data."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,9 +93,7 @@ async def _diverged_at(
 
     async def read(lsn: int, length: int) -> bytes:
         name = file_of(theirs, timeline, lsn // size, size)
-        query = "SELECT pg_read_binary_file(%s, %s, %s, true) AS content"
-        arguments = (f"pg_wal/{name}", lsn % size, length)
-        return bytes((await sql.fetch(conn, query, arguments, timeout=5.0))[0]["content"] or b"")
+        return await wal_queries.read_wal(conn, name, lsn % size, length, timeout=5.0)
 
     common = left or min(end.lsn, reached)
     name = file_of(ours, end.timeline, (common - 1) // size, size)
@@ -109,10 +103,10 @@ async def _diverged_at(
         return NEEDS_CLONE
     # The walreceiver may have overwritten that segment with the other side's, but not pg_control.
     control = await asyncio.to_thread(controldata, config.bin_dir, config.data_dir)
-    at = control.checkpoint_lsn
-    if at + _REDO.stop <= min(common, (at // PAGE + 1) * PAGE):
-        redo = (await read(at, _REDO.stop))[_REDO]
-        if redo and int.from_bytes(redo, sys.byteorder) != control.redo_lsn:
+    at, redo = control.checkpoint_lsn, control.redo_lsn
+    if at + CHECKPOINT_REDO.size <= min(common, (at // PAGE + 1) * PAGE):
+        record = await read(at, CHECKPOINT_REDO.size)
+        if len(record) == CHECKPOINT_REDO.size and CHECKPOINT_REDO.unpack(record)[0] != redo:
             return NEEDS_CLONE
     return left
 

@@ -1,6 +1,7 @@
-"""Reads pg_control through pg_controldata."""
+"""Reads pg_control, through pg_controldata, and backup_label."""
 
 import os
+import re
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
@@ -96,3 +97,15 @@ def parse_controldata(text: str) -> ControlData:
     except (KeyError, ValueError) as error:
         reason = f"pg_controldata's output lacks or garbles {error}; expected PostgreSQL 14 to 18"
         raise Refused(reason) from error
+
+
+def backup_start(data_dir: Path) -> tuple[int, int]:
+    """Return the LSN and timeline at which backup_label has recovery start. Raises Refused."""
+    label = data_dir / "backup_label"
+    try:
+        start = re.search(r"START WAL LOCATION: (\S+) \(file ([0-9A-F]{8})", label.read_text())
+    except OSError as error:
+        raise refusal(error, f"cannot read {label}") from error
+    if start is None:
+        raise Refused(f"{label} has no START WAL LOCATION")
+    return parse_lsn(start[1]), int(start[2], 16)

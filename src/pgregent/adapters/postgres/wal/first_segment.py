@@ -1,17 +1,14 @@
 """Completes a timeline's first segment from its parent, if a standby received only part of it."""
 
 import os
-import sys
-from collections.abc import Sequence
 from pathlib import Path
-from typing import BinaryIO
 
 from pgregent.adapters.postgres.atomic_files import refusal
+from pgregent.adapters.postgres.wal.layout import CHUNK, PAGE, page_header
 from pgregent.adapters.postgres.wal.segments import segment_name, segment_size
-from pgregent.adapters.postgres.wal.timelines import HistoryEntry, forks
+from pgregent.adapters.postgres.wal.timelines import forks
 
-_SECTOR, _PAGE = 512, 8192
-_CHUNK = 1 << 20
+_SECTOR = 512
 
 
 def fill_holes(data_dir: Path, end: int = 0) -> tuple[str, ...]:
@@ -25,50 +22,35 @@ def fill_holes(data_dir: Path, end: int = 0) -> tuple[str, ...]:
     this only while no walreceiver runs. Raises Refused.
     """
     filled: list[str] = []
-    ancestors: list[HistoryEntry] = []
+    ancestors: dict[int, tuple[Path, int]] = {}  # By segment: the newest file, and its fork.
     size = segment_size(data_dir)
     for child, entry in forks(data_dir).items():
-        ancestors.append(entry)
-        new = _first_segment(data_dir, child, entry, size)
-        old = _newest_parent(data_dir, ancestors, size)
-        if entry.switch_lsn < end or old is None or not new.exists():
+        number = entry.switch_lsn // size
+        parent = data_dir / "pg_wal" / segment_name(entry.timeline, number, size)
+        # A timeline of which this server only has the history has no segment file.
+        if parent.exists():
+            ancestors[number] = parent, entry.switch_lsn
+        new = parent.with_name(segment_name(child, number, size))
+        if entry.switch_lsn < end or number not in ancestors or not new.exists():
             continue
         try:
-            if _fill(
-                new, _first_segment(data_dir, old.timeline, entry, size), old.switch_lsn, size
-            ):
+            if _fill(new, *ancestors[number], size):
                 filled.append(new.name)
         except OSError as error:
             raise refusal(error, f"cannot complete {new}") from error
     return tuple(filled)
 
 
-def _first_segment(data_dir: Path, timeline: int, fork: HistoryEntry, size: int) -> Path:
-    """The file of `timeline` for the segment that holds `fork`."""
-    return data_dir / "pg_wal" / segment_name(timeline, fork.switch_lsn // size, size)
-
-
-def _newest_parent(
-    data_dir: Path, ancestors: Sequence[HistoryEntry], size: int
-) -> HistoryEntry | None:
-    """The newest ancestor that has a file of the segment that holds the last fork, and was left in
-    that segment. A timeline that this server only heard of has no file here."""
-    fork = ancestors[-1]
-    for entry in reversed(ancestors):
-        same = entry.switch_lsn // size == fork.switch_lsn // size
-        if same and _first_segment(data_dir, entry.timeline, fork, size).exists():
-            return entry
-    return None
-
-
 def _fill(new: Path, old: Path, fork: int, size: int) -> bool:
     """Copy what `new` lacks before the fork from `old`; returns whether anything was missing."""
     changed, before = False, fork % size
     with open(new, "r+b") as to, open(old, "rb") as of:
-        if not _reaches(of, fork, size):
-            return False
-        for start in range(0, before, _CHUNK):
-            length = min(_CHUNK, before - start)
+        page = (fork - 1) // PAGE * PAGE
+        if page_header(of, page % size).address != page:
+            return False  # `old` was never written up to the fork.
+        of.seek(0)
+        for start in range(0, before, CHUNK):
+            length = min(CHUNK, before - start)
             have, whole = to.read(length), of.read(length)
             completed = have if have == whole else _completed(have, whole)
             if completed != have:
@@ -79,16 +61,6 @@ def _fill(new: Path, old: Path, fork: int, size: int) -> bool:
             to.flush()
             os.fsync(to.fileno())
     return changed
-
-
-def _reaches(segment: BinaryIO, lsn: int, size: int) -> bool:
-    """Whether the page with the last byte before `lsn` was written. A written page has its own
-    address in its header; else there are zeros, or the address of older WAL."""
-    page = (lsn - 1) // _PAGE * _PAGE
-    segment.seek(page % size + 8)
-    address = int.from_bytes(segment.read(8), sys.byteorder)
-    segment.seek(0)
-    return address == page
 
 
 def _completed(have: bytes, whole: bytes) -> bytes:

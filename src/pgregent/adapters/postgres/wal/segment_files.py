@@ -4,13 +4,12 @@ import contextlib
 import os
 from collections.abc import Generator
 from pathlib import Path
-from typing import BinaryIO
 
 from pgregent.adapters.postgres.atomic_files import Owner, fsync_dir, refusal
+from pgregent.adapters.postgres.wal.layout import CHUNK
 
 PART = 16 << 20
 """Bytes of a segment, at most, that are asked of another server or agent at once."""
-CHUNK = 1 << 20
 SLOWEST_RATE = 4 << 20
 """Bytes per second that are expected of any disk, network and archive."""
 
@@ -18,15 +17,6 @@ SLOWEST_RATE = 4 << 20
 def extra_time(segment_size: int) -> float:
     """Seconds to add to a time limit that suffices for a segment of 16 MB."""
     return max(0, segment_size - PART) / SLOWEST_RATE
-
-
-def written_until(file: BinaryIO, end: int) -> int:
-    """The offset behind the last byte before `end` that is not zero. Raises OSError."""
-    for start in reversed(range(0, end, CHUNK)):
-        file.seek(start)
-        if written := len(file.read(min(CHUNK, end - start)).rstrip(b"\0")):
-            return start + written
-    return 0
 
 
 class NewSegment:

@@ -6,15 +6,15 @@ import struct
 from pathlib import Path
 
 from pgregent.adapters.postgres.atomic_files import refusal
+from pgregent.adapters.postgres.wal.layout import SEGMENT_SIZES
 from pgregent.core.errors import Bug, Refused
 
-SEGMENT_NAME = re.compile(r"([0-9A-F]{8})([0-9A-F]{8})([0-9A-F]{8})")
+_SEGMENT_NAME = re.compile(r"[0-9A-F]{24}")
 _LSN = re.compile(r"([0-9A-Fa-f]{1,8})/([0-9A-Fa-f]{1,8})")
 _FLOAT_FORMAT = struct.pack("=d", 1234567.0)
 """A constant in the control file. Its offset depends on the version; what follows it does not."""
 _SIZES = struct.Struct("=12xI")
 """Behind it: blcksz, relseg_size, xlog_blcksz and xlog_seg_size."""
-_SEGMENT_SIZES = frozenset(1 << bits for bits in range(20, 31))
 
 
 def segment_size(data_dir: Path) -> int:
@@ -26,7 +26,7 @@ def segment_size(data_dir: Path) -> int:
     except OSError as error:
         raise refusal(error, f"cannot read {path}") from error
     size: int = _SIZES.unpack_from(sizes)[0] if len(sizes) >= _SIZES.size else 0
-    if size not in _SEGMENT_SIZES:
+    if size not in SEGMENT_SIZES:
         raise Refused(f"{path} has no WAL segment size; is it of PostgreSQL 14 to 18, and intact?")
     return size
 
@@ -66,4 +66,4 @@ def segment_number(name: str, size: int) -> int:
 
 def segment_names(data_dir: Path) -> list[str]:
     """The names of all segment files. Raises Refused."""
-    return [name for name in file_names(data_dir / "pg_wal") if SEGMENT_NAME.fullmatch(name)]
+    return [name for name in file_names(data_dir / "pg_wal") if _SEGMENT_NAME.fullmatch(name)]

@@ -7,7 +7,6 @@ from pathlib import Path
 
 from pgregent.adapters.postgres.atomic_files import Owner, fsync_dir, refusal, write_file
 from pgregent.adapters.postgres.wal.segments import (
-    SEGMENT_NAME,
     file_names,
     format_lsn,
     parse_lsn,
@@ -34,17 +33,11 @@ def wal_timeline_at(data_dir: Path, lsn: int) -> int | None:
     if lsn <= 0:
         raise Bug(f"no WAL ends at {lsn}")
     size = segment_size(data_dir)
-    wanted = (lsn - 1) // size
-    per_file = (1 << 32) // size
-    timelines = [
-        int(found[1], 16)
-        for name in file_names(data_dir / "pg_wal")
-        if (found := SEGMENT_NAME.fullmatch(name))
-        and int(found[2], 16) * per_file + int(found[3], 16) == wanted
-    ]
+    wanted = segment_name(0, (lsn - 1) // size, size)[8:]
+    timelines = {int(name[:8], 16) for name in segment_names(data_dir) if name[8:] == wanted}
     if not timelines:
         return None
-    timeline = max(_with_history(set(timelines), data_dir))
+    timeline = max(_with_history(timelines, data_dir))
     while lineage := parse_history(_history_file(data_dir, timeline)):
         if lsn > lineage[-1].switch_lsn:
             break
@@ -258,8 +251,7 @@ def set_aside_above(data_dir: Path, timeline: int) -> tuple[str, ...]:
     acknowledged. Raises Refused.
     """
     directory = data_dir / "pg_wal"
-    found = (match for name in file_names(directory) if (match := SEGMENT_NAME.fullmatch(name)))
-    above = tuple(sorted(match[0] for match in found if int(match[1], 16) > timeline))
+    above = tuple(sorted(name for name in segment_names(data_dir) if int(name[:8], 16) > timeline))
     try:
         for name in above:
             (directory / name).replace(directory / f"{name}.partial")

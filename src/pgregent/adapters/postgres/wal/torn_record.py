@@ -7,64 +7,58 @@ in which the record began.
 """
 
 import os
-import sys
 from collections.abc import Mapping
 from pathlib import Path
+from typing import BinaryIO
 
 from pgregent.adapters.postgres.atomic_files import refusal
-from pgregent.adapters.postgres.wal import timelines
-from pgregent.adapters.postgres.wal.records import (
-    LEAST_RECORD,
+from pgregent.adapters.postgres.wal import layout
+from pgregent.adapters.postgres.wal.layout import (
     LONG_HEADER,
     PAGE,
+    RECORD_HEADER,
     SHORT_HEADER,
-    behind,
+    record_end,
 )
 from pgregent.adapters.postgres.wal.segments import segment_size
-from pgregent.adapters.postgres.wal.timelines import newest_segments
-
-_CONTINUES = 1
-"""The flag of a page that begins within a record (XLP_FIRST_IS_CONTRECORD)."""
+from pgregent.adapters.postgres.wal.timelines import forks, newest_segments
 
 
 def cut(data_dir: Path, known: int) -> bool:
     """Overwrite the unfinished record that the WAL ends with, if it goes on in another segment.
     Returns whether there was one. `known` is a position in the WAL that this server surely has.
     Call this only while no walreceiver runs. Raises Refused."""
-    path: Path | None = None
     size = segment_size(data_dir)
     try:
         segments = readable_segments(data_dir, known)
         number = _begun_in(segments, size) if segments else None
         if number is None:
             return False
-        path = segments[number]
-        with open(path, "r+b") as segment:
-            segment.seek(size - PAGE)
-            offset = _last_record(segment.read(PAGE))
+        with open(segments[number], "r+b") as segment:
+            offset = _last_record(segment, size)
             if offset is None:
                 return False
-            segment.seek(size - PAGE + offset)
-            segment.write(bytes(PAGE - offset))
+            segment.seek(offset)
+            segment.write(bytes(size - offset))
             segment.flush()
             os.fsync(segment.fileno())
     except OSError as error:
-        raise refusal(error, f"cannot cut the end of {path or data_dir / 'pg_wal'}") from error
+        raise refusal(error, f"cannot cut the end of {data_dir / 'pg_wal'}") from error
     return True
 
 
 def readable_segments(data_dir: Path, lsn: int) -> dict[int, Path]:
     """The segments, from the one with `lsn` on, that recovery can read one after the other."""
-    files, forks = newest_segments(data_dir), timelines.forks(data_dir)
+    files, fork_of = newest_segments(data_dir), forks(data_dir)
     found: dict[int, Path] = {}
     size = segment_size(data_dir)
     last, number = 0, lsn // size
     while number in files:
         timeline, path = files[number]
         # A later timeline begins in a file of its own for the segment that holds its fork.
-        fork = forks.get(timeline) if found and timeline > last else None
+        fork = fork_of.get(timeline) if found and timeline > last else None
         gap = fork is not None and fork.switch_lsn // size < number
-        if timeline < last or gap or not _written(path, number * size, 1):
+        if timeline < last or gap or _header(path, 0).address != number * size:
             break
         found[number], last = path, timeline
         number += 1
@@ -74,64 +68,49 @@ def readable_segments(data_dir: Path, lsn: int) -> dict[int, Path]:
 def _begun_in(segments: Mapping[int, Path], size: int) -> int | None:
     """The segment in which the record begins that may go on in a segment which is not complete."""
     last = max(segments)
-    start = last * size
-    if not _is_complete(segments[last], start, size):
-        continued_until = behind(start + LONG_HEADER, _continued(segments[last]), size)
-        pages = _written(segments[last], start, (continued_until - start) // PAGE + 1)
-        if continued_until <= start + pages * PAGE:
+    path, start, pages = segments[last], last * size, size // PAGE
+    # The last page usually decides, which spares a vote from reading up to 1 GB.
+    has_last_page = _header(path, size - PAGE).address == start + size - PAGE
+    if not has_last_page or _written(path, start, pages) < pages:
+        end = _continued_until(path, start, size)
+        if end <= start + _written(path, start, (end - start) // PAGE + 1) * PAGE:
             return None  # Whatever is not complete begins in this segment.
         last -= 1
     while last in segments:
-        start = last * size
-        if behind(start + LONG_HEADER, _continued(segments[last]), size) <= start + size:
+        if _continued_until(segments[last], last * size, size) <= (last + 1) * size:
             return last
         last -= 1
     return None
 
 
-def _is_complete(path: Path, address: int, size: int) -> bool:
-    """Whether all pages of a segment were written. The last one mostly tells, and spares a vote
-    from reading up to 1 GB."""
+def _header(path: Path, offset: int) -> layout.PageHeader:
     with open(path, "rb") as segment:
-        segment.seek(size - PAGE + 8)
-        last = int.from_bytes(segment.read(8), sys.byteorder)
-    return last == address + size - PAGE and _written(path, address, size // PAGE) == size // PAGE
+        return layout.page_header(segment, offset)
 
 
-def _written(path: Path, address: int, most: int) -> int:
-    """How many of the first pages of a segment were written. A written page has its own address in
-    its header; else there are zeros, or the address of older WAL."""
+def _written(path: Path, start: int, most: int) -> int:
+    """Count the leading pages, up to `most`, that were written in the segment at LSN `start`."""
     with open(path, "rb") as segment:
         for number in range(most):
-            segment.seek(number * PAGE + 8)
-            if int.from_bytes(segment.read(8), sys.byteorder) != address + number * PAGE:
+            if layout.page_header(segment, number * PAGE).address != start + number * PAGE:
                 return number
     return most
 
 
-def _continued(path: Path) -> int:
-    """How many bytes of a record that began earlier are in the segment and behind it."""
-    with open(path, "rb") as segment:
-        return _rest(segment.read(SHORT_HEADER))
+def _continued_until(path: Path, start: int, size: int) -> int:
+    """Return the end of the record that continues into the segment at LSN `start`."""
+    return record_end(start + LONG_HEADER, _header(path, 0).continued, size)
 
 
-def _rest(header: bytes) -> int:
-    continues = int.from_bytes(header[2:4], sys.byteorder) & _CONTINUES
-    return int.from_bytes(header[16:20], sys.byteorder) if continues else 0
-
-
-def _last_record(page: bytes) -> int | None:
-    """Where in the last page of a segment the record begins that goes on in the next one; 0 if it
-    began before that page, None if there is no such record."""
-    rest = _rest(page)
-    at = SHORT_HEADER + rest + -rest % 8
-    if at > PAGE:
-        return 0
-    while at < PAGE:
-        length = int.from_bytes(page[at : at + 4], sys.byteorder)
-        if length < LEAST_RECORD:
-            return None
-        if at + length > PAGE:
+def _last_record(segment: BinaryIO, size: int) -> int | None:
+    """Return the offset of the record that continues in the next segment, or of the last page if
+    the record begins before that page; None if there is no such record."""
+    page = size - PAGE
+    at = record_end(page + SHORT_HEADER, layout.page_header(segment, page).continued, size)
+    if at > size:
+        return page
+    while at < size and (length := layout.record_length(segment, at)) >= RECORD_HEADER:
+        if at + length > size:
             return at
-        at += length + -length % 8
+        at = record_end(at, length, size)
     return None
