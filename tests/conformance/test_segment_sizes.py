@@ -21,7 +21,7 @@ from pgregent.adapters.postgres.wal import torn_record
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.first_segment import fill_holes
 from pgregent.adapters.postgres.wal.layout import LONG_HEADER, PAGE, SHORT_HEADER
-from pgregent.adapters.postgres.wal.segment_files import PART
+from pgregent.adapters.postgres.wal.segment_files import PART, NewSegment
 from pgregent.adapters.postgres.wal.segments import (
     format_lsn,
     parse_lsn,
@@ -100,6 +100,14 @@ def test_a_record_that_goes_on_in_a_missing_segment_is_cut(tmp_path: Path, size:
     path.write_bytes(content)
     assert torn_record.cut(data, 70 * size + LONG_HEADER)
     assert path.read_bytes() == content[:at].ljust(size, b"\0")
+
+
+def test_a_file_that_is_not_the_segment_is_not_installed(tmp_path: Path) -> None:
+    path = fake_data_dir(tmp_path, MB) / "pg_wal" / segment_name(1, 3, MB)
+    path.write_bytes(b"old")
+    with pytest.raises(Refused, match="header of a WAL segment"), NewSegment(path, None) as new:
+        new.install(MB, None, archived=True)
+    assert [*path.parent.iterdir()] == [path] and path.read_bytes() == b"old"
 
 
 def test_an_agent_sends_a_large_segment_only_in_parts(tmp_path: Path) -> None:
@@ -214,8 +222,8 @@ async def test_a_new_primary_archives_what_the_old_one_had_not(
 
     config, copy = n2.config, archive / there
     async with restore_command.visit(config, trio.upstream("n1")) as primary:
-        assert await restore_command.download(config, primary, there, copy, size)
-        assert not await restore_command.download(config, primary, "F" * 24, copy, size)
+        assert await restore_command.download(config, primary, copy, size)
+        assert not await restore_command.download(config, primary, archive / ("F" * 24), size)
     await n1.stop(True)
     (archive / "down").unlink()
     await promote(n2, 2)

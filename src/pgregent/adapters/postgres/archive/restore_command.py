@@ -7,24 +7,24 @@ lineage: of each segment, that of the newest timeline. It has the earlier ones' 
 """
 
 import asyncio
-import contextlib
-import os
-import shutil
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.atomic_files import fsync_dir, refusal, write_file
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries import wal as wal_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import segments
 from pgregent.adapters.postgres.wal.control_file import backup_start, controldata
-from pgregent.adapters.postgres.wal.layout import check_segment
-from pgregent.adapters.postgres.wal.segment_files import PART, NewSegment, extra_time
+from pgregent.adapters.postgres.wal.segment_files import (
+    PART,
+    NewSegment,
+    extra_time,
+    install_segment,
+)
 from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.adapters.postgres.wal.timelines import file_of, fill_history, fork_point, is_stub
 from pgregent.core.errors import Refused, Unavailable
@@ -91,24 +91,25 @@ async def complete(config: ServerConfig, data_dir: Path, source: Upstream) -> No
                 await asyncio.to_thread(place, config, path, name, primary)
             except Refused as error:
                 # What is not flushed yet, the primary may still lose.
-                path, flushed = data_dir / "pg_wal" / name, min(end - number * size, size)
-                if not await download(config, primary, name, path, flushed):
+                flushed = min(end - number * size, size)
+                if not await download(config, primary, data_dir / "pg_wal" / name, flushed):
                     raise Refused(f"{source.name} has removed {name}, and {error}") from error
             number += 1
 
 
 async def download(
-    config: ServerConfig, primary: Primary, name: str, path: Path, length: int
+    config: ServerConfig, primary: Primary, path: Path, length: int, *, archived: bool = False
 ) -> bool:
-    """Make `path` a segment that has the first `length` bytes of the primary's file `name`. False
+    """Make `path` a segment that has the first `length` bytes of the primary's file of that name. False
     if the primary has removed that. Raises Refused, Unavailable."""
+    name, size = path.name, primary.segment_size
     with await asyncio.to_thread(NewSegment, path, config.owner) as segment:
         for start in range(0, length, PART):
             part = await wal_queries.read_wal(primary.conn, name, start, min(PART, length - start))
             if not part:
                 return False
             await asyncio.to_thread(segment.write, start, part)
-        await asyncio.to_thread(segment.finish, primary.segment_size)
+        await asyncio.to_thread(segment.install, size, primary.system_id, archived=archived)
     return True
 
 
@@ -176,30 +177,5 @@ def extra_time_for(data_dir: Path, name: str) -> float:
 
 
 def place(config: ServerConfig, path: Path, name: str, lineage: Lineage) -> None:
-    """Give the file that was fetched its name, durably, and have PostgreSQL not archive it again.
-    Raises Refused."""
-    done = path.parent / "archive_status" / f"{name}.done"
-    try:
-        with open(path, "rb") as file:
-            check_segment(file, name, lineage.system_id)
-        if done.parent.is_dir():
-            write_file(done, b"", config.owner, durably=False)
-        _overwrite_open_file(path, path.with_name(name))
-        with open(path, "rb") as file:
-            os.fsync(file.fileno())
-        path.replace(path.with_name(name))
-        fsync_dir(path.parent)
-    except OSError as error:
-        raise refusal(error, f"cannot put {name} from the archive into {path.parent}") from error
-
-
-def _overwrite_open_file(source: Path, segment: Path) -> None:
-    """Give an existing segment the content that is about to replace it. A walsender keeps reading
-    the file that it has open, and would send a cascading standby what follows the old end of WAL.
-    Raises OSError."""
-    with (
-        contextlib.suppress(FileNotFoundError),
-        segment.open("r+b") as file,
-        source.open("rb") as new,
-    ):
-        shutil.copyfileobj(new, file)
+    """Install the file that was fetched to `path` as the segment `name`. Raises Refused."""
+    install_segment(path, path.with_name(name), config.owner, lineage.system_id, archived=True)

@@ -16,7 +16,6 @@ from pathlib import Path
 from pgregent.adapters.postgres.atomic_files import refusal, remove_file, write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import backup_start, controldata
-from pgregent.adapters.postgres.wal.layout import check_segment
 from pgregent.adapters.postgres.wal.segment_files import NewSegment
 from pgregent.adapters.postgres.wal.segments import segment_names, segment_number, segment_size
 from pgregent.adapters.postgres.wal.timelines import file_of, history_files, parse_history
@@ -90,7 +89,6 @@ def put_back(config: ServerConfig, held: Mapping[str, Held], timeline: int, end:
             raise Refused(f"recovery would need {name}, which neither server has any more")
         if one is not None and name not in there:
             _write(config, name, one.fd)
-            _check(config, name)
         if one is not None and (one.waits or name not in there):
             _mark(config, name, one.state)
     lineage = {timeline, *(entry.timeline for entry in parse_history(history))}
@@ -102,20 +100,11 @@ def put_back(config: ServerConfig, held: Mapping[str, Held], timeline: int, end:
 
 
 def _write(config: ServerConfig, name: str, fd: int) -> None:
-    path = config.data_dir / "pg_wal" / name
-    try:
-        with NewSegment(path, config.owner) as segment:
-            segment.copy(fd, os.fstat(fd).st_size)
-            segment.finish()
-    except OSError as error:
-        raise refusal(error, f"cannot put {path} back") from error
-
-
-def _check(config: ServerConfig, name: str) -> None:
-    """Raise Refused if a segment was recycled meanwhile, and has other WAL than its name says."""
+    """Put a file back into pg_wal. Raises Refused, also if the segment was recycled meanwhile."""
     system_id = controldata(config.bin_dir, config.data_dir).system_identifier
-    with open(config.data_dir / "pg_wal" / name, "rb") as file:
-        check_segment(file, name, system_id)
+    with NewSegment(config.data_dir / "pg_wal" / name, config.owner) as segment:
+        segment.copy(fd, os.fstat(fd).st_size)
+        segment.install(0, system_id)
 
 
 def _mark(config: ServerConfig, name: str, state: str) -> None:

@@ -317,11 +317,10 @@ class StandbySlots:
     async def _install(self, config: ServerConfig, source: Upstream, original: _Original) -> None:
         async with restore_command.visit(config, source) as primary:
             for number in reversed(await self._lacking(config, original)):
-                file = primary.file_of(number)
-                path, size = config.data_dir / "pg_wal" / "RECOVERYXLOG", primary.segment_size
-                if not await restore_command.download(config, primary, file, path, size):
-                    raise Refused(f"{primary.name} has removed {file}")
-                await self._files(restore_command.place, config, path, file, primary)
+                path = config.data_dir / "pg_wal" / primary.file_of(number)
+                size = primary.segment_size
+                if not await restore_command.download(config, primary, path, size, archived=True):
+                    raise Refused(f"{primary.name} has removed {path.name}")
         if original.name in config.decoding_slots:
             await self._files(slot_files.note_made, config, [original.name])
         await self._files(_write_state, config, original)

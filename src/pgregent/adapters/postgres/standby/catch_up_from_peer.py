@@ -55,4 +55,4 @@ async def complete(config: ServerConfig, files: Files, fetch: Fetch, end: int, u
                 if found != timeline:
                     raise Refused(f"the other member's log has changed while {path.name} was read")
                 await files(segment.write, offset, data)
-            await files(segment.finish, size)
+            await files(segment.install, size, None)

@@ -2,11 +2,12 @@
 
 import contextlib
 import os
+import shutil
 from collections.abc import Generator
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner, fsync_dir, refusal
-from pgregent.adapters.postgres.wal.layout import CHUNK
+from pgregent.adapters.postgres.atomic_files import Owner, fsync_dir, refusal, write_file
+from pgregent.adapters.postgres.wal.layout import CHUNK, check_segment
 
 PART = 16 << 20
 """Bytes of a segment, at most, that are asked of another server or agent at once."""
@@ -19,12 +20,39 @@ def extra_time(segment_size: int) -> float:
     return max(0, segment_size - PART) / SLOWEST_RATE
 
 
+def install_segment(
+    source: Path, path: Path, owner: Owner | None, system_id: int | None, *, archived: bool = False
+) -> None:
+    """Check that `source` is the complete segment that `path` names, of the cluster `system_id`
+    (None: any), and rename it to `path` durably. Names with a suffix, such as .history, are not
+    checked. `archived`: the archive has the segment, so mark it .done. Raises Refused."""
+    done = path.parent / "archive_status" / f"{path.name}.done"
+    try:
+        with open(source, "rb") as new:
+            if not path.suffix:
+                check_segment(new, path.name, system_id)
+            if archived:
+                if done.parent.is_dir():
+                    write_file(done, b"", owner, durably=False)
+                # Overwrite the old file, too. A walsender keeps reading the file that it has open,
+                # and would send a cascading standby whatever follows the old end of WAL.
+                with contextlib.suppress(FileNotFoundError), path.open("r+b") as old:
+                    new.seek(0)
+                    shutil.copyfileobj(new, old)
+            os.fsync(new.fileno())
+        source.replace(path)
+        fsync_dir(path.parent)
+    except OSError as error:
+        raise refusal(error, f"cannot install {path}") from error
+
+
 class NewSegment:
     """A file that replaces `path` atomically and durably once it is finished. Leaving the `with`
     block before that changes nothing. The methods block, and raise Refused."""
 
     def __init__(self, path: Path, owner: Owner | None) -> None:
-        self._path, self._temporary = path, path.with_name(f".{path.name}.pgregent")
+        self._path, self._owner = path, owner
+        self._temporary = path.with_name(f".{path.name}.pgregent")
         with self._refusing():
             # O_EXCL on a name just removed: root must not follow a link that another user planted.
             self._temporary.unlink(missing_ok=True)
@@ -60,13 +88,12 @@ class NewSegment:
             for start in range(0, length, CHUNK):
                 self.write(start, file.read(min(CHUNK, length - start)))
 
-    def finish(self, size: int = 0) -> None:
-        """Add zeros up to `size` bytes, and give the file its name."""
+    def install(self, size: int, system_id: int | None, *, archived: bool = False) -> None:
+        """Pad the file with zeros to `size` bytes, and pass it to `install_segment`."""
         with self._refusing():
             for start in range(self._file.seek(0, os.SEEK_END), size, CHUNK):
                 self._file.write(bytes(min(CHUNK, size - start)))
             self._file.flush()
             os.fsync(self._file.fileno())
-            self._temporary.replace(self._path)
+            install_segment(self._temporary, self._path, self._owner, system_id, archived=archived)
             self._file.close()
-            fsync_dir(self._path.parent)
