@@ -46,7 +46,15 @@ def push(archive: str, path: str, system_id: int | None = None) -> str:
     """
     name = _parse_name(os.path.basename(path))
     try:
-        return _push(archive, path, name, system_id)
+        expected = _system_id(path, system_id)
+        with open(path, "rb", buffering=0) as source:
+            if name.segment:
+                system_id = check_segment(source, name.text, expected).system_id
+            else:
+                _check_text(source, path)
+                system_id = _known(expected, path)
+            folder = _make_folder(archive, system_id)
+            return (_push_history if name.history else _place)(folder, path, name, source)
     except OSError as error:
         raise _refusal(error, f"cannot archive {path} in {archive}") from error
 
@@ -68,20 +76,6 @@ def is_standby(path: str) -> bool:
     """Whether the server that asks for `path` is a standby, which tries again after a failure."""
     data_dir = _data_dir(path)
     return data_dir is not None and os.path.exists(os.path.join(data_dir, "standby.signal"))
-
-
-def _push(archive: str, path: str, name: _Name, system_id: int | None) -> str:
-    expected = _system_id(path, system_id)
-    with open(path, "rb", buffering=0) as source:
-        if name.segment:
-            system_id = check_segment(source, name.text, expected).system_id
-        else:
-            _check_text(source, path)
-            system_id = _known(expected, path)
-        folder = _make_folder(archive, system_id)
-        if name.history:
-            return _push_history(folder, path, name, source)
-        return _place(folder, path, name, source)
 
 
 def _push_history(folder: str, path: str, name: _Name, source: BinaryIO) -> str:
@@ -192,8 +186,10 @@ def _settle(target: str, path: str, name: _Name, source: BinaryIO) -> _Settled |
         if common == ours == theirs:
             os.fsync(existing.fileno())
             return _Settled(done=True)
-        if name.history and (stubs := _settle_stubs(source, existing)):
-            return stubs
+        if name.history and _names_nobody(source):
+            return _Settled(done=True)
+        if name.history and _names_nobody(existing):
+            return _Settled(replace=True)
         if common == theirs < ours and (name.segment or _is_cut(existing)):
             return _set_aside(target, os.fstat(existing.fileno()), ours)
     if ours == theirs and name.segment and (lsn := _left_at(path, name, source, common)):
@@ -207,13 +203,6 @@ def _settle(target: str, path: str, name: _Name, source: BinaryIO) -> _Settled |
         "the same: two servers wrote one timeline, or the archive's copy is damaged. Find out "
         "which file is right; if it is the server's, move the archive's away"
     )
-
-
-def _settle_stubs(source: BinaryIO, existing: BinaryIO) -> _Settled | None:
-    ours, theirs = _names_nobody(source), _names_nobody(existing)
-    if ours:
-        return _Settled(done=True)
-    return _Settled(replace=True) if theirs else None
 
 
 def _is_cut(file: BinaryIO) -> bool:
@@ -328,8 +317,7 @@ def _copy(source: BinaryIO, path: str, flag: int) -> None:
 
 def _make_folder(archive: str, system_id: int) -> str:
     # Only below an archive that is there: a mount that is missing must not fill the root disk.
-    if not os.path.isdir(archive):
-        raise Refused(_no_archive(archive))
+    _check_archive(archive)
     folder = os.path.join(archive, str(system_id))
     try:
         os.mkdir(folder, 0o750)
@@ -339,11 +327,12 @@ def _make_folder(archive: str, system_id: int) -> str:
     return folder
 
 
-def _no_archive(archive: str) -> str:
-    return (
-        f"{archive} is not a directory; expected the archive: mount it, or create it for the user "
-        "that PostgreSQL runs as"
-    )
+def _check_archive(archive: str) -> None:
+    if not os.path.isdir(archive):
+        raise Refused(
+            f"{archive} is not a directory: mount the archive, or create it for the user that "
+            "PostgreSQL runs as"
+        )
 
 
 def _fetch(archive: str, name: _Name, path: str, system_id: int | None) -> bool:
@@ -354,8 +343,7 @@ def _fetch(archive: str, name: _Name, path: str, system_id: int | None) -> bool:
     if source is None:
         if os.path.isdir(folder):
             return False
-        if not os.path.isdir(archive):
-            raise Refused(_no_archive(archive))
+        _check_archive(archive)
         raise Refused(
             f"{folder} is not there: nothing of this cluster (system identifier {system_id}) was "
             f"archived in {archive}; is it the right archive?"

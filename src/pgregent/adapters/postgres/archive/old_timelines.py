@@ -18,17 +18,10 @@ from pgregent.adapters.postgres.archive.saved_state import Notes
 from pgregent.adapters.postgres.atomic_files import Files
 from pgregent.adapters.postgres.queries.archive import Status
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal import timelines
 from pgregent.adapters.postgres.wal.layout import check_segment
 from pgregent.adapters.postgres.wal.segments import segment_number
-from pgregent.adapters.postgres.wal.timelines import (
-    STUB,
-    file_of,
-    fill_history,
-    history_files,
-    history_name,
-    is_stub,
-    parse_history,
-)
+from pgregent.adapters.postgres.wal.timelines import STUB, history_name, is_stub
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import ARCHIVE_FAILING, ARCHIVE_GAP, Problem
 
@@ -134,18 +127,16 @@ class Inherited:
             await self._files(archive_status.finish, config, here.pop(0))
         await self._offer(config, here)
 
-    def _history(self, config: ServerConfig) -> bytes:
-        return (config.data_dir / "pg_wal" / history_name(self.timeline)).read_bytes()
-
     def _segments(
         self, config: ServerConfig, status: Status, watermark: int
     ) -> tuple[list[str], list[str]]:
         """The lineage's segments from `watermark` to the fork: those in pg_wal, and the others."""
-        history, size, system_id = self._history(config), status.segment_size, status.system_id
-        ends = [entry.switch_lsn // size for entry in parse_history(history)]
+        history = (config.data_dir / "pg_wal" / history_name(self.timeline)).read_bytes()
+        size, system_id = status.segment_size, status.system_id
+        ends = [entry.switch_lsn // size for entry in timelines.parse_history(history)]
         here, gone = list[str](), list[str]()
         for number in range(watermark, ends[-1] if ends else 0):
-            name = file_of(history, self.timeline, number, size)
+            name = timelines.file_of(history, self.timeline, number, size)
             try:
                 with open(config.data_dir / "pg_wal" / name, "rb") as file:
                     check_segment(file, name, system_id)
@@ -170,9 +161,11 @@ class Inherited:
             # A probe cannot tell a missing file from an archive that is down.
             self.needs_success = True
             return False
-        history = await asyncio.to_thread(self._history, config)
-        await self._files(fill_history, config.data_dir, self.timeline, history, config.owner)
-        have = await asyncio.to_thread(history_files, config.data_dir)
+        history = await asyncio.to_thread((config.data_dir / "pg_wal" / own).read_bytes)
+        await self._files(
+            timelines.fill_history, config.data_dir, self.timeline, history, config.owner
+        )
+        have = await asyncio.to_thread(timelines.history_files, config.data_dir)
         # Downwards, so that recovery finds no stub below a gap; and each batch at once, so that
         # the archiver takes it before this timeline's first segment.
         for top in numbers[::-PROBES]:
@@ -203,7 +196,8 @@ class Inherited:
     async def _follow_offers(self, config: ServerConfig, status: Status) -> None:
         """Forget what is archived, and offer again what was withdrawn before a success."""
         names, again = list(self._offers), list[str]()
-        for name in await asyncio.to_thread(_done, config, names):
+        done = (name for name in names if archive_status.is_done(config, name))
+        for name in await asyncio.to_thread(list, done):
             del self._offers[name]
         for name, offer in list(self._offers.items()):
             if offer.withdrawn_at is None:
@@ -238,10 +232,6 @@ class Inherited:
                 "it from an earlier primary",
                 name,
             )
-
-
-def _done(config: ServerConfig, names: Sequence[str]) -> list[str]:
-    return [name for name in names if archive_status.is_done(config, name)]
 
 
 def _offer_unless_done(config: ServerConfig, name: str) -> None:

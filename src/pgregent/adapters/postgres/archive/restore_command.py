@@ -66,16 +66,15 @@ class Primary(Lineage):
 @asynccontextmanager
 async def visit(config: ServerConfig, source: Upstream) -> AsyncGenerator[Primary]:
     """Log in at `source`. Raises Unavailable, also if it is not a primary."""
-    conn = await sql.connect(sql.Server(source.host, source.port), config.visitor, timeout=5.0)
-    try:
+    async with sql.session(
+        sql.Server(source.host, source.port), config.visitor, timeout=5.0
+    ) as conn:
         status = await status_queries.observe(conn)
         if status.in_recovery:
             raise Unavailable("postgres", f"{source.name} is not the primary yet")
         history = await wal_queries.history(conn, status.timeline)
         size = status.wal_segment_size
         yield Primary(status.system_identifier, status.timeline, history, size, source.name, conn)
-    finally:
-        await sql.close(conn)
 
 
 async def complete(config: ServerConfig, data_dir: Path, source: Upstream) -> None:
@@ -100,7 +99,7 @@ async def complete(config: ServerConfig, data_dir: Path, source: Upstream) -> No
 async def download(
     config: ServerConfig, primary: Primary, path: Path, length: int, *, archived: bool = False
 ) -> bool:
-    """Make `path` a segment that has the first `length` bytes of the primary's file of that name. False
+    """Make `path` a segment that has the first `length` bytes of the primary's. False
     if the primary has removed that. Raises Refused, Unavailable."""
     name, size = path.name, primary.segment_size
     with await asyncio.to_thread(NewSegment, path, config.owner) as segment:

@@ -8,9 +8,10 @@ import shutil
 from pathlib import Path
 
 from pgregent.adapters.postgres import tablespaces
-from pgregent.adapters.postgres.atomic_files import fsync_dir, refusal
+from pgregent.adapters.postgres.atomic_files import fsync_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import torn_record
+from pgregent.adapters.postgres.wal.segments import file_errors
 
 MARK = ".lost-wal-"
 """A part of the names of the directories in which such WAL is kept."""
@@ -24,7 +25,7 @@ def keep(config: ServerConfig, lost_from: int) -> Path | None:
     if kept.exists():
         return None
     begun = kept.with_name(f"{kept.name}.new")
-    try:
+    with file_errors(f"cannot keep the WAL that a rewind takes away in {kept}"):
         shutil.rmtree(begun, ignore_errors=True)
         begun.mkdir(mode=0o700)
         for segment in torn_record.readable_segments(data, lost_from).values():
@@ -34,6 +35,4 @@ def keep(config: ServerConfig, lost_from: int) -> Path | None:
                 shutil.chown(path, config.owner.uid, config.owner.gid)
         begun.rename(kept)
         fsync_dir(kept.parent)
-    except OSError as error:
-        raise refusal(error, f"cannot keep the WAL that a rewind takes away in {kept}") from error
     return kept

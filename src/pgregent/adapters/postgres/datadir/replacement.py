@@ -75,17 +75,20 @@ class Replacement:
         """Note that the server follows its upstream: only the newest old directory is kept."""
         if not self._is_proved:
             self._is_proved = True
-            await self._let_wal_go()
+            await self.close()
             self._begin(asyncio.to_thread(swap.keep_newest_aside, config))
 
     async def close(self) -> None:
         """End the connection to the newest copy's source."""
-        await self._let_wal_go()
+        conn, self._wal_kept = self._wal_kept, None
+        if conn is not None:
+            await sql.close(conn)
 
     async def _copy(self, config: ServerConfig, source: Upstream, of: Original | None) -> None:
-        keeps_wal = await swap.copy(config, source, of)
+        swap.check_replaceable(config)
+        keeps_wal = await clone.ensure(config, source, of)
         if keeps_wal is not None:
-            await self._let_wal_go()
+            await self.close()
             self._wal_kept = keeps_wal
             self._begin(self._end_unused(config, keeps_wal))
 
@@ -96,12 +99,7 @@ class Replacement:
         async with self._one:
             unused = await asyncio.to_thread(clone.complete, config) is not None
             if unused and self._wal_kept is keeps_wal:
-                await self._let_wal_go()
-
-    async def _let_wal_go(self) -> None:
-        conn, self._wal_kept = self._wal_kept, None
-        if conn is not None:
-            await sql.close(conn)
+                await self.close()
 
     def _replaced(self, config: ServerConfig, aside: Path | None) -> None:
         self._is_proved = False

@@ -50,9 +50,8 @@ async def rewind(config: ServerConfig, files: Files, source: Upstream) -> None:
 async def _checkpoint_at(config: ServerConfig, source: Upstream) -> status_queries.PgStatus:
     """Make a checkpoint at `source`, and look at it. Until a new primary has made one, its
     control file shows the old timeline, and pg_rewind would say that no rewind is required."""
-    conn = await sql.connect(sql.Server(source.host, source.port), config.visitor, timeout=5.0)
-    try:
+    async with sql.session(
+        sql.Server(source.host, source.port), config.visitor, timeout=5.0
+    ) as conn:
         await promotion_queries.checkpoint(conn, timeout=tools.SILENT_S)
         return await status_queries.observe(conn)
-    finally:
-        await sql.close(conn)

@@ -13,12 +13,17 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import refusal, remove_file, write_file
+from pgregent.adapters.postgres.atomic_files import remove_file, write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import backup_start, controldata
 from pgregent.adapters.postgres.wal.segment_files import NewSegment
-from pgregent.adapters.postgres.wal.segments import segment_names, segment_number, segment_size
-from pgregent.adapters.postgres.wal.timelines import file_of, history_files, parse_history
+from pgregent.adapters.postgres.wal.segments import (
+    file_errors,
+    segment_names,
+    segment_number,
+    segment_size,
+)
+from pgregent.adapters.postgres.wal.timelines import file_of, parse_history, read_history
 from pgregent.core.errors import Refused
 
 MOST_BYTES = 16_000 << 20
@@ -59,10 +64,8 @@ def hold(data_dir: Path, until: ExitStack) -> Mapping[str, Held]:
         log.warning("the archive may miss %d WAL segments that a rewind removes", left)
     held: dict[str, Held] = {}
     for name in ranked[:most]:
-        try:
+        with file_errors(f"cannot read {directory / name}"):
             fd = os.open(directory / name, os.O_RDONLY | os.O_CLOEXEC)
-        except OSError as error:
-            raise refusal(error, f"cannot read {directory / name}") from error
         until.callback(os.close, fd)
         held[name] = Held(fd, states[name])
     return held
@@ -78,7 +81,7 @@ def put_back(config: ServerConfig, held: Mapping[str, Held], timeline: int, end:
     where the log of its source ended before the rewind. Raises Refused if recovery needs WAL that
     neither server has any more."""
     data, size = config.data_dir, segment_size(config.data_dir)
-    history = history_files(data).get(timeline, b"")
+    history = read_history(data, timeline)
     first, there = backup_start(data)[0] // size, frozenset(segment_names(data))
     segments = {name: one for name, one in held.items() if "." not in name}
     waiting = {segment_number(name, size) for name, one in segments.items() if one.waits}

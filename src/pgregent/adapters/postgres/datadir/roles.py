@@ -24,21 +24,18 @@ async def create_if_due(config: ServerConfig) -> None:
     due = config.data_dir / _DUE
     if not due.exists():
         return
-    conn = await sql.connect(
+    async with sql.session(
         config.local,
         config.superuser,
         timeout=5.0,
         superuser=True,
         # No standby can stream, and confirm this, before its role is there.
         settings={"synchronous_commit": "local"},
-    )
-    try:
+    ) as conn:
         if config.replication.user != config.superuser.user:
             await role_queries.ensure_role(conn, config.replication, replication=True)
         if config.rewinder.user not in (config.replication.user, config.superuser.user):
             await role_queries.ensure_role(conn, config.rewinder)
         if config.rewinder.user != config.superuser.user:
             await role_queries.grant_rewind(conn, config.rewinder.user)
-    finally:
-        await sql.close(conn)
     remove_file(due)

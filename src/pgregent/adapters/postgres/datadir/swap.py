@@ -6,14 +6,13 @@ the old one in place.
 
 from pathlib import Path
 
-from pgregent.adapters.postgres import sql, tablespaces
+from pgregent.adapters.postgres import tablespaces
 from pgregent.adapters.postgres.atomic_files import fsync_dir, write_file
 from pgregent.adapters.postgres.conf import access_files, local_files
 from pgregent.adapters.postgres.datadir import clone
 from pgregent.adapters.postgres.datadir.clone import fresh_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
-from pgregent.ports.postgres import Original, Upstream
 
 KEPT = "aside.kept"
 """This file in the state directory names the newest old data directory as of the last time when the
@@ -23,15 +22,6 @@ one in use had shown that it works."""
 def check_replaceable(config: ServerConfig) -> None:
     if found := tablespaces.irreplaceable(config.data_dir):
         raise Refused(found)
-
-
-async def copy(
-    config: ServerConfig, source: Upstream, of: Original | None
-) -> sql.Connection | None:
-    """Make a copy beside this member's data directory, whose server may run; see
-    `beside.ensure`."""
-    check_replaceable(config)
-    return await clone.ensure(config, source, of)
 
 
 def swap(config: ServerConfig) -> Path | None:

@@ -12,7 +12,6 @@ import re
 import shutil
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import refusal
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.postmaster import children_titled
 from pgregent.adapters.postgres.process import tools
@@ -21,7 +20,12 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import torn_record
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.records import end_of
-from pgregent.adapters.postgres.wal.segments import segment_name, segment_number, segment_size
+from pgregent.adapters.postgres.wal.segments import (
+    file_errors,
+    segment_name,
+    segment_number,
+    segment_size,
+)
 from pgregent.adapters.postgres.wal.timelines import wal_timeline_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import Position
@@ -104,7 +108,7 @@ def _link(data_dir: Path, folder: Path, start: int, size: int) -> int:
     Zeros follow them: without another segment, it would not name the last record. Raises Refused.
     """
     directory = folder / "pg_wal"
-    try:
+    with file_errors(f"cannot link WAL into {directory}"):
         shutil.rmtree(folder, ignore_errors=True)
         directory.mkdir(parents=True)
         segments = torn_record.readable_segments(data_dir, start)
@@ -113,6 +117,4 @@ def _link(data_dir: Path, folder: Path, start: int, size: int) -> int:
         last = max(segments, default=0) + 1
         with open(directory / segment_name(1, last, size), "wb") as zeros:
             zeros.truncate(size)
-    except OSError as error:
-        raise refusal(error, f"cannot link WAL into {directory}") from error
     return last

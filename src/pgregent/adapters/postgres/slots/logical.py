@@ -6,7 +6,7 @@ import logging
 import re
 import time
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import replace
 
 from pgregent.adapters.postgres import incidents, slot_files, sql
@@ -79,11 +79,8 @@ class LogicalSlots:
             if not (there or before.names or config.decoding_slots):
                 self.problems, self._left_out = (), frozenset[str]()
                 return
-            conn = await log_in(config)
-            try:
+            async with local_session(config) as conn:
                 await self._keep(conn, config, before, timeout)
-            finally:
-                await sql.close(conn)
 
     async def _keep(
         self, conn: sql.Connection, config: ServerConfig, before: slot_files.Tracked, timeout: float
@@ -131,18 +128,15 @@ class LogicalSlots:
         options = {**config.superuser.options, "replication": "database"}
         role = replace(config.superuser, options=options)
         with suppress(Refused, Unavailable):
-            conn = await sql.connect(
+            async with sql.session(
                 config.local, role, timeout=2.0, dbname=slot.database, superuser=True
-            )
-            try:
+            ) as conn:
                 if slot.active:
                     self._disconnected.add(slot.name)
                     log.info("disconnecting the consumer of %s to set failover = true", slot.name)
                     await slot_queries.disconnect_consumer(conn, slot.name)
                 await slot_queries.set_failover(conn, slot.name)
                 return True
-            finally:
-                await sql.close(conn)
         return False
 
     async def finish_promotion(self, config: ServerConfig) -> None:
@@ -152,14 +146,11 @@ class LogicalSlots:
             return
         self.problems, (timeline, sent, accepts_loss) = (), noted
         try:
-            conn = await log_in(config)
-            try:
+            async with local_session(config) as conn:
                 if (await status_queries.observe(conn)).timeline == timeline:
                     forks = await self._files(timelines.forks, config.data_dir)
                     fork = forks[timeline].switch_lsn
                     await self._skip_discarded(conn, config, fork, sent, accepts_loss)
-            finally:
-                await sql.close(conn)
             await self.keep(config, timeout=1.0)
         except (Refused, Unavailable) as error:
             text = f"consumers of logical slots may miss commits after a promotion: {error}"
@@ -240,18 +231,15 @@ async def _create(config: ServerConfig, name: str, timeout: float) -> None:
     """Create a slot of the configuration. What fails is logged, and tried again later."""
     slot = config.decoding_slots[name]
     try:
-        conn = await log_in(config, slot.database)
-        try:
+        async with local_session(config, slot.database) as conn:
             await slot_queries.create_decoding_slot(conn, name, slot.plugin, timeout=timeout)
-        finally:
-            await sql.close(conn)
         log.info("created the logical slot %s", name)
     except (Refused, Unavailable) as error:
         log.warning("cannot create the logical slot %s: %s", name, error)
 
 
-async def log_in(config: ServerConfig, database: str = "") -> sql.Connection:
-    """A new session at this member's server. Raises Unavailable."""
-    return await sql.connect(
-        config.local, config.superuser, timeout=2.0, dbname=database, superuser=True
-    )
+def local_session(
+    config: ServerConfig, database: str = ""
+) -> AbstractAsyncContextManager[sql.Connection]:
+    """Open a superuser session on this member's server. Raises Unavailable."""
+    return sql.session(config.local, config.superuser, timeout=2.0, dbname=database, superuser=True)

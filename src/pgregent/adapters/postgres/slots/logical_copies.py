@@ -11,20 +11,19 @@ import asyncio
 import logging
 import os
 import time
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
-from pathlib import Path
 
 from pgregent.adapters.postgres import incidents, slot_files, sql
 from pgregent.adapters.postgres.archive import restore_command
-from pgregent.adapters.postgres.atomic_files import Files, fsync_dir, refusal, write_file
+from pgregent.adapters.postgres.atomic_files import Files, fsync_dir, write_file
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries.slots import DecodingSlot
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.slots.logical import are_in_use, following, listed, log_in
-from pgregent.adapters.postgres.wal.segments import segment_size
+from pgregent.adapters.postgres.slots.logical import are_in_use, following, listed, local_session
+from pgregent.adapters.postgres.wal.segments import file_errors, segment_size
 from pgregent.adapters.postgres.wal.timelines import newest_history, newest_segments
 from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.core.types import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED, Problem
@@ -166,7 +165,6 @@ class StandbySlots:
         so another site keeps only those that it lists or has had."""
         if not source.host:
             self._why_missing = dict.fromkeys(config.decoding_slots, "standby_cluster has no host")
-        if not source.host:
             return {}
         async with restore_command.visit(config, source) as primary:
             found = await slot_queries.decoding_slots(primary.conn)
@@ -183,8 +181,8 @@ class StandbySlots:
         own synchronization has made."""
         oldest = min(await self._files(newest_segments, config.data_dir), default=0)
         oldest *= await self._files(segment_size, config.data_dir)
-        missing, own = set(wanted), await log_in(config)
-        try:
+        missing = set(wanted)
+        async with local_session(config) as own:
             status = await status_queries.observe(own)
             if not status.in_recovery:
                 raise Unavailable("postgres", "it has been promoted")
@@ -200,8 +198,6 @@ class StandbySlots:
                     self._why_missing.pop(name, None)
                 else:
                     await slot_queries.drop_copy(own, name)
-        finally:
-            await sql.close(own)
         return frozenset(missing)
 
     async def _why_restart(
@@ -210,11 +206,11 @@ class StandbySlots:
         new = [slot.name for slot in missing if await self._is_copyable(config, source, slot)]
         if not new:
             return ""
-        turn = await sql.connect(sql.Server(source.host, source.port), config.visitor, timeout=5.0)
-        if not await slot_queries.take_turn(turn):
-            await sql.close(turn)
+        server = sql.Server(source.host, source.port)
+        self._turn = await sql.connect(server, config.visitor, timeout=5.0)
+        if not await slot_queries.take_turn(self._turn):
+            await self._end_turn()
             return ""
-        self._turn = turn
         for name in new:
             _, waited = self._restarts.get(name, (0.0, RESTART_AFTER / 2))
             self._restarts[name] = time.monotonic(), min(2 * waited, RESTART_AFTER_MAX)
@@ -228,13 +224,11 @@ class StandbySlots:
         if time.monotonic() < asked_at + wait:
             return False
         try:
-            original = await self._find(config, source, slot)
+            async with self._find(config, source, slot) as original:
+                return original is not None
         except (Refused, Unavailable) as error:
             self._why_missing[slot.name] = str(error)
             return False
-        if original is not None:
-            await sql.close(original.holder)
-        return original is not None
 
     async def _end_turn(self) -> None:
         if self._turn is not None:
@@ -247,23 +241,24 @@ class StandbySlots:
         if not source.host or config.nostream or not await self._has_work(config, source):
             return
         held: list[sql.Connection] = []
-        try:
-            async with asyncio.timeout(INSTALL_WITHIN):
-                await self._install_missing(config, source, held)
-        except TimeoutError:
-            log.warning("not all logical slots were copied within %g s", INSTALL_WITHIN)
-        except (Refused, Unavailable) as error:
-            log.warning("cannot copy the logical slots: %s", error)
-        except BaseException:
-            for conn in held:
-                await sql.close(conn)
-            raise
-        if held:
-            await self._let_go()
-            self._holding = asyncio.create_task(_hold(config, held))
+        async with AsyncExitStack() as sessions:
+            try:
+                async with asyncio.timeout(INSTALL_WITHIN):
+                    await self._install_missing(config, source, held, sessions)
+            except TimeoutError:
+                log.warning("not all logical slots were copied within %g s", INSTALL_WITHIN)
+            except (Refused, Unavailable) as error:
+                log.warning("cannot copy the logical slots: %s", error)
+            if held:
+                await self._let_go()
+                self._holding = asyncio.create_task(_hold(config, held[0], sessions.pop_all()))
 
     async def _install_missing(
-        self, config: ServerConfig, source: Upstream, held: list[sql.Connection]
+        self,
+        config: ServerConfig,
+        source: Upstream,
+        held: list[sql.Connection],
+        sessions: AsyncExitStack,
     ) -> None:
         before = (await self._files(slot_files.tracked, config)).names
         if not before:  # A new member expects the slots of the configuration until it knows better.
@@ -271,27 +266,27 @@ class StandbySlots:
         wanted = await self._wanted(config, source, before)
         await self._files(slot_files.track, config, before | wanted.keys())
         for name, slot in sorted(wanted.items()):
-            if (_home(config) / name / "state").exists():
+            if (config.data_dir / "pg_replslot" / name / "state").exists():
                 continue
             try:
-                if (original := await self._find(config, source, slot)) is not None:
+                if original := await sessions.enter_async_context(self._find(config, source, slot)):
                     held.append(original.holder)
                     await self._install(config, source, original)
             except (Refused, Unavailable) as error:
                 log.warning("cannot copy the logical slot %s: %s", name, error)
 
+    @asynccontextmanager
     async def _find(
         self, config: ServerConfig, source: Upstream, slot: DecodingSlot
-    ) -> _Original | None:
+    ) -> AsyncGenerator[_Original | None]:
         """The slot at `source`; None if there is none. Raises Refused if it cannot be copied,
         Unavailable."""
         server, name = sql.Server(source.host, source.port), slot.name
-        holder = await sql.connect(server, config.visitor, timeout=2.0, dbname=slot.database)
-        try:
+        async with sql.session(server, config.visitor, timeout=2.0, dbname=slot.database) as holder:
             since = await slot_queries.hold(holder, name)
             if since is None:
-                await sql.close(holder)
-                return None
+                yield None
+                return
             async with restore_command.visit(config, source) as primary:
                 # The slot may have moved on: then its state needs less than what is held.
                 state = await slot_queries.read_state(primary.conn, name)
@@ -304,10 +299,7 @@ class StandbySlots:
                     f"it needs more than {most} WAL segments that only {source.name} has: "
                     "let its consumer catch up"
                 )
-        except BaseException:
-            await sql.close(holder)
-            raise
-        return original
+            yield original
 
     async def _lacking(self, config: ServerConfig, original: _Original) -> range:
         """The segments that the slot needs, and that are older than what this member has."""
@@ -348,29 +340,23 @@ async def _advance(
         return False
     if original.confirmed_lsn <= copy.confirmed_lsn:
         return True
-    conn = await log_in(config, copy.database)
     try:
-        end = min(original.confirmed_lsn, (await status_queries.observe(conn)).replay_lsn)
-        for start in range(copy.confirmed_lsn, end, ADVANCE_STEP):
-            await slot_queries.advance_copy(conn, copy.name, min(start + ADVANCE_STEP, end))
+        async with local_session(config, copy.database) as conn:
+            end = min(original.confirmed_lsn, (await status_queries.observe(conn)).replay_lsn)
+            for start in range(copy.confirmed_lsn, end, ADVANCE_STEP):
+                await slot_queries.advance_copy(conn, copy.name, min(start + ADVANCE_STEP, end))
     except Bug as error:  # PostgreSQL finds no valid record where the copy begins.
         log.warning("the copy of the logical slot %s is damaged: %s", copy.name, error)
         return False
-    finally:
-        await sql.close(conn)
     return True
 
 
-async def _hold(config: ServerConfig, held: list[sql.Connection]) -> None:
+async def _hold(config: ServerConfig, primary: sql.Connection, sessions: AsyncExitStack) -> None:
     """Keep the sessions until the primary keeps what the copies need because of this standby's
     feedback."""
-    try:
-        with suppress(Refused, Unavailable, TimeoutError):
-            async with asyncio.timeout(HELD_FOR):
-                await _wait_for_feedback(config, held[0])
-    finally:
-        for conn in held:
-            await sql.close(conn)
+    with suppress(Refused, Unavailable, TimeoutError):
+        async with sessions, asyncio.timeout(HELD_FOR):
+            await _wait_for_feedback(config, primary)
 
 
 async def _wait_for_feedback(config: ServerConfig, primary: sql.Connection) -> None:
@@ -388,32 +374,23 @@ async def _wait_for_feedback(config: ServerConfig, primary: sql.Connection) -> N
 async def _feedback_interval(config: ServerConfig) -> float:
     """The seconds between this standby's reports to its upstream; 0 while it sends none."""
     with suppress(Refused, Unavailable):
-        conn = await log_in(config)
-        try:
+        async with local_session(config) as conn:
             return await slot_queries.feedback_interval(conn)
-        finally:
-            await sql.close(conn)
     return 0.0
-
-
-def _home(config: ServerConfig) -> Path:
-    return config.data_dir / "pg_replslot"
 
 
 def _write_state(config: ServerConfig, original: _Original) -> None:
     """Put the slot's files in place. PostgreSQL removes a directory whose name ends in .tmp."""
-    slot = _home(config) / original.name
+    slot = config.data_dir / "pg_replslot" / original.name
     unfinished = slot.with_name(f"{original.name}.tmp")
     if original.snapshot is not None:
         file = slot_queries.snapshot_name(slot_files.restart_lsn(original.state))
         path = config.data_dir / "pg_logical" / "snapshots" / file
         write_file(path, original.snapshot, config.owner)
-    try:
+    with file_errors(f"cannot create {slot}"):
         unfinished.mkdir(mode=0o700, exist_ok=True)
         if config.owner is not None:
             os.chown(unfinished, config.owner.uid, config.owner.gid)
         write_file(unfinished / "state", original.state, config.owner)
         unfinished.rename(slot)
         fsync_dir(slot.parent)
-    except OSError as error:
-        raise refusal(error, f"cannot create {slot}") from error

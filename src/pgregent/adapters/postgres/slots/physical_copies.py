@@ -9,7 +9,7 @@ from pgregent.adapters.postgres.atomic_files import Files, write_file
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.slots.logical import log_in
+from pgregent.adapters.postgres.slots.logical import local_session
 from pgregent.adapters.postgres.standby import upstream_host
 from pgregent.ports.postgres import FOLLOWED, Upstream
 
@@ -35,8 +35,7 @@ class PhysicalCopies:
         if not config.permanent_slots:
             return
         await self._files(slot_files.note_made, config, config.permanent_slots)
-        own = await log_in(config)
-        try:
+        async with local_session(config) as own:
             for slot in await slot_queries.slots(own):
                 if slot.name in config.permanent_slots and slot.wal_status == "lost":
                     await slot_queries.drop_idle(own, slot.name)
@@ -47,8 +46,6 @@ class PhysicalCopies:
                 await _copy(own, there, config, source.name)
                 if config.followed is not None:  # This member may lead later.
                     await self._files(_note_consumers, config, await slot_queries.slots(there))
-        finally:
-            await sql.close(own)
 
     async def _keep_as_leader(
         self, own: sql.Connection, config: ServerConfig, source: Upstream, since: dict[str, float]

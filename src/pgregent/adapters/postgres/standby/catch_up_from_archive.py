@@ -23,7 +23,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import divergence, upstream_archive, upstream_host
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.segments import format_lsn, segment_number
-from pgregent.adapters.postgres.wal.timelines import fork_point, history_files, wal_timeline_at
+from pgregent.adapters.postgres.wal.timelines import fork_point, read_history, wal_timeline_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import ARCHIVE_GAP, Position, Problem
 from pgregent.ports.postgres import Upstream
@@ -111,7 +111,7 @@ class Feeder:
     async def _has_left(self, lineage: restore_command.Lineage) -> bool:
         """Whether this standby's WAL has diverged from `lineage`."""
         end = await self._end(await self.until_replayed())
-        ours = (await self._files(history_files, self._config.data_dir)).get(end.timeline, b"")
+        ours = await self._files(read_history, self._config.data_dir, end.timeline)
         return divergence.left_at(end, ours, lineage.timeline, lineage.history) != 0
 
     async def _end(self, status: status_queries.PgStatus) -> Position:
@@ -153,10 +153,7 @@ class Feeder:
             path = await restore_command.fetch(config, config.data_dir, name, timeout=self._timeout)
             self._observer.fed = (number + 1) * size
             await self._files(self._place, path, name, lineage)
-            self.placed = {
-                name,
-                *(n for n in self.placed if segment_number(n, size) >= wanted),
-            }
+            self.placed = {n for n in self.placed if segment_number(n, size) >= wanted} | {name}
             self._failing_since, self.failed_for = None, 0.0
 
     def _place(self, path: Path, name: str, lineage: restore_command.Lineage) -> None:
@@ -199,7 +196,7 @@ async def feed_starting(
     files of that would hide that it needs a rewind. Raises Refused, Unavailable."""
     control = await files(controldata, config.bin_dir, config.data_dir)
     timeline = max(control.timeline, control.min_recovery_end_timeline)
-    history = (await files(history_files, config.data_dir)).get(timeline, b"")
+    history = await files(read_history, config.data_dir, timeline)
     size = control.wal_segment_size
     lineage = restore_command.Lineage(control.system_identifier, timeline, history, size)
     async with upstream_host.session(config, source) as upstream:

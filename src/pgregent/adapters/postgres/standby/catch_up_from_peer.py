@@ -7,11 +7,11 @@ never reads one that is half written.
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Files, refusal
+from pgregent.adapters.postgres.atomic_files import Files
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.layout import PAGE
 from pgregent.adapters.postgres.wal.segment_files import PART, NewSegment
-from pgregent.adapters.postgres.wal.segments import segment_name, segment_size
+from pgregent.adapters.postgres.wal.segments import file_errors, segment_name, segment_size
 from pgregent.adapters.postgres.wal.timelines import newest_segments
 from pgregent.core.errors import Refused
 
@@ -28,12 +28,9 @@ def read(data_dir: Path, number: int, start: int, end: int) -> tuple[int, bytes]
     if found is None:
         raise Refused(f"there is no segment {number} in {data_dir / 'pg_wal'}")
     timeline, path = found
-    try:
-        with open(path, "rb") as segment:
-            segment.seek(start)
-            return timeline, segment.read(end - start)
-    except OSError as error:
-        raise refusal(error, f"cannot read {path}") from error
+    with file_errors(f"cannot read {path}"), open(path, "rb") as segment:
+        segment.seek(start)
+        return timeline, segment.read(end - start)
 
 
 async def complete(config: ServerConfig, files: Files, fetch: Fetch, end: int, until: int) -> None:

@@ -19,7 +19,7 @@ from pgregent.adapters.postgres.standby import upstream_host
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.layout import CHECKPOINT_REDO, PAGE, written_until
 from pgregent.adapters.postgres.wal.segments import format_lsn, segment_size
-from pgregent.adapters.postgres.wal.timelines import file_of, history_files, parse_history
+from pgregent.adapters.postgres.wal.timelines import file_of, parse_history, read_history
 from pgregent.core.errors import Refused
 from pgregent.core.types import NEEDS_CLONE, Position
 from pgregent.ports.postgres import Upstream
@@ -83,7 +83,7 @@ async def _diverged_at(
     NEEDS_CLONE if both have written one timeline: pg_rewind would miss that fork."""
     timeline, reached = upstream_host.timeline(status), upstream_host.wal_end(status)
     theirs = await wal_queries.history(conn, timeline)
-    ours = (await asyncio.to_thread(history_files, config.data_dir)).get(end.timeline, b"")
+    ours = await asyncio.to_thread(read_history, config.data_dir, end.timeline)
     left = left_at(end, ours, timeline, theirs)
     if status.in_recovery:
         return left if left < reached else 0  # Else that standby is only behind.
@@ -136,9 +136,7 @@ async def awaited_removed_segment(
         awaited.add(await asyncio.to_thread(end_of_wal.awaited, config, postmaster))
         await asyncio.sleep(LOOK_EVERY)
     number = awaited.pop()
-    if awaited or number is None or postmaster != observer.postmaster:
-        return None
-    if not observer.is_starting():
+    if awaited or number is None or postmaster != observer.postmaster or not observer.is_starting():
         return None
     size = await asyncio.to_thread(segment_size, config.data_dir)
     has_it = await _has_next(config, source, Position(0, number * size))

@@ -6,14 +6,9 @@ import time
 from pgregent.adapters.postgres.archive import restore_command
 from pgregent.adapters.postgres.atomic_files import remove_file, write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.standby import divergence as standby_divergence
+from pgregent.adapters.postgres.standby.divergence import left_at
+from pgregent.adapters.postgres.wal import timelines
 from pgregent.adapters.postgres.wal.segments import format_lsn, segment_size
-from pgregent.adapters.postgres.wal.timelines import (
-    history_files,
-    history_name,
-    is_stub,
-    newest_timeline,
-)
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import STANDBY_STUCK, Position, Problem
 
@@ -46,11 +41,9 @@ def divergence(config: ServerConfig, end: Position) -> tuple[Problem, ...]:
     """Whether a server that runs restore_command itself has replayed, up to `end`, WAL that a
     failover discarded. PostgreSQL keeps the new history file, and stays on its timeline for ever.
     Raises Refused."""
-    timeline, theirs = newest_timeline(config.data_dir)
-    ours = history_files(config.data_dir).get(end.timeline, b"")
-    if timeline <= end.timeline or not (
-        fork := standby_divergence.left_at(end, ours, timeline, theirs)
-    ):
+    timeline, theirs = timelines.newest_timeline(config.data_dir)
+    ours = timelines.read_history(config.data_dir, end.timeline)
+    if timeline <= end.timeline or not (fork := left_at(end, ours, timeline, theirs)):
         return ()
     text = (
         f"this site has replayed WAL past {format_lsn(fork)}, where the archive's timeline "
@@ -75,7 +68,7 @@ class Timelines:
     async def lineage(self, system_id: int, end: Position, gap: int = 0) -> restore_command.Lineage:
         """The newest lineage of which the log that ends at `end` is a beginning. The search goes on
         past up to `gap` missing history files in succession. Raises Refused."""
-        local = await asyncio.to_thread(history_files, self.config.data_dir)
+        local = await asyncio.to_thread(timelines.history_files, self.config.data_dir)
         await self._search(end.timeline, max(local, default=1), gap)
         ours = local.get(end.timeline, b"")
         size = await asyncio.to_thread(segment_size, self.config.data_dir)
@@ -83,10 +76,10 @@ class Timelines:
             number: history
             for files in (self._found, local)
             for number, history in files.items()
-            if number > end.timeline and not is_stub(history)
+            if number > end.timeline and not timelines.is_stub(history)
         }
         for number in sorted(real, reverse=True):
-            if not standby_divergence.left_at(end, ours, number, real[number]):
+            if not left_at(end, ours, number, real[number]):
                 return restore_command.Lineage(system_id, number, real[number], size)
         return restore_command.Lineage(system_id, end.timeline, ours, size)
 
@@ -97,7 +90,7 @@ class Timelines:
         while number <= max(known, above, self.newest) + gap:
             number += 1
             try:
-                name, config = history_name(number), self.config
+                name, config = timelines.history_name(number), self.config
                 path = await restore_command.fetch(
                     config, config.data_dir, name, timeout=self._timeout
                 )

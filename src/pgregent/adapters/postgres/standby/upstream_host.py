@@ -16,11 +16,8 @@ from pgregent.ports.postgres import Upstream
 async def session(config: ServerConfig, source: Upstream) -> AsyncGenerator[sql.Connection]:
     """A session at the host that `choose` picks. Raises Unavailable."""
     one = await choose(config, source)
-    conn = await sql.connect(sql.Server(one.host, one.port), config.visitor, timeout=5.0)
-    try:
+    async with sql.session(sql.Server(one.host, one.port), config.visitor, timeout=5.0) as conn:
         yield conn
-    finally:
-        await sql.close(conn)
 
 
 async def choose(config: ServerConfig, source: Upstream) -> Upstream:

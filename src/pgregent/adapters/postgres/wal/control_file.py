@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.adapters.postgres.atomic_files import refusal
-from pgregent.adapters.postgres.wal.segments import parse_lsn
+from pgregent.adapters.postgres.wal.segments import file_errors, parse_lsn
 from pgregent.core.errors import Refused, Unavailable
 
 
@@ -102,10 +102,8 @@ def parse_controldata(text: str) -> ControlData:
 def backup_start(data_dir: Path) -> tuple[int, int]:
     """Return the LSN and timeline at which backup_label has recovery start. Raises Refused."""
     label = data_dir / "backup_label"
-    try:
+    with file_errors(f"cannot read {label}"):
         start = re.search(r"START WAL LOCATION: (\S+) \(file ([0-9A-F]{8})", label.read_text())
-    except OSError as error:
-        raise refusal(error, f"cannot read {label}") from error
     if start is None:
         raise Refused(f"{label} has no START WAL LOCATION")
     return parse_lsn(start[1]), int(start[2], 16)

@@ -3,9 +3,8 @@
 import os
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import refusal
 from pgregent.adapters.postgres.wal.layout import CHUNK, PAGE, page_header
-from pgregent.adapters.postgres.wal.segments import segment_name, segment_size
+from pgregent.adapters.postgres.wal.segments import file_errors, segment_name, segment_size
 from pgregent.adapters.postgres.wal.timelines import forks
 
 _SECTOR = 512
@@ -33,11 +32,9 @@ def fill_holes(data_dir: Path, end: int = 0) -> tuple[str, ...]:
         new = parent.with_name(segment_name(child, number, size))
         if entry.switch_lsn < end or number not in ancestors or not new.exists():
             continue
-        try:
+        with file_errors(f"cannot complete {new}"):
             if _fill(new, *ancestors[number], size):
                 filled.append(new.name)
-        except OSError as error:
-            raise refusal(error, f"cannot complete {new}") from error
     return tuple(filled)
 
 

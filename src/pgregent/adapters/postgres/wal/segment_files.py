@@ -3,11 +3,11 @@
 import contextlib
 import os
 import shutil
-from collections.abc import Generator
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner, fsync_dir, refusal, write_file
+from pgregent.adapters.postgres.atomic_files import Owner, fsync_dir, write_file
 from pgregent.adapters.postgres.wal.layout import CHUNK, check_segment
+from pgregent.adapters.postgres.wal.segments import file_errors
 
 PART = 16 << 20
 """Bytes of a segment, at most, that are asked of another server or agent at once."""
@@ -27,23 +27,20 @@ def install_segment(
     (None: any), and rename it to `path` durably. Names with a suffix, such as .history, are not
     checked. `archived`: the archive has the segment, so mark it .done. Raises Refused."""
     done = path.parent / "archive_status" / f"{path.name}.done"
-    try:
-        with open(source, "rb") as new:
-            if not path.suffix:
-                check_segment(new, path.name, system_id)
-            if archived:
-                if done.parent.is_dir():
-                    write_file(done, b"", owner, durably=False)
-                # Overwrite the old file, too. A walsender keeps reading the file that it has open,
-                # and would send a cascading standby whatever follows the old end of WAL.
-                with contextlib.suppress(FileNotFoundError), path.open("r+b") as old:
-                    new.seek(0)
-                    shutil.copyfileobj(new, old)
-            os.fsync(new.fileno())
+    with file_errors(f"cannot install {path}"), open(source, "rb") as new:
+        if not path.suffix:
+            check_segment(new, path.name, system_id)
+        if archived:
+            if done.parent.is_dir():
+                write_file(done, b"", owner, durably=False)
+            # Overwrite the old file, too. A walsender keeps reading the file that it has open,
+            # and would send a cascading standby whatever follows the old end of WAL.
+            with contextlib.suppress(FileNotFoundError), path.open("r+b") as old:
+                new.seek(0)
+                shutil.copyfileobj(new, old)
+        os.fsync(new.fileno())
         source.replace(path)
         fsync_dir(path.parent)
-    except OSError as error:
-        raise refusal(error, f"cannot install {path}") from error
 
 
 class NewSegment:
@@ -51,9 +48,9 @@ class NewSegment:
     block before that changes nothing. The methods block, and raise Refused."""
 
     def __init__(self, path: Path, owner: Owner | None) -> None:
-        self._path, self._owner = path, owner
+        self._path, self._owner, self._failure = path, owner, f"cannot write {path}"
         self._temporary = path.with_name(f".{path.name}.pgregent")
-        with self._refusing():
+        with file_errors(self._failure):
             # O_EXCL on a name just removed: root must not follow a link that another user planted.
             self._temporary.unlink(missing_ok=True)
             fd = os.open(self._temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
@@ -69,28 +66,24 @@ class NewSegment:
             with contextlib.suppress(OSError), self._file:
                 self._temporary.unlink()
 
-    @contextlib.contextmanager
-    def _refusing(self) -> Generator[None]:
-        try:
-            yield
-        except OSError as error:
-            raise refusal(error, f"cannot write {self._path}") from error
-
     def write(self, offset: int, data: bytes) -> None:
         """Put `data` at `offset`."""
-        with self._refusing():
+        with file_errors(self._failure):
             self._file.seek(offset)
             self._file.write(data)
 
     def copy(self, source: Path | int, length: int) -> None:
         """Begin with the first `length` bytes of a file, or of a descriptor, which stays open."""
-        with self._refusing(), open(source, "rb", closefd=isinstance(source, Path)) as file:
+        with (
+            file_errors(self._failure),
+            open(source, "rb", closefd=isinstance(source, Path)) as file,
+        ):
             for start in range(0, length, CHUNK):
                 self.write(start, file.read(min(CHUNK, length - start)))
 
     def install(self, size: int, system_id: int | None, *, archived: bool = False) -> None:
         """Pad the file with zeros to `size` bytes, and pass it to `install_segment`."""
-        with self._refusing():
+        with file_errors(self._failure):
             for start in range(self._file.seek(0, os.SEEK_END), size, CHUNK):
                 self._file.write(bytes(min(CHUNK, size - start)))
             self._file.flush()

@@ -1,8 +1,10 @@
 """Reads, and where necessary corrects, the WAL and timeline history files of a data directory."""
 
+import contextlib
 import os
 import re
 import struct
+from collections.abc import Generator
 from pathlib import Path
 
 from pgregent.adapters.postgres.atomic_files import refusal
@@ -17,14 +19,21 @@ _SIZES = struct.Struct("=12xI")
 """Behind it: blcksz, relseg_size, xlog_blcksz and xlog_seg_size."""
 
 
+@contextlib.contextmanager
+def file_errors(failure: str) -> Generator[None]:
+    """Turn an OSError in the block into Refused, with a message that begins with `failure`."""
+    try:
+        yield
+    except OSError as error:
+        raise refusal(error, failure) from error
+
+
 def segment_size(data_dir: Path) -> int:
     """The bytes in a WAL segment of this cluster. Cheap, and right also while a server writes the
     control file: this part of it never changes. Raises Refused."""
     path = data_dir / "global" / "pg_control"
-    try:
+    with file_errors(f"cannot read {path}"):
         sizes = path.read_bytes().partition(_FLOAT_FORMAT)[2]
-    except OSError as error:
-        raise refusal(error, f"cannot read {path}") from error
     size: int = _SIZES.unpack_from(sizes)[0] if len(sizes) >= _SIZES.size else 0
     if size not in SEGMENT_SIZES:
         raise Refused(f"{path} has no WAL segment size; is it of PostgreSQL 14 to 18, and intact?")
@@ -47,10 +56,8 @@ def format_lsn(lsn: int) -> str:
 
 
 def file_names(directory: Path) -> list[str]:
-    try:
+    with file_errors(f"cannot list {directory}"):
         return os.listdir(directory)
-    except OSError as error:
-        raise refusal(error, f"cannot list {directory}") from error
 
 
 def segment_name(timeline: int, number: int, size: int) -> str:

@@ -2,19 +2,13 @@
 
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner, fsync_dir, refusal, write_file
-from pgregent.adapters.postgres.wal.segments import (
-    file_names,
-    format_lsn,
-    parse_lsn,
-    segment_name,
-    segment_names,
-    segment_number,
-    segment_size,
-)
+from pgregent.adapters.postgres.atomic_files import Owner, fsync_dir, remove_file, write_file
+from pgregent.adapters.postgres.wal import segments
+from pgregent.adapters.postgres.wal.segments import file_errors, file_names, segment_names
 from pgregent.core.errors import Bug, Refused
 
 # Every member writes the same bytes: archives compare files, and members copy them from each other.
@@ -32,13 +26,13 @@ def wal_timeline_at(data_dir: Path, lsn: int) -> int | None:
     """
     if lsn <= 0:
         raise Bug(f"no WAL ends at {lsn}")
-    size = segment_size(data_dir)
-    wanted = segment_name(0, (lsn - 1) // size, size)[8:]
+    size = segments.segment_size(data_dir)
+    wanted = segments.segment_name(0, (lsn - 1) // size, size)[8:]
     timelines = {int(name[:8], 16) for name in segment_names(data_dir) if name[8:] == wanted}
     if not timelines:
         return None
     timeline = max(_with_history(timelines, data_dir))
-    while lineage := parse_history(_history_file(data_dir, timeline)):
+    while lineage := parse_history(read_history(data_dir, timeline)):
         if lsn > lineage[-1].switch_lsn:
             break
         timeline = lineage[-1].timeline
@@ -74,7 +68,7 @@ def parse_history(content: bytes) -> tuple[HistoryEntry, ...]:
         found = _ENTRY.fullmatch(line)
         if found is None or (entries and int(found[1]) <= entries[-1].timeline):
             raise Refused(f"corrupt timeline history: {line!r}; restore the file from a member")
-        entries.append(HistoryEntry(int(found[1]), parse_lsn(found[2])))
+        entries.append(HistoryEntry(int(found[1]), segments.parse_lsn(found[2])))
     return tuple(entries)
 
 
@@ -97,20 +91,16 @@ def history_files(data_dir: Path) -> dict[int, bytes]:
     """All history files in pg_wal by timeline, stubs included. Raises Refused."""
     directory = data_dir / "pg_wal"
     found = [match for name in file_names(directory) if (match := _HISTORY.fullmatch(name))]
-    try:
+    with file_errors(f"cannot read the timeline history in {directory}"):
         return {int(match[1], 16): (directory / match[0]).read_bytes() for match in found}
-    except OSError as error:
-        raise refusal(error, f"cannot read the timeline history in {directory}") from error
 
 
-def _history_file(data_dir: Path, timeline: int) -> bytes:
+def read_history(data_dir: Path, timeline: int) -> bytes:
+    """Return the history file of `timeline`; empty if there is none. Raises Refused."""
     path = data_dir / "pg_wal" / history_name(timeline)
-    try:
+    with file_errors(f"cannot read {path}"), suppress(FileNotFoundError):
         return path.read_bytes()
-    except FileNotFoundError:
-        return b""
-    except OSError as error:
-        raise refusal(error, f"cannot read {path}") from error
+    return b""
 
 
 def newest_history(data_dir: Path) -> int:
@@ -140,7 +130,7 @@ def file_of(history: bytes, timeline: int, number: int, size: int) -> str:
     lineage = parse_history(history)
     timelines = [*(entry.timeline for entry in lineage), timeline]
     begun = (entry.switch_lsn // size <= number for entry in lineage)
-    return segment_name(timelines[sum(begun)], number, size)
+    return segments.segment_name(timelines[sum(begun)], number, size)
 
 
 def ensure_history(
@@ -165,7 +155,12 @@ def ensure_history(
                 continue
             given = STUB
         elif local is not None and not is_stub(local):
-            _same_history(data_dir, timeline, local, given)
+            if (ours := parse_history(local)) != (theirs := parse_history(given)):
+                raise Refused(
+                    f"timeline {timeline} has two histories: {ours} in {data_dir} and {theirs} in "
+                    "the cluster; this server was promoted by somebody else: "
+                    "clone it from the primary"
+                )
             continue
         write_file(data_dir / "pg_wal" / history_name(timeline), given, owner)
         written.append(timeline)
@@ -211,35 +206,22 @@ def correct_fork(data_dir: Path, timeline: int, owner: Owner | None = None) -> H
     if lineage[real].switch_lsn == end:
         return lineage[real]
     fork = HistoryEntry(lineage[real].timeline, end)
-    lines = [f"{e.timeline}\t{format_lsn(e.switch_lsn)}\tpgregent" for e in (*lineage[:real], fork)]
+    lines = [
+        f"{e.timeline}\t{segments.format_lsn(e.switch_lsn)}\tpgregent"
+        for e in (*lineage[:real], fork)
+    ]
     write_file(path, "\n".join(lines) + "\n", owner)
     return fork
-
-
-def _same_history(data_dir: Path, timeline: int, local: bytes, given: bytes) -> None:
-    if parse_history(local) != parse_history(given):
-        raise Refused(
-            f"timeline {timeline} has two histories: {parse_history(local)} in {data_dir} and "
-            f"{parse_history(given)} in the cluster; this server was promoted by somebody else: "
-            "clone it from the primary"
-        )
 
 
 def remove_late_stubs(data_dir: Path) -> tuple[int, ...]:
     """Remove the stubs above the newest real timeline; returns their timelines. Call this before
     every start: with such a stub a standby does not start ("unexpected timeline ID"). Raises
     Refused."""
-    files = history_files(data_dir)
-    newest = max((n for n, content in files.items() if not is_stub(content)), default=1)
-    late = tuple(sorted(n for n in files if n > newest))
-    directory = data_dir / "pg_wal"
-    try:
-        for timeline in late:
-            (directory / history_name(timeline)).unlink()
-        if late:
-            fsync_dir(directory)
-    except OSError as error:
-        raise refusal(error, f"cannot remove a stub from {directory}") from error
+    newest = newest_timeline(data_dir)[0]
+    late = tuple(sorted(n for n in history_files(data_dir) if n > newest))
+    for timeline in late:
+        remove_file(data_dir / "pg_wal" / history_name(timeline))
     return late
 
 
@@ -252,13 +234,11 @@ def set_aside_above(data_dir: Path, timeline: int) -> tuple[str, ...]:
     """
     directory = data_dir / "pg_wal"
     above = tuple(sorted(name for name in segment_names(data_dir) if int(name[:8], 16) > timeline))
-    try:
+    with file_errors(f"cannot set segments aside in {directory}"):
         for name in above:
             (directory / name).replace(directory / f"{name}.partial")
         if above:
             fsync_dir(directory)
-    except OSError as error:
-        raise refusal(error, f"cannot set segments aside in {directory}") from error
     return above
 
 
@@ -266,9 +246,9 @@ def newest_segments(data_dir: Path) -> dict[int, tuple[int, Path]]:
     """Timeline and file of each segment, by number: the highest timeline that has it, abandoned
     ones aside. Raises Refused."""
     timelines = {name: int(name[:8], 16) for name in sorted(segment_names(data_dir))}
-    known, size = _with_history(set(timelines.values()), data_dir), segment_size(data_dir)
+    known, size = _with_history(set(timelines.values()), data_dir), segments.segment_size(data_dir)
     return {
-        segment_number(name, size): (timeline, data_dir / "pg_wal" / name)
+        segments.segment_number(name, size): (timeline, data_dir / "pg_wal" / name)
         for name, timeline in timelines.items()
         if timeline in known
     }

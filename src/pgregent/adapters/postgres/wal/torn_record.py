@@ -11,16 +11,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import BinaryIO
 
-from pgregent.adapters.postgres.atomic_files import refusal
 from pgregent.adapters.postgres.wal import layout
-from pgregent.adapters.postgres.wal.layout import (
-    LONG_HEADER,
-    PAGE,
-    RECORD_HEADER,
-    SHORT_HEADER,
-    record_end,
-)
-from pgregent.adapters.postgres.wal.segments import segment_size
+from pgregent.adapters.postgres.wal.layout import PAGE, record_end
+from pgregent.adapters.postgres.wal.segments import file_errors, segment_size
 from pgregent.adapters.postgres.wal.timelines import forks, newest_segments
 
 
@@ -29,7 +22,7 @@ def cut(data_dir: Path, known: int) -> bool:
     Returns whether there was one. `known` is a position in the WAL that this server surely has.
     Call this only while no walreceiver runs. Raises Refused."""
     size = segment_size(data_dir)
-    try:
+    with file_errors(f"cannot cut the end of {data_dir / 'pg_wal'}"):
         segments = readable_segments(data_dir, known)
         number = _begun_in(segments, size) if segments else None
         if number is None:
@@ -42,8 +35,6 @@ def cut(data_dir: Path, known: int) -> bool:
             segment.write(bytes(size - offset))
             segment.flush()
             os.fsync(segment.fileno())
-    except OSError as error:
-        raise refusal(error, f"cannot cut the end of {data_dir / 'pg_wal'}") from error
     return True
 
 
@@ -99,17 +90,17 @@ def _written(path: Path, start: int, most: int) -> int:
 
 def _continued_until(path: Path, start: int, size: int) -> int:
     """Return the end of the record that continues into the segment at LSN `start`."""
-    return record_end(start + LONG_HEADER, _header(path, 0).continued, size)
+    return record_end(start + layout.LONG_HEADER, _header(path, 0).continued, size)
 
 
 def _last_record(segment: BinaryIO, size: int) -> int | None:
     """Return the offset of the record that continues in the next segment, or of the last page if
     the record begins before that page; None if there is no such record."""
     page = size - PAGE
-    at = record_end(page + SHORT_HEADER, layout.page_header(segment, page).continued, size)
+    at = record_end(page + layout.SHORT_HEADER, layout.page_header(segment, page).continued, size)
     if at > size:
         return page
-    while at < size and (length := layout.record_length(segment, at)) >= RECORD_HEADER:
+    while at < size and (length := layout.record_length(segment, at)) >= layout.RECORD_HEADER:
         if at + length > size:
             return at
         at = record_end(at, length, size)
