@@ -1,4 +1,4 @@
-"""The archive is complete after a change of the primary, or the agent says that it is not."""
+"""After a failover the archive is complete, or the agent reports that it is not."""
 
 import os
 import shutil
@@ -54,7 +54,7 @@ async def until(server: LocalServer, what: str, check: Callable[[], object]) -> 
 
 
 async def switch(server: LocalServer) -> str:
-    """Complete a segment; returns its name."""
+    """Complete a segment, and return its name."""
     await shown(server, "INSERT INTO public.writes VALUES (1) RETURNING 1")
     return str((await shown(server, "SELECT pg_walfile_name(pg_switch_wal())"))[0][0])
 

@@ -1,4 +1,4 @@
-"""Copies of a data directory, made beside one that is in use, on real servers."""
+"""Clones of a data directory, made next to one that is in use, on real servers."""
 
 import asyncio
 import os
@@ -37,7 +37,7 @@ def member(trio: RealTrio, name: str) -> LocalServer:
 
 
 def give(server: LocalServer, parameters: Mapping[str, str], *basebackup: str) -> None:
-    """Parameters for its next start, and options for its next copy."""
+    """Set parameters for the member's next start, and options for its next clone."""
     given = {**server.config.parameters, **parameters}
     server.config = replace(server.config, parameters=given, basebackup=basebackup)
 
@@ -63,7 +63,7 @@ WRITE = "INSERT INTO load SELECT repeat(md5(random()::text), 20) FROM generate_s
 
 @asynccontextmanager
 async def load(trio: RealTrio, name: str, megabytes: float) -> AsyncIterator[None]:
-    """Write so many megabytes of WAL a second; old WAL is removed each second."""
+    """Write this many megabytes of WAL per second; old WAL is removed every second."""
     conn = await session(trio, name)
     await conn.execute("CREATE TABLE load (t text)")
 
@@ -92,7 +92,7 @@ async def load(trio: RealTrio, name: str, megabytes: float) -> AsyncIterator[Non
 
 
 async def test_a_copy_under_load_keeps_its_wal_and_streams(trio: RealTrio) -> None:
-    """pg_basebackup tells every 10 s how far it is: more WAL than may be kept."""
+    """pg_basebackup reports progress every 10 s, in which more WAL is written than is kept."""
     n1, n2 = member(trio, "n1"), member(trio, "n2")
     small = {"max_slot_wal_keep_size": "48MB", "wal_keep_size": "0", "max_wal_size": "64MB"}
     give(n1, {**small, "min_wal_size": "32MB"})
@@ -109,7 +109,7 @@ async def test_a_copy_under_load_keeps_its_wal_and_streams(trio: RealTrio) -> No
 
 
 def label_of(server: LocalServer, *, fresh: bool = False) -> str:
-    """What tells its data directory, or the copy beside it, from every other copy."""
+    """Return what distinguishes the data directory, or the clone next to it, from other clones."""
     folder = clone.fresh_dir(server.config) if fresh else server.config.data_dir
     return (folder / clone.BACKUP_LABEL).read_text()
 

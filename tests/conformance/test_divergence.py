@@ -1,4 +1,4 @@
-"""Where a standby's log leaves the timelines of the cluster that it follows."""
+"""Where a standby's WAL diverges from the timelines of the upstream cluster."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The end of a log, read from its files, is where recovery finds it."""
+"""The end of WAL, read from the files, is where recovery finds it."""
 
 import os
 import signal

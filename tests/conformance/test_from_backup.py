@@ -128,7 +128,8 @@ async def fail_over(first: Agent, second: Agent) -> None:
     """Wait until the second member confirms commits, insert the row 4, and kill the first."""
 
     async def confirms() -> bool:
-        # /sync answers 200 already while the rule changes, when nobody could take over yet.
+        # /sync already answers 200 while the synchronous standbys change and no failover is
+        # possible.
         status = await second.status()
         return "would take over" in str(status and status["if_dies"].get("n1"))
 
@@ -150,7 +151,7 @@ async def test_a_cluster_is_created_as_it_was_at_a_moment(agents: Agents, backup
     first = start(agents, "n1", said)
     await pg.eventually("n1 serves", lambda: serves(first), timeout=LIMIT)
     assert await ask(first, ROWS) == [1, 2]
-    assert "the backup is recovered; recovery stopping before commit" in first.log.read_text()
+    assert "recovered the backup; recovery stopping before commit" in first.log.read_text()
     data = first.file.parent / "data"
     assert "restore_command = ''" in (data / "pgregent.role.conf").read_text()
     assert not list(data.glob("*.signal"))
@@ -174,14 +175,16 @@ async def test_what_fails_is_told_and_leaves_no_data_directory(
     agent = start(agents, "n1", {"method": "mine", "mine": method})
     data = agent.file.parent / "data"
     words = data.with_name("data.pgregent") / "bootstrap.log"
-    why = "bootstrap.mine: no cluster is created from the backup: "
+    why = "bootstrap.mine: could not create the cluster from the backup: "
     await logged(agent, f"{why}{script} ended with code 3; what it said is in {words}")
     assert words.read_text() == "out of luck\n"
     script.write_text("#!/bin/sh\n")
-    await logged(agent, f"{why}the command has ended with code 0, but restored no data directory")
+    await logged(
+        agent, f"{why}the command exited with code 0, but did not restore a data directory"
+    )
     # With the backup's own settings for the recovery, as asked, there is no such moment.
     script.write_text(f'#!/bin/sh\ncp -a {backup.base}/. "$PGDATA"\n')
     ended = "FATAL:  recovery ended before configured recovery target was reached"
-    await logged(agent, f"{why}its recovery failed: {ended}")
+    await logged(agent, f"{why}recovery failed: {ended}")
     assert not data.exists()
     assert ROOT.password not in agent.log.read_text()

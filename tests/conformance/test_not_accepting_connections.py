@@ -1,5 +1,5 @@
-"""Standbys that let nobody in: a transaction with more than 64 subtransactions was open at their
-last checkpoint, and only WAL of a primary tells them that it has ended."""
+"""Standbys that do not accept connections: a transaction with more than 64 subtransactions was open
+at their last checkpoint, and only WAL from a primary shows that it has ended."""
 
 import contextlib
 import os
@@ -32,7 +32,7 @@ async def many_subtransactions(server: LocalServer) -> AsyncGenerator[None]:
 
 
 async def _starts_closed(server: LocalServer, trio: Trio) -> Position:
-    """Start it as a standby without an upstream; returns where its log ends."""
+    """Start the member as a standby without an upstream, and return its end of WAL."""
     await server.start(label(server.config.name), NOBODY, None, True, trio.deadline)
     seen = await server.observe()
     assert seen.state is PgState.STARTING and seen.position is not None
@@ -40,7 +40,7 @@ async def _starts_closed(server: LocalServer, trio: Trio) -> Position:
 
 
 async def _end(server: LocalServer) -> Position:
-    """Where the log of a running primary ends."""
+    """Return the end of WAL of a running primary."""
     position = (await server.observe()).position
     assert position is not None
     return position
@@ -120,7 +120,7 @@ async def test_a_standby_that_missed_a_failover_follows_also_by_a_new_agent(bin_
             async def streams() -> bool:
                 return (await agent.observe()).streaming
 
-            await trio.eventually("the new agent knows where the log ends", told)
+            await trio.eventually("the new agent knows the end of WAL", told)
             await agent.follow(label("n3"), NOBODY, trio.upstream("n2"))
             await trio.eventually("it streams from n2", streams)
         finally:

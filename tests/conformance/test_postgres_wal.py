@@ -124,7 +124,7 @@ def test_late_stubs_are_those_above_the_newest_real_timeline(data_dir: Path) -> 
 
 
 def test_controldata_that_is_none() -> None:
-    with pytest.raises(Refused, match="lacks"):
+    with pytest.raises(Refused, match="could not parse pg_controldata output"):
         parse_controldata("pg_control version number: 1300\n")
 
 
@@ -192,8 +192,8 @@ def test_nothing_is_taken_from_a_segment_that_was_recycled_as_a_whole(data_dir: 
 def test_a_hole_is_filled_from_the_newest_ancestor_that_is_there(
     data_dir: Path, left_2_at: int
 ) -> None:
-    """Timeline 3 was begun by a server that had only heard of timeline 2. Behind the point where
-    timeline 2 left it, timeline 1's file may have WAL that belongs to no other timeline."""
+    """Timeline 3 was started by a server that had only the history file of timeline 2. After the
+    fork of timeline 2, timeline 1's file may have WAL that belongs to no other timeline."""
     standby, whole = Turned(data_dir), bytes(_segment(3, 200_000))
     left = 3 * MB16 + left_2_at
     history = f"1\t{format_lsn(3 * MB16 + 100_000)}\tx\n2\t{format_lsn(left)}\tx\n"

@@ -14,14 +14,7 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Refused
 from pgregent.core.types import Position
 from tests.conformance import pg
-from tests.conformance.test_settings import (
-    NOBODY,
-    SMALL,
-    Members,
-    members,
-    shown,
-    upstream,
-)
+from tests.conformance.test_settings import NOBODY, SMALL, Members, members, shown, upstream
 from tests.conformance.trio import any_of, label
 
 __all__ = ["members"]
@@ -232,9 +225,9 @@ async def test_without_a_primary_a_backup_that_cannot_serve_is_refused(members: 
     copy = {"command": f"sh -c 'cp -aT {backup} $PGDATA'", "no_params": True, "no_leader": True}
     n2 = await add(members, "n2", "false", create_replica_methods=["copy"], copy=copy)
     for cluster, newest, why in (
-        ("7", 1, "another cluster's"),
-        (system_id, 0, "is of timeline 1"),
-        (system_id, 1, "restore_command does not get"),
+        ("7", 1, "from another cluster"),
+        (system_id, 0, "is on timeline 1"),
+        (system_id, 1, "restore_command did not find all WAL"),
     ):
         with pytest.raises(Refused, match=why):
             await n2.restore_backup(cluster, newest)

@@ -1,7 +1,7 @@
-"""What a standby's WAL looks like when it is told to rewind and needs none, with real servers.
+"""The WAL of a standby that is asked to rewind but does not need to, with real servers.
 
-It held part of a record beyond the fork, so it was judged to have diverged; how far it then came
-onto the next timeline until it was stopped is a race. These are its outcomes.
+It had part of a record after the fork, so it counted as diverged. How far it got on the next
+timeline before it was stopped is a race; these tests cover the outcomes.
 """
 
 import asyncio

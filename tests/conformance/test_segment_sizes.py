@@ -64,7 +64,7 @@ def test_names_of_segments(tmp_path: Path, size: int, name: str) -> None:
 
 
 def test_a_size_is_never_guessed(tmp_path: Path) -> None:
-    with pytest.raises(Refused, match="cannot read"):
+    with pytest.raises(Refused, match="could not read"):
         segment_size(tmp_path)
     with pytest.raises(Refused, match="no WAL segment size"):
         segment_size(fake_data_dir(tmp_path, 3 * MB))
@@ -114,7 +114,7 @@ def test_an_agent_sends_a_large_segment_only_in_parts(tmp_path: Path) -> None:
     data = fake_data_dir(tmp_path, 64 * MB)
     (data / "pg_wal" / segment_name(2, 70, 64 * MB)).write_bytes(bytes(40 * MB) + b"end")
     assert catch_up_from_peer.read(data, 70, 40 * MB, 40 * MB + 3) == (2, b"end")
-    with pytest.raises(Refused, match="has no part"):
+    with pytest.raises(Refused, match="invalid byte range"):
         catch_up_from_peer.read(data, 70, 0, PART + 1)
 
 

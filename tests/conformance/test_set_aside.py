@@ -1,4 +1,4 @@
-"""What was set aside, or put there by somebody else, is not removed before it is replaced."""
+"""Old data directories, and directories that pgregent did not create, are not removed too early."""
 
 from pathlib import Path
 

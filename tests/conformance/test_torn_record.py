@@ -1,7 +1,7 @@
-"""A record that goes on in a segment which a standby lacks hides no commit from it.
+"""A record that continues in a segment which a standby lacks hides no commit from that standby.
 
-A primary dies in a bulk load. What its standbys, or its own disk, have of the last record ends at
-the end of a segment or behind it. The new primary's timeline forks before that segment.
+A primary dies during a bulk load. On its standbys, or its own disk, the last record is cut off at
+or after the end of a segment. The new primary's timeline forks before that segment.
 """
 
 from dataclasses import replace
@@ -117,7 +117,7 @@ async def test_a_standby_that_did_not_vote(bin_dir: Path) -> None:
 
 
 def _lose(server: LocalServer, border: int, kept: int) -> None:
-    """Leave of the WAL behind `border` only its first bytes, as if no more had been written."""
+    """Keep only the first bytes of the WAL after `border`, as if no more had been written."""
     for number, (_, path) in newest_segments(server.config.data_dir).items():
         if number * SEGMENT_SIZE > border or not kept:
             if number * SEGMENT_SIZE >= border:

@@ -1,4 +1,4 @@
-"""A copy that is not needed any more does not hold the primary's WAL for good."""
+"""A clone that is no longer needed does not retain the primary's WAL forever."""
 
 from pathlib import Path
 
@@ -13,7 +13,7 @@ async def test_a_copy_that_is_not_needed_any_more_holds_no_wal(
     bin_dir: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """n2 was stuck, so it began to copy n1. Then it streams again, and nobody uses the copy."""
+    """n2 was stuck, so it began to clone n1. Then it streams again, and the clone is not used."""
     monkeypatch.setattr(replacement, "UNUSED_AFTER", 0.5)
     async with real_trio(bin_dir) as trio:
         n1, n2, _ = await real_standbys(trio)

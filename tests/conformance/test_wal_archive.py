@@ -261,7 +261,7 @@ async def test_errors_name_what_to_do(archive: Archive) -> None:
     code, said = archive.push(pg, "0000000100000000000000FF")
     assert code == 1 and "No such file" in said
     code, said = archive.push(pg, "xlogtemp.123")
-    assert code == 1 and "'xlogtemp.123' is not a file of pg_wal" in said
+    assert code == 1 and "'xlogtemp.123' is not a WAL file name" in said
     (archive.servers.root / "loose").mkdir(exist_ok=True)
     loose = archive.servers.root / "loose" / "00000002.history"
     loose.write_bytes(b"1\t0/3000148\tx\n")
@@ -486,7 +486,7 @@ async def count(pg: Pg) -> object:
 
 
 async def ended(pg: Pg) -> str:
-    """The log of a server that gives up."""
+    """Return the log of a server that exits with an error."""
 
     async def gone() -> bool:
         return pg.process is None or pg.process.poll() is not None

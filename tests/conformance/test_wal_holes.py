@@ -1,8 +1,7 @@
-"""What a standby acknowledged is in its vote, also where it had just turned to a new primary.
+"""A standby's vote covers all that it acknowledged, even just after it switched to a new primary.
 
-A walreceiver begins a timeline at the start of the segment that holds the fork, in a new file, and
-recovery prefers that file. Here the new primary's machine dies before the file has come to the
-fork.
+A walreceiver starts a timeline in a new file, at the start of the segment that contains the fork,
+and recovery prefers that file. Here the new primary's host dies before that file reaches the fork.
 """
 
 import asyncio
@@ -70,8 +69,8 @@ async def cable(port: int, lets_through: int) -> AsyncGenerator[tuple[int, Cable
 
 @dataclass(frozen=True)
 class Halfway:
-    """n1 was killed, n2 is primary of timeline 2 and gone, n3 has received a part of the segment
-    that holds the fork. `end`: where n3's log ended when n2 was appointed."""
+    """n1 was killed, n2 became primary of timeline 2 and is gone, and n3 has received part of the
+    segment with the fork. `end` is n3's end of WAL when n2 was elected."""
 
     trio: Trio
     n3: LocalServer

@@ -1,4 +1,4 @@
-"""A standby's log ends with its last complete record."""
+"""A standby's WAL ends with its last complete record."""
 
 import asyncio
 import random
@@ -27,7 +27,7 @@ async def log_end(conn: sql.Connection) -> int:
 
 
 async def _emit(trio: Trio, sizes: list[int]) -> tuple[int, int]:
-    """Write records of these sizes on n1; returns where its log ended before and ends now."""
+    """Write records of these sizes on n1, and return its end of WAL before and after."""
     there = trio.upstream("n1")
     conn = await sql.connect(sql.Server(there.host, there.port), pg.ADMIN, timeout=5)
     try:

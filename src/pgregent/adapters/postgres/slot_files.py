@@ -1,5 +1,5 @@
-"""Reads the files in which PostgreSQL keeps replication slots (ReplicationSlotOnDisk in slot.c),
-and keeps the agent's own lists of slots."""
+"""Reads PostgreSQL's replication slot files (ReplicationSlotOnDisk in slot.c), and stores the
+agent's own lists of slots."""
 
 import json
 import struct
@@ -12,11 +12,11 @@ from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
 
 MADE = "slots"
-"""The file in the state directory that names the slots that agents created for the operator."""
+"""The file in the state directory that lists the configured slots which agents created."""
 TRACKED = "logical-slots.json"
-"""See Tracked. Not part of MADE: an agent drops those slots once `slots` no longer lists them."""
+"""See Tracked. Separate from CREATED_FILE, whose slots are dropped once `slots` omits them."""
 PROMOTION = "promotion.json"
-"""It exists from the request for a promotion until the new primary is ready for its consumers."""
+"""Exists from the promotion request until the new primary is ready for logical consumers."""
 FAILOVER_SINCE = 17
 """The first major version of PostgreSQL whose slots have the flags `failover` and `synced`."""
 
@@ -39,18 +39,18 @@ class Tracked:
 
 
 def restart_lsn(state: bytes) -> int:
-    """From where on the slot needs WAL."""
+    """Return the oldest LSN that the slot needs."""
     return int(_FIELDS.unpack_from(state)[2])
 
 
 def logical(data_dir: Path) -> frozenset[str]:
-    """The names of the logical slots of a server in `data_dir`."""
+    """Return the names of the logical slots in `data_dir`."""
     return frozenset(_logical_states(data_dir))
 
 
 def usable(data_dir: Path) -> dict[str, int]:
-    """The permanent logical slots that are not invalidated, and their confirmed_flush_lsn as of the
-    last time that PostgreSQL saved them."""
+    """Return the permanent, valid logical slots, each with the confirmed_flush_lsn that PostgreSQL
+    last saved."""
     found: dict[str, int] = {}
     for name, state in _logical_states(data_dir).items():
         _, persistency, restart, invalidated, confirmed = _FIELDS.unpack_from(state)
@@ -61,7 +61,7 @@ def usable(data_dir: Path) -> dict[str, int]:
 
 def _logical_states(data_dir: Path) -> dict[str, bytes]:
     found: dict[str, bytes] = {}
-    with suppress(OSError):  # The data directory may be replaced just now.
+    with suppress(OSError):  # The data directory may be being replaced.
         for file in (data_dir / "pg_replslot").glob("*/state"):
             with suppress(FileNotFoundError):  # It is being dropped.
                 state = file.read_bytes()
@@ -72,8 +72,8 @@ def _logical_states(data_dir: Path) -> dict[str, bytes]:
 
 
 def set_flags(config: ServerConfig) -> None:
-    """Clear `synced` in a stopped server's tracked slots: only PostgreSQL's own synchronization may
-    advance such a slot on a standby. Set `failover` in those of the configuration, as the primary
+    """Clear `synced` in a stopped server's tracked slots: on a standby, only PostgreSQL's own
+    synchronization may advance such a slot. Set `failover` in the configured slots, as the primary
     does in the originals. Raises Refused."""
     names = tracked(config).names | config.decoding_slots.keys()
     if not names or config.major < FAILOVER_SINCE:
@@ -87,7 +87,7 @@ def set_flags(config: ServerConfig) -> None:
 
 
 def _checksummed(state: bytes) -> bytes:
-    """`state` with the CRC-32C of its content."""
+    """Return `state` with the CRC-32C of its content."""
     crc = 0xFFFFFFFF
     for byte in state[_CHECKED_FROM:]:
         crc ^= byte
@@ -97,7 +97,7 @@ def _checksummed(state: bytes) -> bytes:
 
 
 def tracked(config: ServerConfig) -> Tracked:
-    """What this member's agents have noted last."""
+    """Return what `write_tracked` last saved."""
     try:
         found = json.loads((config.state_dir / TRACKED).read_bytes())
         names, foreign = (frozenset(map(str, found[key])) for key in ("names", "foreign"))
@@ -107,7 +107,7 @@ def tracked(config: ServerConfig) -> Tracked:
 
 
 def track(config: ServerConfig, names: Iterable[str], timeline: int = 0) -> None:
-    """Note which logical slots the primary has; see Tracked. Raises Refused."""
+    """Save which logical slots the primary has; see Tracked. Raises Refused."""
     names, before = frozenset(names), tracked(config)
     if not (names or before.names):
         return
@@ -126,8 +126,8 @@ def track(config: ServerConfig, names: Iterable[str], timeline: int = 0) -> None
 
 
 def note_promotion(config: ServerConfig, timeline: int, sent: int, accepts_loss: bool) -> None:
-    """Note that this server is promoted to `timeline`; see core.effects.Promote for the others.
-    Raises Refused."""
+    """Save that this server is being promoted to `timeline`; core.effects.Promote explains the
+    other arguments. Raises Refused."""
     if (before := noted_promotion(config)) is not None and before[0] == timeline:
         sent = max(sent, before[1])  # An earlier agent's attempt may have known more.
     noted = {"timeline": timeline, "sent": sent, "accepts_loss": accepts_loss}
@@ -135,7 +135,7 @@ def note_promotion(config: ServerConfig, timeline: int, sent: int, accepts_loss:
 
 
 def noted_promotion(config: ServerConfig) -> tuple[int, int, bool] | None:
-    """What `note_promotion` was told of a promotion that is not finished."""
+    """Return what `save_promotion` saved for an unfinished promotion."""
     try:
         found = json.loads((config.state_dir / PROMOTION).read_bytes())
         return int(found["timeline"]), int(found["sent"]), bool(found.get("accepts_loss"))
@@ -144,14 +144,14 @@ def noted_promotion(config: ServerConfig) -> tuple[int, int, bool] | None:
 
 
 def note_made(config: ServerConfig, names: Iterable[str]) -> None:
-    """Note that agents of this member create these slots for the operator. Raises Refused."""
+    """Record that this member's agent creates these configured slots. Raises Refused."""
     before = made(config)
     if not before.issuperset(names):
         write_made(config, before.union(names))
 
 
 def made(config: ServerConfig) -> frozenset[str]:
-    """The slots that agents of this member have created for the operator."""
+    """Return the slots that this member's agent has created from the configuration."""
     try:
         return frozenset((config.state_dir / MADE).read_text().split())
     except OSError:

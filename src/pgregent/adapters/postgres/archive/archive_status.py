@@ -12,12 +12,12 @@ def _mark(config: ServerConfig, name: str, state: str) -> Path:
 
 
 def is_segment(name: str) -> bool:
-    """Whether a file for the archive is a whole segment."""
+    """True if the file is a segment, rather than a .history, .backup or .partial file."""
     return "." not in name
 
 
 def waiting(config: ServerConfig) -> list[str]:
-    """The files that wait for the archive and still exist, in the order of PostgreSQL's archiver:
+    """Return the existing files that are marked .ready, in the order of PostgreSQL's archiver:
     history files first, then the oldest segment."""
     directory = config.data_dir / "pg_wal"
     marks = os.listdir(directory / "archive_status")
@@ -27,12 +27,12 @@ def waiting(config: ServerConfig) -> list[str]:
 
 
 def is_done(config: ServerConfig, name: str) -> bool:
-    """Whether a file is marked as archived, or removed."""
+    """True if a file is marked .done, or has been removed."""
     return _mark(config, name, "done").exists() or not (config.data_dir / "pg_wal" / name).exists()
 
 
 def offer(config: ServerConfig, *names: str) -> None:
-    """Mark files as waiting for the archive."""
+    """Mark files .ready, so that the archiver archives them."""
     for name in names:
         try:
             _mark(config, name, "done").replace(_mark(config, name, "ready"))
@@ -41,8 +41,8 @@ def offer(config: ServerConfig, *names: str) -> None:
 
 
 def withdraw(config: ServerConfig, name: str) -> None:
-    """Have the archiver pass over a file. Unlike one marked .done, a segment without a mark is not
-    removed: a checkpoint marks it .ready instead (XLogArchiveCheckDone)."""
+    """Make the archiver skip a file. Unlike one marked .done, an unmarked segment is not removed: a
+    checkpoint marks it .ready instead (XLogArchiveCheckDone)."""
     _mark(config, name, "ready").unlink(missing_ok=True)
 
 

@@ -1,8 +1,8 @@
 """Archives the WAL that a former primary had not archived yet when it became a standby.
 
 With archive_mode = on a standby archives nothing, and removes those segments at its next
-restartpoints. The new primary archives them too (see `inherited`), but it may not have all of
-them, or run an older release.
+restartpoints. The new primary archives them too (see `old_timelines`), but it may not have all of
+them, or may run an older release.
 """
 
 import asyncio
@@ -20,17 +20,16 @@ from pgregent.core.errors import Refused, Unavailable
 
 RETRY_S = 5.0
 PATIENT_AFTER, PATIENT_RETRY_S = 12, 60.0
-"""After so many failures of every file, attempts are so many seconds apart."""
+"""Once every file has failed this many times, wait this many seconds between attempts."""
 MOST_FAILURES = 3
-"""Failures that end a round: the archive may be down."""
+"""Failures after which a round ends: the archive may be down."""
 COMMAND_S = 300.0
 
 Connection = Callable[[], AbstractAsyncContextManager[sql.Connection]]
 
 
 async def archive(config: ServerConfig, connection: Connection) -> None:
-    """Run archive_command for each file that waits, until none is left or the server is not a
-    standby any more."""
+    """Run archive_command for each .ready file, until none is left or the standby is promoted."""
     failures = Counter[str]()
     while waiting := await asyncio.to_thread(archive_status.waiting, config):
         with contextlib.suppress(Refused, Unavailable, OSError):
@@ -38,7 +37,7 @@ async def archive(config: ServerConfig, connection: Connection) -> None:
                 command = await archive_queries.standbys_archive_command(conn)
             if command is None:
                 return
-            # A file that the archive refuses, because it has it, must not block the others.
+            # A file that is rejected because the archive has it must not block the others.
             await _push(config, command, sorted(waiting, key=failures.__getitem__), failures)
         hopeless = all(failures[name] >= PATIENT_AFTER for name in waiting)
         await asyncio.sleep(PATIENT_RETRY_S if hopeless else RETRY_S)
@@ -47,7 +46,7 @@ async def archive(config: ServerConfig, connection: Connection) -> None:
 async def _push(
     config: ServerConfig, command: str, names: list[str], failures: Counter[str]
 ) -> None:
-    """Archive these files, until MOST_FAILURES have failed. Raises Refused, OSError."""
+    """Archive these files, until MAX_FAILURES have failed. Raises Refused, OSError."""
     failed = 0
     for name in names:
         try:
@@ -62,8 +61,7 @@ async def _push(
 
 
 async def _run(config: ServerConfig, command: str, name: str) -> None:
-    """Run archive_command for one file, in the data directory, as PostgreSQL does. Raises Refused,
-    Unavailable."""
+    """Run archive_command in the data directory, like PostgreSQL. Raises Refused, Unavailable."""
     argv = tools.in_data_dir(config.data_dir, command, {"p": f"pg_wal/{name}", "f": name})
     env = {"PGPASSFILE": str(config.passfile), "PGDATA": str(config.data_dir.absolute())}
     words = config.state_dir / "archive_command.out"

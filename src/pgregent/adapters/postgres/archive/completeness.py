@@ -1,4 +1,4 @@
-"""Keeps the WAL archive complete across changes of the primary, and reports when it is not."""
+"""Keeps the WAL archive complete across failovers and switchovers, and reports when it is not."""
 
 import asyncio
 import logging
@@ -25,37 +25,38 @@ from pgregent.ports.postgres import FOLLOWED, Upstream
 
 PASS_EVERY = 1.0
 BUSY_PASS_EVERY = 0.05
-"""Seconds between passes, and between those of a new primary whose archiver makes progress."""
+"""Seconds between passes: normally, and on a new primary whose archiver is making progress."""
 FAILING_AFTER = 5.0
 STALLED_AFTER = 60.0
-"""Seconds for which files wait without progress before that is reported: if the archiver counts
-failures, and if it does not (its command hangs, or is not found)."""
+"""Seconds without archiving progress before a report: if the archiver counts failures, and if it
+does not (its command hangs, or is not found)."""
 RETRY_EVERY = 10.0
-"""Seconds after which an archiver that fails is woken. By itself it waits for a minute."""
+"""Seconds after which a failing archiver is woken. On its own it waits for a minute."""
 SWITCH_EVERY = 2.0
 _ANSWERING = (PgState.PRIMARY, PgState.STANDBY)
 
 FAILING = Problem(
     ARCHIVE_FAILING,
-    "archiving WAL fails, so pg_wal grows and backups lack the newest changes; PostgreSQL's log "
-    "says why",
+    "WAL archiving is failing, so pg_wal grows and backups lack the newest changes; see the "
+    "PostgreSQL log for the reason",
 )
 STALLED = Problem(
     ARCHIVE_FAILING,
-    "WAL waits for the archive, and none has been archived for over a minute: archive_command "
-    "hangs, is not found or is not set; see PostgreSQL's log",
+    "no WAL has been archived for over a minute although segments are ready: archive_command "
+    "hangs, is not found or is not set; see the PostgreSQL log",
 )
 UNKNOWN = Problem(
     ARCHIVE_FAILING,
-    "cannot ask the upstream server what it has archived, so a failover to this member could leave "
-    "a gap in the archive: let this member's agent log in there (pg_hba.conf, password)",
+    "could not query the upstream's archive status, so a failover to this member could leave a "
+    "gap in the archive: allow this member's agent to connect to the upstream (pg_hba.conf, "
+    "password)",
 )
 
 log = logging.getLogger("pgregent")
 
 
 class Archiving:
-    """The work on the archive beside one member's server."""
+    """Runs the archive maintenance for one member's server."""
 
     def __init__(self, observer: Observer, files: Files) -> None:
         self._observer, self._files = observer, files
@@ -66,7 +67,7 @@ class Archiving:
 
     @property
     def problems(self) -> tuple[Problem, ...]:
-        """What is wrong with archiving now."""
+        """The current archiving problems."""
         return () if self._passes is None else self._passes.problems
 
     def before_start(self, config: ServerConfig, upstream: Upstream | None) -> None:
@@ -76,21 +77,21 @@ class Archiving:
             return
         try:
             if (config.data_dir / "backup_label").exists():
-                # The watermark is of the WAL before a clone or a rewind.
+                # The watermark refers to the WAL from before a clone or rewind.
                 saved_state.write(config.state_dir, replace(notes, watermark=0))
             elif upstream is not None and upstream.name == FOLLOWED:
                 _offer_shutdown_checkpoint(config, notes)
         except (Refused, Unavailable, OSError) as error:
-            log.warning("cannot prepare archiving: %s", error)
+            log.warning("could not prepare archiving: %s", error)
 
     def begin(
         self, config: ServerConfig, seen: Postgres, upstream: Upstream | None, in_lineage: bool
     ) -> None:
-        """Begin the work that is due; called after each observation. `upstream` is the primary, in
-        a standby cluster the server that this one streams from. `in_lineage`: this standby's WAL is
-        known to be a beginning of the upstream's."""
+        """Start the work that is due; called after each observation. `upstream` is the primary or,
+        in a standby cluster, the server that this one streams from. `in_lineage`: this standby's
+        WAL is known to be a prefix of the upstream's."""
         promoted = self._standby and seen.state is PgState.PRIMARY
-        # Passes that know of the promotion go on: new ones would offer its files a second time.
+        # Keep a loop that has seen the promotion: a new one would mark its files .ready again.
         unaware = promoted and not (self._passes is not None and self._passes.as_primary)
         if unaware or self._observer.postmaster is None:
             self.end()  # A standby's pass may be waiting for its dead upstream.
@@ -112,7 +113,7 @@ class Archiving:
             self._pushing = None
 
     def end(self) -> None:
-        """End all work: the server stops or starts, or its agent ends."""
+        """Cancel all work, because the server stops or starts, or the agent shuts down."""
         for task in (self._task, self._pushing):
             if task is not None:
                 task.cancel()
@@ -120,10 +121,10 @@ class Archiving:
 
 
 def _offer_shutdown_checkpoint(config: ServerConfig, notes: Notes) -> None:
-    """Have the last segment of a demoted site's primary archived. PostgreSQL never does, and a site
-    that reads only the archive would fork before this server's WAL ends."""
+    """Mark the last segment of a demoted site's primary .ready. PostgreSQL never archives it, so a
+    site that reads only the archive would fork before the end of this server's WAL."""
     control = controldata(config.bin_dir, config.data_dir)
-    # A cold copy of another cluster is shut down too, but its timeline goes on.
+    # A cold backup of another cluster is also "shut down", but its timeline continues.
     if control.state == "shut down" and control.system_identifier == notes.system_id:
         size = control.wal_segment_size
         name = segment_name(control.timeline, control.checkpoint_lsn // size, size)
@@ -131,7 +132,7 @@ def _offer_shutdown_checkpoint(config: ServerConfig, notes: Notes) -> None:
 
 
 class _Passes:
-    """Looks after the archive again and again while one postmaster runs, in its own session."""
+    """Checks the archive periodically, in its own session, as long as one postmaster runs."""
 
     def __init__(self, observer: Observer, files: Files, config: ServerConfig) -> None:
         self._observer, self._files = observer, files
@@ -149,18 +150,17 @@ class _Passes:
 
     @property
     def problems(self) -> tuple[Problem, ...]:
-        """What is wrong with archiving now."""
+        """The current archiving problems."""
         inherited = () if self._inherited is None else self._inherited.problems
         return (*self._stuck, *inherited, *([UNKNOWN] if self._guessed else []))
 
     @property
     def as_primary(self) -> bool:
-        """Whether a pass has found the server to be a primary."""
+        """True if a pass has found the server to be a primary."""
         return self._inherited is not None
 
     async def run(self) -> None:
-        """Go on until cancelled, or until archive_mode is seen to be off: only a restart changes
-        that."""
+        """Run until cancelled, or until archive_mode is off, which only a restart can change."""
         try:
             while await self._try_pass():
                 busy = self._inherited is not None and self._inherited.busy
@@ -179,15 +179,15 @@ class _Passes:
                 )
             archives = await self._pass(config, self._conn)
             if self._conn.info.dbname == sql.SPARE_DATABASE:
-                await self._hang_up()  # Nobody can copy template1 while a session is in it.
+                await self._hang_up()  # A session in template1 blocks CREATE DATABASE.
         except Unavailable:
             await self._hang_up()
             return True
-        except Exception as error:  # Without passes, the slot would keep WAL for ever.
+        except Exception as error:  # If the loop ended, the slot would keep WAL forever.
             if str(error) != self._told:
                 self._told = str(error)
                 bug = not isinstance(error, Refused | OSError)
-                log.warning("cannot look after the WAL archive: %s", error, exc_info=bug)
+                log.warning("could not check the WAL archive: %s", error, exc_info=bug)
             return True
         return archives
 
@@ -197,7 +197,7 @@ class _Passes:
             await sql.close(conn)
 
     async def _pass(self, config: ServerConfig, conn: sql.Connection) -> bool:
-        """Returns whether archive_mode is on or always."""
+        """Run one pass. Return True if archive_mode is on or always."""
         status = await archive_queries.status(conn)
         self._stuck = await self._judge(config, status)
         stored = await asyncio.to_thread(saved_state.read, config.state_dir)
@@ -205,7 +205,7 @@ class _Passes:
         if status.timeline and status.mode != "off":
             notes, keep_from = await self._as_primary(config, conn, status, notes)
         elif status.mode == "on" and config.nostream and (not self.upstream or self.upstream.host):
-            # The archive has what came from it. In an election, more may come from a member.
+            # Restored WAL is archived already. In an election, more may come from a member.
             watermark = notes.watermark or status.lsn // status.segment_size
             if name := self._observer.restored:
                 watermark = segment_number(name, status.segment_size) + 1
@@ -229,7 +229,7 @@ class _Passes:
     async def _as_primary(
         self, config: ServerConfig, conn: sql.Connection, status: Status, notes: Notes
     ) -> tuple[Notes, int]:
-        """Returns the new notes, and from which segment on the slot is to keep WAL."""
+        """Return the new state, and the first segment that the slot must keep."""
         await self._watermark.close()
         if self._inherited is None or self._inherited.timeline != status.timeline:
             self._inherited = Inherited(status.timeline, self._files, self._wake_archiver)
@@ -240,11 +240,11 @@ class _Passes:
             if idle and time.monotonic() - self._progress_at > PASS_EVERY:
                 self._switched_at = time.monotonic()
                 await archive_queries.switch_segment(conn, status.segment_size)
-        # A primary keeps .ready segments anyway. The slot tells standbys of withdrawn ones.
+        # A primary keeps .ready segments anyway. The slot shows standbys the unmarked ones.
         return notes, notes.watermark if self._inherited.holds_segments else 0
 
     async def _judge(self, config: ServerConfig, status: Status) -> tuple[Problem, ...]:
-        """What to report if the archiver makes no progress."""
+        """Return the problems if the archiver makes no progress, and wake a failing one."""
         runs = status.mode == "always" or (status.mode == "on" and status.timeline > 0)
         waits = runs and bool(await asyncio.to_thread(archive_status.waiting, config))
         busy = self._inherited is not None and self._inherited.needs_success

@@ -1,8 +1,8 @@
 """A WAL archive in a directory: what archive_command and restore_command do with one file.
 
-The archive has each file as `ARCHIVE/<system identifier>/<file name>`. PostgreSQL starts a process
-with this module for every segment, and many times a second while a standby waits for WAL. So the
-module imports next to nothing.
+Each file is stored as `ARCHIVE/<system identifier>/<file name>`. PostgreSQL starts a process with
+this module for every segment, and many times a second while a standby waits for WAL, so its imports
+must stay cheap.
 """
 
 import errno
@@ -17,8 +17,8 @@ from pgregent.adapters.postgres.wal.layout import CHUNK, check_segment, common_l
 from pgregent.core.errors import Refused
 
 INCOMING = "incoming"
-"""The directory in which files are written before they get their names. Leftovers of killed runs
-are found there without listing the whole archive."""
+"""The directory for files that are still being written. Leftovers of killed runs can be found there
+without listing the entire archive."""
 LEFTOVER_AGE_S = 3600.0
 
 _NAME = re.compile(
@@ -38,11 +38,11 @@ class _Name(NamedTuple):  # dataclasses would cost milliseconds of each run
 
 
 def push(archive: str, path: str, system_id: int | None = None) -> str:
-    """Archive `path`, a file of pg_wal, durably; returns a line for the server's log, or "".
+    """Archive `path`, a file in pg_wal, durably. Return a line for the server log, or "".
 
-    This succeeds as well if the archive has an identical file already, from another server or a
-    killed run. `system_id` is needed for a history or backup file outside a data directory. Raises
-    Refused, and then no archived file has been changed.
+    Also succeeds if the archive already has an identical file, from another server or a killed run.
+    `system_id` is needed for a history or backup file outside a data directory. Raises Refused, in
+    which case no archived file has changed.
     """
     name = _parse_name(os.path.basename(path))
     try:
@@ -56,24 +56,24 @@ def push(archive: str, path: str, system_id: int | None = None) -> str:
             folder = _make_folder(archive, system_id)
             return (_push_history if name.history else _place)(folder, path, name, source)
     except OSError as error:
-        raise _refusal(error, f"cannot archive {path} in {archive}") from error
+        raise _refusal(error, f"could not archive {path} in {archive}") from error
 
 
 def fetch(archive: str, name: str, path: str, system_id: int | None = None) -> bool:
-    """Copy `name` from the archive to `path`, all of it or nothing; False if the archive lacks it.
+    """Copy `name` from the archive to `path` atomically. Return False if the archive lacks it.
 
-    Raises Refused if the file cannot be read, is cut off, or is another cluster's. The caller must
-    not take such a file for the end of the archive.
+    Raises Refused if the file is unreadable, truncated, or from another cluster. The caller must
+    not treat that as the end of the archive.
     """
     parsed = _parse_name(name)
     try:
         return _fetch(archive, parsed, path, system_id)
     except OSError as error:
-        raise _refusal(error, f"cannot fetch {name} from {archive} to {path}") from error
+        raise _refusal(error, f"could not fetch {name} from {archive} to {path}") from error
 
 
 def is_standby(path: str) -> bool:
-    """Whether the server that asks for `path` is a standby, which tries again after a failure."""
+    """True if the server that requests `path` is a standby, which retries after a failure."""
     data_dir = _data_dir(path)
     return data_dir is not None and os.path.exists(os.path.join(data_dir, "standby.signal"))
 
@@ -89,7 +89,7 @@ def _push_history(folder: str, path: str, name: _Name, source: BinaryIO) -> str:
     notes = [_place(folder, path, name, source)]
     here = os.path.dirname(path)
     for earlier in _histories(here or "."):
-        # Recovery looks for the history of one timeline after the other, and stops at a gap.
+        # Recovery searches for history files in order, and stops at the first gap.
         target = os.path.join(folder, earlier.text)
         if earlier.timeline < name.timeline and not os.path.exists(target):
             found = os.path.join(here, earlier.text)
@@ -116,11 +116,11 @@ def _names_nobody(file: BinaryIO) -> bool:
     try:
         return is_stub(file.read())
     except Refused:
-        return False  # an entry that is cut off: the history has ancestors, so it is no stub
+        return False  # A truncated entry: the history has ancestors, so it is not a stub.
 
 
 def _place(folder: str, path: str, name: _Name, source: BinaryIO) -> str:
-    """Copy `source` into `folder`, unless the same file is there; returns a note for the log."""
+    """Copy `source` into `folder` unless the same file is there. Return a note for the log."""
     target, temporary, note = os.path.join(folder, name.text), "", ""
     try:
         for _ in range(_LINK_TRIES):
@@ -139,18 +139,18 @@ def _place(folder: str, path: str, name: _Name, source: BinaryIO) -> str:
             else:
                 note = settled.note
         else:
-            raise Refused(f"{target} keeps changing: find the other program that writes there")
+            raise Refused(f"{target} keeps changing: find the other program that writes to it")
     finally:
         if temporary:
             with suppress(OSError):
                 os.unlink(temporary)
-    # Also for a file that was there: the process that made it may have been killed before its sync.
+    # Also for an existing file: the process that created it may have been killed before its sync.
     _sync_dir(folder)
     return note
 
 
 def _link(temporary: str, target: str) -> bool:
-    """Give the file `temporary` the name `target`; False if that exists. Raises Refused."""
+    """Hard-link `temporary` as `target`. Return False if that exists. Raises Refused."""
     try:
         os.link(temporary, target)
     except FileExistsError:
@@ -159,15 +159,14 @@ def _link(temporary: str, target: str) -> bool:
         if error.errno not in (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS):
             raise
         raise Refused(
-            f"{target} cannot be created without the risk of replacing another server's file: the "
-            "file system has no hard links; put the archive on one that has"
+            f"cannot create {target} safely: without hard links it could replace another server's "
+            "file; move the archive to a file system that supports hard links"
         ) from error
     return True
 
 
 class _Settled(NamedTuple):
-    """What to do if the archive has a file of that name: nothing (`done`), `replace` it, or try
-    again."""
+    """What to do about an existing file in the archive: nothing (`done`), `replace`, or retry."""
 
     done: bool = False
     replace: bool = False
@@ -175,8 +174,8 @@ class _Settled(NamedTuple):
 
 
 def _settle(target: str, path: str, name: _Name, source: BinaryIO) -> _Settled | None:
-    """Compare `source` with `target`, its name in the archive; None if that does not exist. Raises
-    Refused if they differ and neither may give way."""
+    """Compare `source` with the archive's `target`; None if that does not exist. Raises Refused if
+    they differ and neither may replace the other."""
     existing = _open_if_there(target)
     if existing is None:
         return None
@@ -195,13 +194,13 @@ def _settle(target: str, path: str, name: _Name, source: BinaryIO) -> _Settled |
     if ours == theirs and name.segment and (lsn := _left_at(path, name, source, common)):
         return _Settled(
             done=True,
-            note=f"{path} and {target} differ after {lsn} only, where timeline {name.timeline} was "
-            "left for another: the archived one stays",
+            note=f"{path} and {target} differ after {lsn} only, where timeline {name.timeline} "
+            "ended: keeping the archived file",
         )
     raise Refused(
-        f"{path} ({ours} bytes) differs from {target} ({theirs} bytes) at byte {common}; expected "
-        "the same: two servers wrote one timeline, or the archive's copy is damaged. Find out "
-        "which file is right; if it is the server's, move the archive's away"
+        f"{path} ({ours} bytes) differs from {target} ({theirs} bytes) at byte {common}: two "
+        "servers wrote the same timeline, or the archived file is damaged; find out which file is "
+        "correct, and if it is the server's, move the archived one away"
     )
 
 
@@ -211,8 +210,7 @@ def _is_cut(file: BinaryIO) -> bool:
 
 
 def _set_aside(target: str, short: os.stat_result, expected: int) -> _Settled:
-    """Rename `target`, an interrupted copy. A process that still writes it goes on under the new
-    name."""
+    """Rename `target`, an interrupted copy. A process that is still writing it is not disturbed."""
     when = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
     aside = f"{target}.short-{when}-{os.urandom(4).hex()}"
     try:
@@ -225,14 +223,15 @@ def _set_aside(target: str, short: os.stat_result, expected: int) -> _Settled:
         _give_back(aside, target)
         return _Settled()
     return _Settled(
-        note=f"{target} held the first {short.st_size} of {expected} bytes, an interrupted copy: "
-        f"the file is archived again, and the interrupted copy is now {aside}"
+        note=(
+            f"{target} was an interrupted copy ({short.st_size} of {expected} bytes): archived the "
+            f"file again; the interrupted copy is now {aside}"
+        )
     )
 
 
 def _give_back(aside: str, target: str) -> None:
-    """Rename `aside` back to `target`. If another server has archived the same file there by now,
-    remove `aside`."""
+    """Rename `aside` back to `target`, or remove it if `target` is now an identical file."""
     for _ in range(_LINK_TRIES):
         with suppress(FileExistsError):
             os.link(aside, target)
@@ -252,8 +251,8 @@ def _give_back(aside: str, target: str) -> None:
 
 
 def _left_at(path: str, name: _Name, source: BinaryIO, common: int) -> str:
-    """The LSN where a later timeline forked from the segment's, if its first `common` bytes reach
-    that far; else ""."""
+    """Return the LSN at which a later timeline forked from this segment's, if it is within the
+    first `common` bytes; otherwise ""."""
     from pathlib import Path
 
     from pgregent.adapters.postgres.wal.segments import format_lsn
@@ -275,7 +274,7 @@ def _open_if_there(path: str) -> BinaryIO | None:
 
 
 def _write_temporary(folder: str, name: _Name, source: BinaryIO) -> str:
-    """Copy `source` durably to a name that no other process uses; returns the path."""
+    """Copy `source` durably to a unique temporary name, and return the path."""
     incoming = os.path.join(folder, INCOMING)
     with suppress(FileExistsError):
         os.mkdir(incoming, 0o750)
@@ -286,7 +285,7 @@ def _write_temporary(folder: str, name: _Name, source: BinaryIO) -> str:
 
 
 def _remove_leftovers(incoming: str) -> None:
-    """Remove what killed runs left, once it is so old that nobody writes it any more."""
+    """Remove files left by killed runs, once they are too old to be still in use."""
     oldest = time.time() - LEFTOVER_AGE_S
     with suppress(OSError), os.scandir(incoming) as entries:
         for entry in entries:
@@ -308,7 +307,7 @@ def _copy(source: BinaryIO, path: str, flag: int) -> None:
                     left = left[file.write(left) :]
             os.fsync(fd)
             if file.tell() != os.fstat(source.fileno()).st_size:
-                raise Refused(f"the file changed while it was copied to {path}; try again")
+                raise Refused(f"the source file changed while it was copied to {path}; try again")
     except BaseException:
         with suppress(OSError):
             os.unlink(path)
@@ -316,7 +315,7 @@ def _copy(source: BinaryIO, path: str, flag: int) -> None:
 
 
 def _make_folder(archive: str, system_id: int) -> str:
-    # Only below an archive that is there: a mount that is missing must not fill the root disk.
+    # Never create the archive itself: a missing mount must not fill the root disk.
     _check_archive(archive)
     folder = os.path.join(archive, str(system_id))
     try:
@@ -345,8 +344,8 @@ def _fetch(archive: str, name: _Name, path: str, system_id: int | None) -> bool:
             return False
         _check_archive(archive)
         raise Refused(
-            f"{folder} is not there: nothing of this cluster (system identifier {system_id}) was "
-            f"archived in {archive}; is it the right archive?"
+            f"{folder} does not exist: nothing of this cluster (system identifier {system_id}) was "
+            f"archived in {archive}; check the archive path"
         )
     with source:
         if name.segment:
@@ -365,7 +364,7 @@ def _parse_name(text: str) -> _Name:
     match = _NAME.fullmatch(text)
     if match is None:
         raise Refused(
-            f"{text!r} is not a file of pg_wal; expected a segment, .partial, .history or .backup"
+            f"{text!r} is not a WAL file name; expected a segment, .partial, .history or .backup"
         )
     history = bool(match["history"])
     return _Name(text, int(text[:8], 16), not history and not match["backup"], history)
@@ -375,13 +374,13 @@ def _check_text(file: BinaryIO, path: str) -> None:
     if _is_cut(file):
         raise Refused(
             f"{path} does not end with a full line: an interrupted copy; move it away, and archive "
-            "it again from a server that has all of it"
+            "it again from a server that has the complete file"
         )
 
 
 def _data_dir(path: str) -> str | None:
-    """The data directory whose pg_wal has `path`. pg_rewind gives the full path; a server gives a
-    relative one, and runs in its data directory."""
+    """Return the data directory whose pg_wal contains `path`. pg_rewind passes an absolute path; a
+    server passes a relative one, and runs in its data directory."""
     above = os.path.dirname(os.path.dirname(path)) or "."
     for data_dir in (above, "."):
         if os.path.exists(os.path.join(data_dir, "global", "pg_control")):
@@ -390,7 +389,7 @@ def _data_dir(path: str) -> str | None:
 
 
 def _system_id(path: str, given: int | None) -> int | None:
-    """The cluster's identifier: from the control file, or else `given` by the caller."""
+    """Return the system identifier from the control file, or else the `given` one."""
     data_dir = _data_dir(path)
     if data_dir is None:
         return given
@@ -400,19 +399,19 @@ def _system_id(path: str, given: int | None) -> int | None:
     system_id, version, catalog = _CONTROL.unpack(data) if len(data) == _CONTROL.size else (0, 0, 0)
     if not system_id or not 1000 <= version < 10000 or not 2 * 10**8 <= catalog < 3 * 10**8:
         raise Refused(
-            f"{control} is not a control file that a PostgreSQL on this machine wrote; expected a "
+            f"{control} is not a control file written by PostgreSQL on this platform; check the "
             "data directory"
         )
     if given not in (None, system_id):
-        raise Refused(f"{control} says system identifier {system_id}, --system-id says {given}")
+        raise Refused(f"{control} has system identifier {system_id}, but --system-id is {given}")
     return system_id
 
 
 def _known(system_id: int | None, path: str) -> int:
     if system_id is None:
         raise Refused(
-            f"{path} is in no data directory, and the current directory is none; name the cluster "
-            "with --system-id (pg_controldata shows its system identifier)"
+            f"{path} is not in a data directory, nor is the current directory one; specify the "
+            "cluster with --system-id (pg_controldata shows the system identifier)"
         )
     return system_id
 
@@ -420,7 +419,7 @@ def _known(system_id: int | None, path: str) -> int:
 def _refusal(error: OSError, doing: str) -> Refused:
     from pgregent.adapters.postgres.atomic_files import refusal
 
-    # An error of a link or rename has two names: from where, and to where.
+    # An error from link or rename names both source and target.
     names = (str(name) for name in (error.filename, error.filename2) if name is not None)
     return refusal(error, ": ".join((doing, *names)))
 

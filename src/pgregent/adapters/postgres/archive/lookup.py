@@ -1,4 +1,4 @@
-"""Finds out whether the archive has a file already."""
+"""Checks whether the archive already has a file."""
 
 import asyncio
 import contextlib
@@ -23,8 +23,7 @@ _TOOLS = (
 
 
 def reverse(archive_command: str) -> str:
-    """The restore_command that belongs to an archive_command of cp, pgBackRest or WAL-G; empty for
-    any other."""
+    """Return the restore_command for an archive_command of cp, pgBackRest or WAL-G, else ""."""
     if copy := _COPY.search(archive_command):
         return f"cp {copy[1]} %p"
     # A script that does more with the file might archive what was fetched.
@@ -36,8 +35,8 @@ def reverse(archive_command: str) -> str:
 
 
 async def fetch(config: ServerConfig, restore_command: str, name: str) -> bytes | None:
-    """The content of an archived history file; None if the command does not get it. Raises
-    Unavailable if the command hangs."""
+    """Return the content of an archived history file; None if the command fails. Raises Unavailable
+    if the command hangs."""
     with contextlib.suppress(Refused, OSError):
         async with _fetched(config, restore_command, name) as path:
             return await asyncio.to_thread(path.read_bytes)
@@ -46,9 +45,9 @@ async def fetch(config: ServerConfig, restore_command: str, name: str) -> bytes 
 
 @contextlib.asynccontextmanager
 async def _fetched(config: ServerConfig, restore_command: str, name: str) -> AsyncGenerator[Path]:
-    """A temporary copy of an archived file. Raises Refused, Unavailable, OSError."""
+    """Yield a temporary copy of an archived file. Raises Refused, Unavailable, OSError."""
     if not restore_command:
-        raise Refused("there is no restore_command")
+        raise Refused("restore_command is not set")
     path = config.data_dir.absolute() / "pg_wal" / f"probe.{name}"
     given = {"f": name, "p": f"pg_wal/{path.name}", "r": NOTHING_REPLACED}
     try:
@@ -67,13 +66,13 @@ async def _fetched(config: ServerConfig, restore_command: str, name: str) -> Asy
 
 
 async def is_copied(config: ServerConfig, archive_command: str, name: str) -> bool:
-    """Whether archive_command is a cp, and its directory has this file of pg_wal with the same
-    content. Backup tools need no such check: they accept a file that they have."""
+    """True if archive_command is a cp, and its directory has an identical copy of this file. Backup
+    tools need no such check: they accept a file that they already have."""
     return bool(_COPY.search(archive_command)) and await has_same(config, archive_command, name)
 
 
 async def has_same(config: ServerConfig, archive_command: str, name: str) -> bool:
-    """Whether the archive can be read, and has this file of pg_wal with the same content."""
+    """True if the archive is readable and has an identical copy of this file in pg_wal."""
     command = reverse(archive_command) or config.restore_command
     with contextlib.suppress(Refused, Unavailable, OSError):
         async with _fetched(config, command, name) as path:
@@ -82,8 +81,8 @@ async def has_same(config: ServerConfig, archive_command: str, name: str) -> boo
 
 
 def is_same_wal(archived: Path, own: Path) -> bool:
-    """Whether two files are equal and not empty, except after a switch record: a standby may go on
-    in the next segment without having received the zeros that follow it. Raises OSError."""
+    """True if two files are equal and not empty, ignoring what follows a switch record: a standby
+    may move to the next segment without receiving those zeros. Raises OSError."""
     with archived.open("rb") as theirs, own.open("rb") as ours:
         length = os.fstat(theirs.fileno()).st_size
         if not length or length != os.fstat(ours.fileno()).st_size:

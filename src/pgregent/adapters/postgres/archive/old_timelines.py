@@ -1,8 +1,8 @@
-"""Has a primary's archiver push the files of earlier timelines that the archive may lack.
+"""Makes a new primary archive the files of earlier timelines that the archive may lack.
 
-A standby marks the segments that it receives as archived, so the backlog of a primary that dies
-would never be archived. And recovery stops looking for newer timelines at the first history file
-that is missing, so the archive needs one for each skipped number, too.
+A standby marks received segments as archived, so the backlog of a failed primary would never be
+archived. Also, recovery stops searching for newer timelines at the first missing history file, so
+the archive needs one for each skipped timeline.
 """
 
 import asyncio
@@ -26,11 +26,11 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import ARCHIVE_FAILING, ARCHIVE_GAP, Problem
 
 REFUSALS = 2
-"""A file counts as archived after so many failures, each followed by a success with another."""
+"""A file counts as archived after this many failures, each followed by a success with another."""
 PROBES = 4
-"""History files that are looked for in the archive at the same time."""
+"""How many history files are looked up in the archive concurrently."""
 HISTORY_RETRY_S = 10.0
-"""Seconds after which a failed attempt to offer the history files is repeated."""
+"""Seconds before retrying after the history files could not be queued for archiving."""
 
 log = logging.getLogger("pgregent")
 
@@ -41,12 +41,12 @@ class _Offer:
 
     refusals: int = 0
     withdrawn_at: int | None = None
-    """While the archiver passes over the file: its count of archived files when that began."""
+    """While the archiver skips this file: its archived_count when the skipping began."""
 
 
 class Inherited:
-    """The inherited files of a primary on one timeline. Methods raise OSError, Refused,
-    Unavailable, and may then be called again."""
+    """Archives the files that a primary inherited from earlier timelines. Methods raise OSError,
+    Refused or Unavailable, and can then be called again."""
 
     def __init__(self, timeline: int, files: Files, wake_archiver: Callable[[], None]) -> None:
         self.timeline, self._files, self._wake = timeline, files, wake_archiver
@@ -55,11 +55,11 @@ class Inherited:
         self._history_due_at = float("-inf")
         self.problems: tuple[Problem, ...] = ()
         self.needs_success = False
-        """Whether the work goes on only after the archiver has archived another file."""
+        """True if the work can continue only after the archiver has archived another file."""
 
     @property
     def busy(self) -> bool:
-        """Whether work is due."""
+        """True if work is due."""
         return bool(self._offers) or self._history_due
 
     @property
@@ -68,11 +68,11 @@ class Inherited:
 
     @property
     def holds_segments(self) -> bool:
-        """Whether an inherited segment is not archived yet."""
+        """True if an inherited segment is not archived yet."""
         return any(map(archive_status.is_segment, self._offers))
 
     async def work(self, config: ServerConfig, status: Status, notes: Notes) -> Notes:
-        """Do what is due; returns the notes as they are then."""
+        """Do the work that is due, and return the updated state."""
         self.needs_success = False
         if not self._segments_offered:
             await self._offer_segments(config, status, notes)
@@ -83,11 +83,11 @@ class Inherited:
             try:
                 self._history_offered = await self._offer_history(config, status, notes.history)
             except (Refused, Unavailable, OSError) as error:
-                # The watermark must move on: the slots of all members follow it.
+                # The watermark must still advance: the slots of all members follow it.
                 self._history_due_at = time.monotonic() + HISTORY_RETRY_S
                 text = (
-                    "cannot archive the history files of earlier timelines, so a restore may end "
-                    f"before timeline {self.timeline}: {error}"
+                    "could not archive the history files of earlier timelines, so a restore may "
+                    f"stop before timeline {self.timeline}: {error}"
                 )
                 self.problems = (Problem(ARCHIVE_FAILING, text),)
         if self._history_offered and all(map(archive_status.is_segment, self._offers)):
@@ -110,7 +110,7 @@ class Inherited:
         if notes.guessed:
             text = (
                 f"WAL from before timeline {self.timeline} may be missing from the archive: this "
-                "member could not ask the former primary what it had archived; check the archive, "
+                "member could not query the former primary's archive status; check the archive, "
                 "or take a new base backup"
             )
             await self._files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
@@ -118,11 +118,11 @@ class Inherited:
         if gone:
             text = (
                 f"WAL segments {gone[0]} to {gone[-1]} may be missing from the archive: the former "
-                "primary had not archived them, and this one does not have them; take a new base "
-                "backup"
+                "primary had not archived them, and the new primary does not have them; take a "
+                "new base backup"
             )
             await self._files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
-        # The former primary archived in order, perhaps some more than this member has learned.
+        # The former primary archived in order, and may have got further than this member knows.
         while here and await lookup.is_copied(config, status.command, here[0]):
             await self._files(archive_status.finish, config, here.pop(0))
         await self._offer(config, here)
@@ -130,7 +130,7 @@ class Inherited:
     def _segments(
         self, config: ServerConfig, status: Status, watermark: int
     ) -> tuple[list[str], list[str]]:
-        """The lineage's segments from `watermark` to the fork: those in pg_wal, and the others."""
+        """Return the segments from `watermark` to the fork: those in pg_wal, and those missing."""
         history = (config.data_dir / "pg_wal" / history_name(self.timeline)).read_bytes()
         size, system_id = status.segment_size, status.system_id
         ends = [entry.switch_lsn // size for entry in timelines.parse_history(history)]
@@ -146,14 +146,14 @@ class Inherited:
         return here, gone
 
     async def _offer_history(self, config: ServerConfig, status: Status, done: int) -> bool:
-        """Offer the history files above timeline `done`; returns False if it is too early."""
+        """Queue the history files above timeline `done`. Return False if it is too early."""
         if self.timeline in (1, done):
             return True
         # Recovery must not find a stub before it can find the real file above.
         own = history_name(self.timeline)
         if not await asyncio.to_thread(archive_status.is_done, config, own):
             if own not in await asyncio.to_thread(archive_status.waiting, config):
-                await self._files(_offer_unless_done, config, own)  # It did not archive then.
+                await self._files(_offer_unless_done, config, own)  # Archiving was off then.
                 self._wake()
             return False
         numbers = range(max(2, done + 1) if done < self.timeline else 2, self.timeline)
@@ -166,8 +166,8 @@ class Inherited:
             timelines.fill_history, config.data_dir, self.timeline, history, config.owner
         )
         have = await asyncio.to_thread(timelines.history_files, config.data_dir)
-        # Downwards, so that recovery finds no stub below a gap; and each batch at once, so that
-        # the archiver takes it before this timeline's first segment.
+        # Highest first, so that recovery finds no stub below a gap. Each batch is queued at once,
+        # so that the archiver takes it before this timeline's first segment.
         for top in numbers[::-PROBES]:
             batch = {history_name(n): have[n] for n in numbers if top - PROBES < n <= top}
             probes = (_lacks(config, status.command, name, own) for name, own in batch.items())
@@ -179,7 +179,7 @@ class Inherited:
 
     async def _withdraw_refused(self, config: ServerConfig, status: Status) -> None:
         """Keep an inherited file from blocking all others: a command like `test ! -f … && cp …`
-        fails for ever on one that the archive has."""
+        fails forever on a file that the archive already has."""
         name = status.failing_on
         if not name or int(name[:8], 16) >= self.timeline:
             return
@@ -194,7 +194,7 @@ class Inherited:
         self._wake()
 
     async def _follow_offers(self, config: ServerConfig, status: Status) -> None:
-        """Forget what is archived, and offer again what was withdrawn before a success."""
+        """Forget archived files, and queue skipped ones again once another file has succeeded."""
         names, again = list(self._offers), list[str]()
         done = (name for name in names if archive_status.is_done(config, name))
         for name in await asyncio.to_thread(list, done):
@@ -216,20 +216,20 @@ class Inherited:
         await self._offer(config, again)
 
     async def _give_up(self, config: ServerConfig, status: Status, name: str) -> None:
-        """Report a file that the archive refuses while it accepts others."""
+        """Report a file that the archive rejects while it accepts others."""
         segment = archive_status.is_segment(name)
         if segment and not await lookup.has_same(config, status.command, name):
             text = (
-                f"WAL segment {name} may be missing from the archive, or incomplete there: "
-                "archiving fails for it but works for other files; take a new base backup"
+                f"WAL segment {name} may be missing or incomplete in the archive: archive_command "
+                "fails for it but works for other files; take a new base backup"
             )
             if not (lookup.reverse(status.command) or config.restore_command):
-                text += ", or check that file; with a restore_command, the agent checks it itself"
+                text += ", or check that file; if restore_command is set, the agent checks it"
             await self._files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
         else:
             log.warning(
-                "archiving fails for %s but works for other files: the archive is taken to have "
-                "it from an earlier primary",
+                "archive_command fails for %s but works for other files: assuming that an earlier "
+                "primary archived it",
                 name,
             )
 
@@ -240,15 +240,15 @@ def _offer_unless_done(config: ServerConfig, name: str) -> None:
 
 
 async def _check_probe(config: ServerConfig, archive_command: str, archived: str) -> None:
-    """Raises Unavailable if the archive cannot be read just now. Only the first attempt checks: a
-    command that never reads must not keep restores from finding the new timeline."""
+    """Raise Unavailable if the archive cannot be read right now. Only the first attempt checks
+    this: a command that can never read must not keep restores from finding the new timeline."""
     command = lookup.reverse(archive_command)
     if command and not await lookup.fetch(config, command, archived):
-        raise Unavailable("archive", f"{archived} is archived, but cannot be read back")
+        raise Unavailable("archive", f"{archived} was archived, but could not be read back")
 
 
 async def _lacks(config: ServerConfig, archive_command: str, name: str, own: bytes) -> bool:
-    """Whether to offer a history file. Backup tools would overwrite a real one with a stub."""
+    """True if a history file must be archived. Backup tools overwrite a real one with a stub."""
     if command := lookup.reverse(archive_command):
         found = await lookup.fetch(config, command, name)
         return not found or (found == STUB and not is_stub(own))

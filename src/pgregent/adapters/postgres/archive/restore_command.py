@@ -1,9 +1,9 @@
-"""Gets WAL from the operator's archive by restore_command, and completes a restored backup with it.
+"""Fetches WAL from the archive with restore_command, and completes a restored backup with it.
 
-PostgreSQL itself is never told of restore_command. It would also replay what an old primary
-archived past the fork of the present one's timeline, and its log would go on growing while the
-member votes. The agent runs the command instead, and only for files of the present primary's
-lineage: of each segment, that of the newest timeline. It has the earlier ones' WAL up to the fork.
+restore_command is not passed to PostgreSQL. PostgreSQL would also replay WAL that an old primary
+archived after the current timeline's fork, and its WAL would keep growing while the member votes.
+The agent runs the command instead, and only for files on the current primary's timeline history. At
+a fork it takes the newest timeline's segment, which also has the earlier WAL.
 """
 
 import asyncio
@@ -32,13 +32,13 @@ from pgregent.ports.postgres import Upstream
 
 COMMAND_S = 300.0
 NOTHING_REPLACED = "0" * 24
-"""What %r stands for. PostgreSQL, too, names this file if none may be removed from the archive."""
+"""The value of %r. PostgreSQL also passes this name if nothing may be removed from the archive."""
 NOT_FOUND_CODES = (1, 74)
-"""The exit codes by which cp, pgBackRest and Barman, and WAL-G, say that a file is not there."""
+"""The exit codes for a missing file: 1 from cp, pgBackRest and Barman, 74 from WAL-G."""
 
 
 class NotArchived(Refused):
-    """restore_command says that the archive lacks the file."""
+    """restore_command reported that the file is not in the archive."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,13 +51,13 @@ class Lineage:
     segment_size: int
 
     def file_of(self, number: int) -> str:
-        """The name of the file that has all WAL of this lineage in the segment `number`."""
+        """Return the name of the file with all WAL of this lineage in segment `number`."""
         return file_of(self.history, self.timeline, number, self.segment_size)
 
 
 @dataclass(frozen=True, slots=True)
 class Primary(Lineage):
-    """A session at the primary, and its lineage."""
+    """A session on the primary, and the primary's lineage."""
 
     name: str
     conn: sql.Connection
@@ -65,7 +65,7 @@ class Primary(Lineage):
 
 @asynccontextmanager
 async def visit(config: ServerConfig, source: Upstream) -> AsyncGenerator[Primary]:
-    """Log in at `source`. Raises Unavailable, also if it is not a primary."""
+    """Connect to `source`. Raises Unavailable, also if it is not a primary."""
     async with sql.session(
         sql.Server(source.host, source.port), config.visitor, timeout=5.0
     ) as conn:
@@ -78,7 +78,7 @@ async def visit(config: ServerConfig, source: Upstream) -> AsyncGenerator[Primar
 
 
 async def complete(config: ServerConfig, data_dir: Path, source: Upstream) -> None:
-    """Give the backup in `data_dir` all WAL since it was begun, from the archive, or else from
+    """Add all WAL since the start of the backup in `data_dir`, from the archive or else from
     `source`. Raises Refused, Unavailable."""
     async with visit(config, source) as primary:
         number = await asyncio.to_thread(_first_segment, config, data_dir, primary)
@@ -89,7 +89,7 @@ async def complete(config: ServerConfig, data_dir: Path, source: Upstream) -> No
                 path = await fetch(config, data_dir, name)
                 await asyncio.to_thread(place, config, path, name, primary)
             except Refused as error:
-                # What is not flushed yet, the primary may still lose.
+                # The primary may still lose WAL that it has not flushed.
                 flushed = min(end - number * size, size)
                 if not await download(config, primary, data_dir / "pg_wal" / name, flushed):
                     raise Refused(f"{source.name} has removed {name}, and {error}") from error
@@ -99,8 +99,8 @@ async def complete(config: ServerConfig, data_dir: Path, source: Upstream) -> No
 async def download(
     config: ServerConfig, primary: Primary, path: Path, length: int, *, archived: bool = False
 ) -> bool:
-    """Make `path` a segment that has the first `length` bytes of the primary's. False
-    if the primary has removed that. Raises Refused, Unavailable."""
+    """Install the first `length` bytes of the primary's segment as `path`, which has the same name.
+    Return False if the primary has removed the segment. Raises Refused, Unavailable."""
     name, size = path.name, primary.segment_size
     with await asyncio.to_thread(NewSegment, path, config.owner) as segment:
         for start in range(0, length, PART):
@@ -113,34 +113,33 @@ async def download(
 
 
 def beginning(config: ServerConfig, data_dir: Path, system_id: int) -> tuple[int, int]:
-    """The LSN and timeline at which the backup was begun. Raises Refused if it is another
-    cluster's."""
+    """Return the backup's start LSN and timeline. Raises Refused if it is from another cluster."""
     start = backup_start(data_dir)
     found = controldata(config.bin_dir, data_dir).system_identifier
     if found != system_id:
         raise Refused(
-            f"the backup has system identifier {found}, expected {system_id}: it is "
-            "another cluster's"
+            f"the backup is from another cluster: it has system identifier {found}, expected "
+            f"{system_id}"
         )
     return start
 
 
 def _first_segment(config: ServerConfig, data_dir: Path, primary: Primary) -> int:
-    """The segment in which the backup was begun. Raises Refused if the backup is not of the
-    primary's past."""
+    """Write the primary's history files into the backup, and return the backup's first segment.
+    Raises Refused if the backup is not on the primary's timeline history."""
     start, timeline = beginning(config, data_dir, primary.system_id)
     fork = fork_point(primary.history, timeline)
     if timeline != primary.timeline and (fork is None or start > fork):
         raise Refused(
-            f"the backup was begun at {format_lsn(start)} on timeline {timeline}, which "
-            f"{primary.name} does not descend from: take a new backup"
+            f"the backup starts at {format_lsn(start)} on timeline {timeline}, which is not in the "
+            f"timeline history of {primary.name}: take a new backup"
         )
     keep_history(config, data_dir, primary)
     return start // primary.segment_size
 
 
 def keep_history(config: ServerConfig, data_dir: Path, lineage: Lineage) -> None:
-    """Write the history files by which recovery finds the lineage's timeline. Raises Refused."""
+    """Write the history files that recovery needs to find the timeline. Raises Refused."""
     if not is_stub(lineage.history):
         fill_history(data_dir, lineage.timeline, lineage.history, config.owner)
 
@@ -148,7 +147,7 @@ def keep_history(config: ServerConfig, data_dir: Path, lineage: Lineage) -> None
 async def fetch(
     config: ServerConfig, data_dir: Path, name: str, *, timeout: float = COMMAND_S
 ) -> Path:
-    """Run restore_command for one file; returns where that is now. Raises Refused, Unavailable."""
+    """Run restore_command for one file, and return its path. Raises Refused, Unavailable."""
     if not config.restore_command:
         raise Refused("postgresql.recovery_conf.restore_command is not set")
     path = data_dir.absolute() / "pg_wal" / "RECOVERYXLOG"
@@ -165,13 +164,12 @@ async def fetch(
     except Refused as error:
         absent = isinstance(error, tools.CommandFailed) and error.code in NOT_FOUND_CODES
         kind = NotArchived if absent else Refused
-        raise kind(f"restore_command does not get {name}: {error}") from error
+        raise kind(f"restore_command failed for {name}: {error}") from error
     return path
 
 
 def extra_time_for(data_dir: Path, name: str) -> float:
-    """Seconds by which a command may take longer for the file `name` because segments are large.
-    Raises Refused."""
+    """Return the extra seconds that fetching `name` may take if it is large. Raises Refused."""
     return 0.0 if name.endswith(".history") else extra_time(segments.segment_size(data_dir))
 
 

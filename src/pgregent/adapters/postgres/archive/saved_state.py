@@ -1,4 +1,4 @@
-"""Remembers how complete the archive is, across restarts of the agent."""
+"""Saves how complete the archive is, across restarts of the agent."""
 
 import json
 from dataclasses import asdict, dataclass
@@ -12,7 +12,7 @@ FILE = "archiving.json"
 
 @dataclass(frozen=True, slots=True)
 class Notes:
-    """What is known of the archive of the cluster `system_id`; 0: nothing."""
+    """What is known about the archive of the cluster `system_id`. 0 means unknown."""
 
     system_id: int = 0
     watermark: int = 0
@@ -20,11 +20,11 @@ class Notes:
     history: int = 0
     """The history files of this timeline and all lower ones are archived."""
     guessed: bool = False
-    """Whether the upstream could not be asked, so that lower segments may not be archived."""
+    """True if the upstream could not be queried, so that lower segments may not be archived."""
 
 
 def read(state_dir: Path) -> Notes:
-    """The notes; empty ones if the file is missing or damaged."""
+    """Return the saved state; an empty one if the file is missing or damaged."""
     try:
         found = json.loads((state_dir / FILE).read_bytes())
         numbers = int(found["system_id"]), int(found["watermark"]), int(found["history"])
@@ -34,5 +34,5 @@ def read(state_dir: Path) -> Notes:
 
 
 def write(state_dir: Path, notes: Notes) -> None:
-    """Replace the notes durably. Raises Refused."""
+    """Replace the saved state durably. Raises Refused."""
     write_file(state_dir / FILE, json.dumps(asdict(notes)) + "\n")

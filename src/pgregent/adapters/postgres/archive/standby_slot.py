@@ -1,4 +1,4 @@
-"""Keeps on a standby the WAL that its upstream has not archived, for the case of a promotion."""
+"""Makes a standby keep the WAL that its upstream has not archived, in case it is promoted."""
 
 import contextlib
 import time
@@ -14,15 +14,15 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import Upstream
 
 FREE_SLOTS = 4
-"""The slot is created only if so many are free: members and consumers need theirs more."""
+"""The slot is created only if this many are free: the slots of members and consumers come first."""
 STREAMED_PATIENCE = 60.0
 RESTORED_PATIENCE = 3.0
-"""Seconds without an answer of the upstream after which WAL that still arrives, by streaming or
-from the archive, moves the watermark."""
+"""Seconds without an answer from the upstream after which WAL that still arrives, by streaming or
+from the archive, advances the watermark."""
 
 
 class Watermark:
-    """Learns from the upstream below which segment all WAL is archived."""
+    """Tracks the segment below which the upstream has archived all WAL."""
 
     def __init__(self) -> None:
         self._conn: sql.Connection | None = None
@@ -31,12 +31,12 @@ class Watermark:
         self._end = 0
         """The segment in which this standby's WAL ended at the last call."""
         self.refused = False
-        """Whether the upstream did not answer at the last call."""
+        """True if the upstream did not answer at the last call."""
 
     async def learn(
         self, config: ServerConfig, status: Status, upstream: Upstream | None, notes: Notes
     ) -> Notes:
-        """The notes with the present watermark."""
+        """Return the state with the current watermark."""
         before, self._end = self._end, max(status.lsn, status.receive_lsn) // status.segment_size
         if upstream is not None and not upstream.host:
             return replace(notes, watermark=self._end, guessed=False)  # It reads the archive.
@@ -64,11 +64,11 @@ class Watermark:
             self._server = server
         found = await archive_queries.watermark(self._conn)
         if self._conn.info.dbname == sql.SPARE_DATABASE:
-            await self.close()  # Nobody can copy template1 while a session is in it.
+            await self.close()  # A session in template1 blocks CREATE DATABASE.
         return found
 
     async def close(self) -> None:
-        """End the session at the upstream."""
+        """Close the session on the upstream."""
         conn, self._conn = self._conn, None
         if conn is not None:
             await sql.close(conn)

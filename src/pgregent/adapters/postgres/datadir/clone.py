@@ -1,7 +1,7 @@
-"""Copies another member's data directory beside this member's own, whose server may keep running.
+"""Clones another member's data directory next to this member's own, whose server may keep running.
 
-The copy is `<data_dir>.new`. The file `copy.json` in the state directory is written once the copy
-is complete. After a copy that was interrupted this file is missing, or describes an earlier copy.
+The clone is `<data_dir>.new`. `copy.json` in the state directory is written once the clone is
+complete. After an interrupted clone that file is missing, or describes an earlier clone.
 """
 
 import asyncio
@@ -34,20 +34,20 @@ from pgregent.ports.postgres import Original, ReplicaMethod, Upstream
 
 RECORD = "copy.json"
 BEGUN = "copy.begun"
-"""This file in the state directory shows that `fresh_dir` is this agent's, and may be removed."""
+"""Marks, in the state directory, that this agent created `new_data_dir` and may remove it."""
 BACKUP_LABEL = "backup_label"
 WAL_IS_COMPLETE = "write-ahead log end point"
-"""pg_basebackup prints this once it knows the last WAL that the copy needs; it then syncs files."""
+"""pg_basebackup prints this once it knows the clone's end of WAL, before it syncs files."""
 RESTORED_COPY_TTL = 3600.0
-"""Seconds for which a copy is reused if there is no server to tell whether it can still follow."""
+"""Seconds for which a clone is reused if there is no server to check it against."""
 
 log = logging.getLogger("pgregent")
 
 
 @dataclass(frozen=True, slots=True)
 class Copied:
-    """A complete copy. `label` is its backup_label, which no two copies have in common; its WAL is
-    of `timeline` and ends before `end_lsn`."""
+    """A complete clone. `label` is its backup_label, which is unique; its WAL is on `timeline` and
+    ends before `end_lsn`."""
 
     source: str
     system_id: str
@@ -57,13 +57,13 @@ class Copied:
 
 
 def fresh_dir(config: ServerConfig) -> Path:
-    """The path of the new data directory, until it replaces the old one."""
+    """Return the path that the new data directory has until it replaces the old one."""
     data = tablespaces.home(config)
     return data.with_name(data.name + ".new")
 
 
 def make_fresh_dir(config: ServerConfig) -> None:
-    """Make `fresh_dir`, empty and owned by PostgreSQL's user, who need not own its parent."""
+    """Create `new_data_dir`, empty and owned by PostgreSQL's user, who need not own its parent."""
     begun, fresh = config.state_dir / BEGUN, fresh_dir(config)
     ours = begun.exists() or (config.state_dir / RECORD).exists()
     forget(config)
@@ -75,7 +75,9 @@ def make_fresh_dir(config: ServerConfig) -> None:
     elif fresh.exists():
         kept = fresh.with_name(f"{fresh.name}.kept-{tablespaces.now_as_name()}")
         fresh.rename(kept)
-        log.warning("this agent did not make %s and needs that name: renamed to %s", fresh, kept)
+        log.warning(
+            "renamed %s to %s: a clone needs that name, and pgregent did not create it", fresh, kept
+        )
     write_file(begun, "")
     fresh.mkdir(mode=0o700)
     if (owner := config.owner) is not None:
@@ -83,26 +85,26 @@ def make_fresh_dir(config: ServerConfig) -> None:
 
 
 def set_apart(fresh: Path) -> Path:
-    """Give the new directory a name of its own while a command fills it: what a killed agent's
-    command has left running writes elsewhere."""
+    """Give the new directory a unique name while a command fills it, so that a command left running
+    by a killed agent writes elsewhere."""
     return fresh.rename(f"{fresh}-{tablespaces.now_as_name()}")
 
 
 def forget(config: ServerConfig) -> None:
-    """Remove the record of a copy that has become the data directory, or is about to be removed."""
+    """Remove the record of a clone that has become the data directory or is about to be removed."""
     remove_file(config.state_dir / RECORD)
     remove_file(config.state_dir / BEGUN)
 
 
 def reject(config: ServerConfig) -> None:
-    """Mark a complete copy as unfinished, so that the next copy replaces that one."""
+    """Mark a complete clone as unfinished, so that the next clone replaces it."""
     if complete(config) is not None:
         write_file(config.state_dir / BEGUN, "")
         remove_file(config.state_dir / RECORD)
 
 
 def complete(config: ServerConfig) -> Copied | None:
-    """What copy.json says of the copy in `fresh_dir`; None if no complete copy is there."""
+    """Return the description of the clone in `new_data_dir`; None if there is no complete clone."""
     try:
         found: Mapping[str, Any] = json.loads((config.state_dir / RECORD).read_bytes())
         copied = Copied(**{name: found[name] for name in Copied.__slots__})
@@ -115,12 +117,11 @@ def complete(config: ServerConfig) -> Copied | None:
 async def ensure(
     config: ServerConfig, source: Upstream, of: Original | None = None
 ) -> sql.Connection | None:
-    """Make a copy of the data directory of `source`, or of a standby in its place, unless there is
-    one that can follow `source`.
+    """Clone `source`, or a standby in its place, unless an existing clone can follow `source`.
 
-    For a new copy, returns a connection to `source`. Until the connection is closed, `source` keeps
-    the WAL that the copy needs next, as far as max_slot_wal_keep_size allows. Raises Refused,
-    Unavailable."""
+    For a new clone, return a connection to `source`. Until it is closed, `source` keeps the WAL
+    that the clone needs next, as far as max_slot_wal_keep_size allows. Raises Refused, Unavailable.
+    """
     copied = await asyncio.to_thread(complete, config)
     if copied is not None and await _is_reusable(config, copied, source):
         return None
@@ -139,7 +140,7 @@ async def ensure(
         if of is not None:
             fits = made.timeline <= of.newest and await _can_follow(config, made, source)
             if not fits:
-                raise Refused(f"the copy of {member.name} cannot follow {source.name}")
+                raise Refused(f"the clone of {member.name} cannot follow {source.name}")
     except BaseException:
         keeping.cancel()
         await asyncio.wait({keeping})
@@ -151,13 +152,13 @@ async def ensure(
 
 
 async def _make(config: ServerConfig, source: Upstream, wal_is_complete: asyncio.Event) -> None:
-    """Fill a new `fresh_dir` by the first of the operator's methods that works."""
+    """Fill a fresh `new_data_dir` using the first of create_replica_methods that works."""
     *others, last = config.replica_methods or (ReplicaMethod("basebackup"),)
     for method in others:
         try:
             return await _make_by(method, config, source, wal_is_complete)
         except (Refused, Unavailable) as error:
-            text = "create_replica_methods: %s made no copy of %s, the next method has its turn: %s"
+            text = "create_replica_methods: %s could not clone %s, trying the next method: %s"
             log.warning(text, method.name, source.name, error)
     return await _make_by(last, config, source, wal_is_complete)
 
@@ -166,7 +167,7 @@ async def _make_by(
     method: ReplicaMethod, config: ServerConfig, source: Upstream, wal_is_complete: asyncio.Event
 ) -> None:
     fresh, passfile = fresh_dir(config), config.state_dir / "copy.pgpass"
-    # Not in the one thread for the files of the server, which may be running and need that thread.
+    # Not in the server's single file thread: the server may be running and need it.
     await asyncio.to_thread(make_fresh_dir, config)
     login = tools_upstream(config, source, config.replication, passfile)
     if method.command:
@@ -195,7 +196,7 @@ async def _make_by(
 
 
 def _open_to_group(fresh: Path) -> None:
-    """pg_basebackup gives files the modes that they have at the source, but not the directory."""
+    """pg_basebackup copies the source's file modes, but not the mode of the data directory."""
     if (fresh / "PG_VERSION").stat().st_mode & 0o040:
         fresh.chmod(0o750)
 
@@ -212,7 +213,7 @@ def _record(config: ServerConfig, source: Upstream) -> Copied:
 
 
 def _end_of_wal(data_dir: Path, segment_size: int) -> tuple[int, int]:
-    """The timeline of the newest segment, and the LSN behind its last byte that is not zero."""
+    """Return the timeline of the newest segment, and the LSN after its last nonzero byte."""
     if not (newest := max(segment_names(data_dir), default="")):
         return 0, 0
     with (data_dir / "pg_wal" / newest).open("rb") as file:
@@ -221,8 +222,8 @@ def _end_of_wal(data_dir: Path, segment_size: int) -> tuple[int, int]:
 
 
 async def _is_reusable(config: ServerConfig, copied: Copied, source: Upstream) -> bool:
-    """Whether an earlier copy will do. A standby cluster takes a recent one also if `source` has
-    become unreachable: the cluster may be about to be promoted. Raises Unavailable."""
+    """True if an earlier clone can be used. A standby cluster accepts a recent one even if `source`
+    is unreachable, because the cluster may be about to be promoted. Raises Unavailable."""
     recent = time.time() - (config.state_dir / RECORD).stat().st_mtime < RESTORED_COPY_TTL
     if not source.host:
         return recent
@@ -235,9 +236,9 @@ async def _is_reusable(config: ServerConfig, copied: Copied, source: Upstream) -
 
 
 async def _can_follow(config: ServerConfig, copied: Copied, source: Upstream) -> bool:
-    """Whether `source` is of the same cluster, went on from where the copy ends, and still has the
-    WAL from there on. Only in a standby cluster may it be a standby. Raises Unavailable where
-    `source` does not answer."""
+    """True if `source` is in the same cluster, continues from the clone's end of WAL, and still has
+    the WAL from there on. `source` may be a standby only in a standby cluster. Raises Unavailable
+    if it does not answer."""
     async with upstream_host.session(config, source) as conn:
         status = await status_queries.observe(conn)
         if str(status.system_identifier) != copied.system_id:
@@ -256,9 +257,9 @@ async def _can_follow(config: ServerConfig, copied: Copied, source: Upstream) ->
 async def _keep_wal(
     config: ServerConfig, source: Upstream, complete: asyncio.Event
 ) -> sql.Connection | None:
-    """Open a session at `source` whose temporary slot keeps the WAL from shortly before `complete`
-    is set. The slot ends with the session, so none is left at `source` if this agent dies. Returns
-    None if there can be no slot: the copy then depends on the WAL that `source` keeps anyway."""
+    """Open a session on `source` whose temporary slot keeps WAL from shortly before `complete` is
+    set. The slot ends with the session, so none is left behind if this agent dies. Return None if
+    no slot can be created: the clone then depends on the WAL that `source` keeps anyway."""
     try:
         server = sql.Server(source.host, source.port)
         conn = await sql.connect(server, config.visitor, timeout=5.0)
@@ -267,8 +268,8 @@ async def _keep_wal(
     try:
         since = await wal_queries.keep_wal(conn)
         while not complete.is_set():
-            # The copy itself contains the WAL up to its end, so the slot need only keep what comes
-            # later: it follows the end of the log, at most a second behind.
+            # The clone contains the WAL up to its own end, so the slot only needs to keep later
+            # WAL. It follows the end of WAL, at most a second behind.
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(1.0):
                     await complete.wait()
@@ -276,7 +277,7 @@ async def _keep_wal(
                 since = await wal_queries.keep_wal(conn, since)
         return conn
     except (Refused, Unavailable) as error:
-        log.warning("cannot keep the WAL for a copy of %s: %s", source.name, error)
+        log.warning("could not reserve WAL on %s for the clone: %s", source.name, error)
         await sql.close(conn)
         return None
     except asyncio.CancelledError:

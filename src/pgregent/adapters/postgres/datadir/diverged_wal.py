@@ -1,7 +1,7 @@
-"""Keeps the WAL that a rewind takes away from a former primary, if nobody else may have it.
+"""Saves the WAL that a rewind removes from a former primary, if no other member may have it.
 
-With asynchronous replication that WAL can hold acknowledged commits. `pg_waldump` shows what they
-changed.
+With asynchronous replication that WAL can contain acknowledged commits. `pg_waldump` shows what
+they changed.
 """
 
 import shutil
@@ -14,18 +14,18 @@ from pgregent.adapters.postgres.wal import torn_record
 from pgregent.adapters.postgres.wal.segments import file_errors
 
 MARK = ".lost-wal-"
-"""A part of the names of the directories in which such WAL is kept."""
+"""Part of the name of each directory with such WAL."""
 
 
 def keep(config: ServerConfig, lost_from: int) -> Path | None:
-    """Copy the segments from the one with the position `lost_from` on into a directory beside the
-    data directory; returns that, or None if it was there already. Raises Refused."""
+    """Copy the segments from the LSN `lost_from` on into a directory next to the data directory.
+    Return that directory, or None if it existed already. Raises Refused."""
     data = tablespaces.home(config)
     kept = data.with_name(f"{data.name}{MARK}{lost_from:016X}")
     if kept.exists():
         return None
     begun = kept.with_name(f"{kept.name}.new")
-    with file_errors(f"cannot keep the WAL that a rewind takes away in {kept}"):
+    with file_errors(f"could not save the diverged WAL in {kept} before the rewind"):
         shutil.rmtree(begun, ignore_errors=True)
         begun.mkdir(mode=0o700)
         for segment in torn_record.readable_segments(data, lost_from).values():

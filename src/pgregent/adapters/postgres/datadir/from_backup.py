@@ -1,7 +1,7 @@
 """Creates a new cluster's data directory from a backup (bootstrap.method).
 
-The operator's own command restores the backup. PostgreSQL then recovers it in single-user mode, in
-which nobody can connect, and at the end begins a timeline of its own.
+The configured command restores the backup. PostgreSQL then recovers it in single-user mode, so that
+no client can connect, and finally starts a new timeline.
 """
 
 import asyncio
@@ -23,11 +23,11 @@ from pgregent.core.errors import Refused
 from pgregent.ports.postgres import Restoration
 
 WORDS = "bootstrap.log"
-"""The file in the state directory that has the last lines of a command or recovery that failed."""
+"""The file in the state directory with the last output of a failed command or recovery."""
 _NO_ARCHIVE = {"restore_command": "false"}
-"""PostgreSQL demands a restore_command. This one finds no file, so WAL comes from pg_wal alone."""
+"""PostgreSQL requires a restore_command. This one finds no file, so WAL comes only from pg_wal."""
 _SINGLE_USER = {
-    "hot_standby": "off",  # Else max_connections must not be lower than where the backup is from.
+    "hot_standby": "off",  # "on" needs max_connections as high as on the backup's source.
     "lc_messages": "C",
     "log_checkpoints": "off",
     "log_destination": "stderr",
@@ -44,7 +44,7 @@ _STATEMENTS = {
     "password_encryption": "scram-sha-256",
     "shared_preload_libraries": "",
 }
-"""With these settings neither the log nor an extension keeps the superuser's password."""
+"""Settings that keep the superuser's password out of the server log and of extensions."""
 
 _END = re.compile("LOG:  (recovery stopping|last completed transaction)")
 
@@ -52,7 +52,7 @@ log = logging.getLogger("pgregent")
 
 
 async def fill(config: ServerConfig, restoration: Restoration) -> None:
-    """Fill `fresh_dir`, which is there and empty. Raises Refused, Unavailable."""
+    """Restore the backup into the existing, empty `new_data_dir`. Raises Refused, Unavailable."""
     fresh, name = clone.fresh_dir(config), f"bootstrap.{restoration.method.name}"
     place = clone.set_apart(fresh)
     told = {"scope": config.scope, "datadir": str(place)}
@@ -66,9 +66,9 @@ async def fill(config: ServerConfig, restoration: Restoration) -> None:
         await asyncio.to_thread(_write_role, restored, conf_format.role_conf(conf_format.Role()))
         await _set_superuser(restored, config.state_dir)
     except Refused as error:
-        raise Refused(f"{name}: no cluster is created from the backup: {error}") from error
+        raise Refused(f"{name}: could not create the cluster from the backup: {error}") from error
     ends = (line.removeprefix("LOG:  ") for line in said if _END.match(line))
-    log.info("%s: %s", name, "; ".join(("the backup is recovered", *ends)))
+    log.info("%s: %s", name, "; ".join(("recovered the backup", *ends)))
     place.rename(fresh)
 
 
@@ -77,7 +77,7 @@ def _prepare(restored: ServerConfig, restoration: Restoration, state_dir: Path) 
     place, owner = restored.data_dir, restored.owner
     remove_file(place / "postmaster.pid")
     conf_format.keep_base(place, place, owner)
-    # The settings there would win over all others.
+    # Settings in postgresql.auto.conf would override all others.
     taken = strip_auto_conf(place, owner, state_dir / conf_files.REMOVED_CONF)
     conf_files.write_static(restored)
     text = conf_format.settings({**_NO_ARCHIVE, **restoration.recovery})
@@ -94,7 +94,7 @@ def _write_role(restored: ServerConfig, text: str) -> None:
 
 
 async def _set_superuser(restored: ServerConfig, state_dir: Path) -> None:
-    """Let the configuration's superuser log in with its password: the backup may have another."""
+    """Create the configured superuser and set its password: the backup may have a different one."""
     # psycopg 3.1 cannot quote without a connection. Here a line break would end the statement.
     role, password = hba.name(restored.superuser.user), restored.superuser.password
     secret = f" PASSWORD E{conf_format.conf_value(password)}" if password else ""
@@ -102,14 +102,14 @@ async def _set_superuser(restored: ServerConfig, state_dir: Path) -> None:
     said = await _single_user(restored, state_dir, _STATEMENTS, text)
     errors = [line for line in said if "ERROR:" in line and "already exists" not in line]
     if errors:
-        raise Refused(f"its superuser {restored.superuser.user} cannot be set: {errors[0]}")
+        raise Refused(f"could not set up superuser {restored.superuser.user}: {errors[0]}")
 
 
 async def _single_user(
     restored: ServerConfig, state_dir: Path, settings: dict[str, str], statements: str = ""
 ) -> Sequence[str]:
-    """Run PostgreSQL in single-user mode until it has recovered and has executed the statements;
-    returns its last lines."""
+    """Run PostgreSQL in single-user mode until it has recovered and executed `statements`. Return
+    its last lines of output."""
     given = (f"--{name}={value}" for name, value in {**_SINGLE_USER, **settings}.items())
     code, lines = await tools.run_postgres(
         restored.bin_dir,
@@ -120,10 +120,10 @@ async def _single_user(
         statements=statements,
     )
     if code:
-        # What restore_command said may contain a secret.
+        # The output of restore_command may contain a secret.
         words = state_dir / WORDS
         write_file(words, "".join(f"{line}\n" for line in lines))
         reasons = [line for line in lines if line.startswith(("FATAL:", "PANIC:"))]
         why = "; ".join(reasons) or f"exit code {code}"
-        raise Refused(f"its recovery failed: {why}; the last lines are in {words}")
+        raise Refused(f"recovery failed: {why}; the last lines of output are in {words}")
     return lines

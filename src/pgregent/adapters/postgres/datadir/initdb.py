@@ -13,8 +13,8 @@ from pgregent.adapters.postgres.wal.control_file import controldata
 
 
 async def initdb(config: ServerConfig, files: Files) -> tuple[str, Path | None]:
-    """Create the data directory of a new cluster, by initdb or from a backup; returns its system
-    identifier, and where the old one is now."""
+    """Create a new cluster's data directory, with initdb or from a backup. Return its system
+    identifier, and where the old directory was moved."""
     check_replaceable(config)
     await files(make_fresh_dir, config)
     if config.restoration is not None:

@@ -1,7 +1,7 @@
-"""Gives a member a new data directory, and looks after what is left over from that.
+"""Replaces a member's data directory, and cleans up afterwards.
 
-The old directory stays set aside until the new one has shown that it works. The member from which a
-copy was made keeps the WAL that the copy needs next.
+The old directory is kept until the new one has proved to work. The member that was cloned keeps the
+WAL that the clone needs next.
 """
 
 import asyncio
@@ -15,11 +15,11 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.ports.postgres import Original, Upstream
 
 UNUSED_AFTER = 60.0
-"""Seconds for which the source keeps WAL for a complete copy that is not in use yet."""
+"""Seconds for which the source keeps WAL for a complete clone that is not in use yet."""
 
 
 class Replacement:
-    """`on_set_aside` is told where an old data directory is, and its size in bytes."""
+    """`on_set_aside` receives the new path of an old data directory, and its size in bytes."""
 
     def __init__(self, files: Files, on_set_aside: Callable[[Path, int], None]) -> None:
         self._files, self._on_set_aside = files, on_set_aside
@@ -27,11 +27,11 @@ class Replacement:
         self._is_proved = False
         self._background: set[asyncio.Task[None]] = set()
         self._wal_kept: sql.Connection | None = None
-        """The connection to the newest copy's source. While it is open, the source keeps the WAL
-        that the copy needs next."""
+        """The connection to the newest clone's source. While it is open, the source keeps the WAL
+        that the clone needs next."""
 
     async def create(self, config: ServerConfig) -> str:
-        """Create a new cluster's data directory; returns the system identifier."""
+        """Create a new cluster's data directory, and return its system identifier."""
         async with self._one:
             system_id, aside = await initdb.initdb(config, self._files)
         self._replaced(config, aside)
@@ -40,8 +40,8 @@ class Replacement:
     async def copy(
         self, config: ServerConfig, source: Upstream, of: Original | None, *, reuse: bool = True
     ) -> None:
-        """Make a copy that can follow `source` beside this member's data directory, whose server
-        may run. Without `reuse`, an earlier copy does not count."""
+        """Create a clone that can follow `source` next to the data directory, whose server may be
+        running. With `reuse`, an earlier clone is used if possible."""
         async with self._one:
             if not reuse:
                 await asyncio.to_thread(clone.reject, config)
@@ -54,8 +54,8 @@ class Replacement:
         of: Original | None,
         stop_others: Callable[[], Awaitable[object]],
     ) -> None:
-        """Replace the data directory by a copy that can follow `source`. `stop_others` ends a
-        server that somebody has started in it by hand."""
+        """Replace the data directory with a clone that can follow `source`. `stop_unmanaged` stops
+        a server that was started in it manually."""
         async with self._one:
             await stop_others()
             await self._copy(config, source, of)
@@ -64,7 +64,7 @@ class Replacement:
         self._replaced(config, aside)
 
     async def restore_backup(self, config: ServerConfig, system_id: str, newest: int) -> None:
-        """Give a member without data a backup of its cluster; see `without_primary`."""
+        """Restore a backup for a member that has no data; see `restore_without_primary`."""
         async with self._one:
             swap.check_replaceable(config)
             await restore_without_primary.restore(config, system_id, newest)
@@ -72,14 +72,14 @@ class Replacement:
         self._replaced(config, aside)
 
     async def works(self, config: ServerConfig) -> None:
-        """Note that the server follows its upstream: only the newest old directory is kept."""
+        """Record that the server follows its upstream, and remove all old directories but one."""
         if not self._is_proved:
             self._is_proved = True
             await self.close()
             self._begin(asyncio.to_thread(swap.keep_newest_aside, config))
 
     async def close(self) -> None:
-        """End the connection to the newest copy's source."""
+        """Close the connection to the newest clone's source, which releases its WAL."""
         conn, self._wal_kept = self._wal_kept, None
         if conn is not None:
             await sql.close(conn)
@@ -93,8 +93,8 @@ class Replacement:
             self._begin(self._end_unused(config, keeps_wal))
 
     async def _end_unused(self, config: ServerConfig, keeps_wal: sql.Connection) -> None:
-        """Let the source remove the WAL that a copy needs if the core has no use for the copy any
-        more. If the core does use it later, `copies.copy` looks whether the source has the WAL."""
+        """Let the source remove the WAL for a clone that the core no longer needs. If the core uses
+        the clone later after all, `clone.ensure` checks that the source still has the WAL."""
         await asyncio.sleep(UNUSED_AFTER)
         async with self._one:
             unused = await asyncio.to_thread(clone.complete, config) is not None
@@ -111,7 +111,7 @@ class Replacement:
         self._on_set_aside(aside, size)
 
     def _begin(self, work: Coroutine[None, None, None]) -> None:
-        """Begin work that may take minutes, without waiting for it."""
+        """Start work that may take minutes, without waiting for it."""
         task = asyncio.create_task(work)
         self._background.add(task)
         task.add_done_callback(self._background.discard)

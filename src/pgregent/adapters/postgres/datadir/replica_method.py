@@ -1,8 +1,9 @@
-"""Fills a new data directory by the operator's own command (postgresql.create_replica_methods, or
+"""Fills a new data directory with a configured command (postgresql.create_replica_methods or
 bootstrap.method).
 
-The command gets what Patroni gives it, but the directory is a new one beside the member's own,
-which may be in use. Where the command names the member's own, it gets the new one instead.
+The command gets the same arguments as in Patroni, but the directory is a new one next to the
+member's own, which may be in use. If the command names the member's own, the new one is
+substituted.
 """
 
 import os
@@ -29,19 +30,20 @@ async def fill(
     source: Upstream,
     login: conf_format.Upstream,
 ) -> None:
-    """Run the command, and give the backup that it restores into `fresh` the WAL since then.
-    `login` is how it logs in at `source`. Raises Refused, Unavailable."""
+    """Run the command, then add the WAL since the backup that it restored into `fresh`. `login` is
+    how the command connects to `source`. Raises Refused, Unavailable."""
     if any((config.data_dir / "pg_tblspc").glob("*")):
         raise Refused(
-            "a command could overwrite this member's tablespaces: only `basebackup` does not"
+            "cannot run a custom command: it could overwrite this member's tablespaces; use "
+            "`basebackup`"
         )
     told = {"scope": config.scope, "role": "replica", "datadir": str(fresh)}
     told["connstring"] = (
         conf_format.script_conninfo(conf_format.upstream_options(login)) if source.host else ""
     )
-    environ = {"PGPASSFILE": str(login.passfile), "PGPASSWORD": ""}  # That would win over the file.
+    environ = {"PGPASSFILE": str(login.passfile), "PGPASSWORD": ""}  # It would override the file.
     await run(config, method, fresh, told, environ, last_words="create_replica.log")
-    if source.host:  # Else PostgreSQL itself gets all WAL from the archive.
+    if source.host:  # Otherwise PostgreSQL itself restores all WAL from the archive.
         await restore_command.complete(config, fresh, source)
 
 
@@ -54,8 +56,8 @@ async def run(
     *,
     last_words: str,
 ) -> None:
-    """Run the command, which gets `told` as `--name=value`. If it fails, its last lines are in the
-    file `last_words` of the state directory. Raises Refused, Unavailable."""
+    """Run the command, passing `arguments` as `--name=value`. If it fails, its last lines are in
+    `output_file` in the state directory. Raises Refused, Unavailable."""
     own = re.compile(re.escape(str(config.data_dir)) + r"(?![\w.-])")
     words = [own.sub(lambda _: str(fresh), word) for word in method.command]
     if method.told:
@@ -75,20 +77,20 @@ async def run(
     except tools.CommandFailed:
         if fresh.exists():
             raise
-        # It may be written for a release that always created the directory.
+        # The command may have been written for a release that always created the directory.
         fresh.mkdir(mode=0o700)
         if config.owner is not None:
             os.chown(fresh, config.owner.uid, config.owner.gid, follow_symlinks=False)
         await command()
     if not (fresh / "PG_VERSION").exists():
         raise Refused(
-            f"the command has ended with code 0, but restored no data directory into {fresh}, "
-            "which its option --datadir and $PGDATA name"
+            f"the command exited with code 0, but did not restore a data directory into {fresh}, "
+            "the path given in --datadir and $PGDATA"
         )
     if fresh.stat().st_mode & 0o027:
         fresh.chmod(0o700)  # PostgreSQL would not start.
 
 
 def _is_prepared(data_dir: Path) -> bool:
-    """Whether the operator has made an empty data directory, on which the command may rely."""
+    """True if the operator has created an empty data directory, on which the command may rely."""
     return data_dir.is_dir() and not any(data_dir.iterdir())

@@ -17,19 +17,19 @@ from pgregent.ports.postgres import Upstream
 
 
 async def restore(config: ServerConfig, system_id: str, newest: int) -> None:
-    """Leave a backup of this cluster, of at most the timeline `newest`, in `beside.fresh_dir`, with
-    the archived WAL of its timeline. Raises Refused, Unavailable."""
+    """Restore a backup of this cluster, up to `max_timeline`, into `clone.new_data_dir`, with the
+    archived WAL of its timeline. Raises Refused, Unavailable."""
     methods = tuple(method for method in config.replica_methods if method.no_leader)
     await asyncio.to_thread(clone.reject, config)
     await clone.ensure(replace(config, replica_methods=methods), Upstream("a backup", "", 0))
-    # No clone from a primary may take this one: it was not compared with the primary's history.
+    # Never reuse this as a clone of a primary: it was not checked against the primary's history.
     await asyncio.to_thread(clone.reject, config)
     fresh = clone.fresh_dir(config)
     start, timeline = await asyncio.to_thread(
         restore_command.beginning, config, fresh, int(system_id)
     )
     if timeline > newest:
-        raise Refused(f"the backup is of timeline {timeline}, and the cluster's is {newest}")
+        raise Refused(f"the backup is on timeline {timeline}, but the cluster is only on {newest}")
     size = segment_size(fresh)
     lineage = restore_command.Lineage(int(system_id), timeline, b"", size)
     if config.restore_command:
@@ -43,13 +43,13 @@ async def restore(config: ServerConfig, system_id: str, newest: int) -> None:
                 path = await restore_command.fetch(config, fresh, name)
                 await asyncio.to_thread(restore_command.place, config, path, name, lineage)
     if not await _reaches_consistency(config, fresh, lineage, start):
-        raise Refused("the backup lacks WAL, which recovery_conf.restore_command does not get")
+        raise Refused("recovery_conf.restore_command did not find all WAL that the backup needs")
 
 
 async def _reaches_consistency(
     config: ServerConfig, fresh: Path, lineage: restore_command.Lineage, start: int
 ) -> bool:
-    """Whether the backup has all WAL that its server needs to open."""
+    """True if the backup has all WAL that is needed to reach a consistent state."""
     # Only a standby's backup has its end in the control file.
     end = (await asyncio.to_thread(controldata, config.bin_dir, fresh)).min_recovery_end_lsn
     if not end:

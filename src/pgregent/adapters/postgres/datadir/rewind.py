@@ -18,13 +18,13 @@ from pgregent.ports.postgres import Upstream
 
 
 async def rewind(config: ServerConfig, files: Files, source: Upstream) -> None:
-    """Make the data directory one that can follow `source`: undo what it has written since their
-    last common point. Raises Refused, Unavailable."""
+    """Undo what this server wrote since it diverged from `source`, so that it can follow `source`.
+    Raises Refused, Unavailable."""
     there = await _checkpoint_at(config, source)
     await files(remove_stale_pid_file, config.data_dir, config.state_dir)
     control = await files(controldata, config.bin_dir, config.data_dir)
     if control.shut_down and control.min_recovery_end_timeline == there.timeline:
-        # This server came onto the source's timeline before it was stopped, so there is nothing to
+        # This server reached the source's timeline before it was stopped, so there is nothing to
         # undo. `tools.rewind` would end its recovery, which appends a record to that timeline.
         return
     until = ExitStack()
@@ -44,12 +44,12 @@ async def rewind(config: ServerConfig, files: Files, source: Upstream) -> None:
         if isinstance(outcome, tools.Rewound):
             await files(rewind_wal.put_back, config, held, there.timeline, there.flush_lsn)
     finally:
-        await files(until.close)  # This frees the space of what was removed, which may take long.
+        await files(until.close)  # Frees the space of removed segments, which can be slow.
 
 
 async def _checkpoint_at(config: ServerConfig, source: Upstream) -> status_queries.PgStatus:
-    """Make a checkpoint at `source`, and look at it. Until a new primary has made one, its
-    control file shows the old timeline, and pg_rewind would say that no rewind is required."""
+    """Run a checkpoint on `source`, and return its status. Until then, a new primary's control file
+    shows the old timeline, and pg_rewind would report that no rewind is required."""
     async with sql.session(
         sql.Server(source.host, source.port), config.visitor, timeout=5.0
     ) as conn:

@@ -1,8 +1,8 @@
-"""Keeps the WAL that a rewind removes, though recovery or the archive still needs it.
+"""Preserves WAL that pg_rewind removes although recovery or the archive still needs it.
 
-Recovery of a rewound server begins where the last checkpoint before the fork began. pg_rewind
-removes the segments that its source does not have any more, and spares only those from the end of
-that checkpoint on. It also forgets which segments wait for the archive.
+Recovery of a rewound server starts at the redo point of the last checkpoint before the fork.
+pg_rewind removes the segments that its source no longer has, and spares only those from the end of
+that checkpoint on. It also loses track of which segments are not archived yet.
 """
 
 import logging
@@ -27,7 +27,7 @@ from pgregent.adapters.postgres.wal.timelines import file_of, parse_history, rea
 from pgregent.core.errors import Refused
 
 MOST_BYTES = 16_000 << 20
-"""The segments that are kept take at most so much space."""
+"""The maximum total size of the preserved segments."""
 _STATES = ("ready", "done")
 
 log = logging.getLogger("pgregent")
@@ -35,22 +35,21 @@ log = logging.getLogger("pgregent")
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """A file of pg_wal whose content stays readable if it is removed. `state` is what
-    archive_status says of it: "ready" if it waits for the archive, "done", or nothing."""
+    """An open file from pg_wal, which stays readable after it is removed. `state` is its archive
+    status: "ready", "done" or ""."""
 
     fd: int
     state: str
 
     @property
     def waits(self) -> bool:
-        """Whether the archive has not got it yet."""
+        """True if the file is still to be archived."""
         return self.state == "ready"
 
 
 def hold(data_dir: Path, until: ExitStack) -> Mapping[str, Held]:
-    """Open the segments of a stopped server, and all else that waits for the archive, by their
-    names, and close them with `until`. If they are too many, what waits and the newest come first.
-    Raises Refused."""
+    """Open a stopped server's segments and other .ready files, and return them by name; `cleanup`
+    closes them. If there are too many, .ready files and the newest come first. Raises Refused."""
     directory = data_dir / "pg_wal"
     states = {name: _state(directory, name) for name in segment_names(data_dir)}
     waiting = (path.stem for path in (directory / "archive_status").glob("*.ready"))
@@ -61,10 +60,10 @@ def hold(data_dir: Path, until: ExitStack) -> Mapping[str, Held]:
     descriptors = max(resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 4, 1)
     most = min(MOST_BYTES // segment_size(data_dir), descriptors)
     if left := sum(states[name] == "ready" for name in ranked[most:]):
-        log.warning("the archive may miss %d WAL segments that a rewind removes", left)
+        log.warning("the rewind may remove %d WAL segments that are not archived yet", left)
     held: dict[str, Held] = {}
     for name in ranked[:most]:
-        with file_errors(f"cannot read {directory / name}"):
+        with file_errors(f"could not read {directory / name}"):
             fd = os.open(directory / name, os.O_RDONLY | os.O_CLOEXEC)
         until.callback(os.close, fd)
         held[name] = Held(fd, states[name])
@@ -77,9 +76,9 @@ def _state(directory: Path, name: str) -> str:
 
 
 def put_back(config: ServerConfig, held: Mapping[str, Held], timeline: int, end: int) -> None:
-    """Put back what a rewind has removed and this server still needs. `timeline` and `end` are
-    where the log of its source ended before the rewind. Raises Refused if recovery needs WAL that
-    neither server has any more."""
+    """Restore the files that the rewind removed and this server still needs. `timeline` and `end`
+    are the source's end of WAL before the rewind. Raises Refused if recovery needs WAL that neither
+    server has."""
     data, size = config.data_dir, segment_size(config.data_dir)
     history = read_history(data, timeline)
     first, there = backup_start(data)[0] // size, frozenset(segment_names(data))
@@ -89,7 +88,7 @@ def put_back(config: ServerConfig, held: Mapping[str, Held], timeline: int, end:
         name = file_of(history, timeline, number, size)
         one = segments.get(name)
         if one is None and name not in there and number >= first:
-            raise Refused(f"recovery would need {name}, which neither server has any more")
+            raise Refused(f"recovery needs WAL segment {name}, which both servers have removed")
         if one is not None and name not in there:
             _write(config, name, one.fd)
         if one is not None and (one.waits or name not in there):
@@ -111,7 +110,7 @@ def _write(config: ServerConfig, name: str, fd: int) -> None:
 
 
 def _mark(config: ServerConfig, name: str, state: str) -> None:
-    """Say in archive_status what it said before the rewind."""
+    """Restore the archive status that the file had before the rewind."""
     status = config.data_dir / "pg_wal" / "archive_status"
     for other in _STATES:
         if other != state:

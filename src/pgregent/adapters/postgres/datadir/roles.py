@@ -1,6 +1,6 @@
-"""Creates the roles with which the agents log in, once in each cluster that is new to them.
+"""Creates the roles that the agents connect as, once per cluster that is new to pgregent.
 
-A file in the data directory shows that this is due.
+A marker file in the data directory shows that this is still to be done.
 """
 
 from pathlib import Path
@@ -14,13 +14,13 @@ _DUE = "roles.due"
 
 
 def set_due(data_dir: Path, owner: Owner | None) -> None:
-    """Have the next start of the server as a primary create the roles."""
+    """Request that the roles be created when the server next starts as a primary."""
     write_file(data_dir / _DUE, "", owner)
 
 
 async def create_if_due(config: ServerConfig) -> None:
-    """Create the roles, or give those that exist their passwords, in the server that runs now.
-    Raises Refused, Unavailable."""
+    """Create the roles in the running server, or set the passwords of those that exist. Raises
+    Refused, Unavailable."""
     due = config.data_dir / _DUE
     if not due.exists():
         return
@@ -29,7 +29,7 @@ async def create_if_due(config: ServerConfig) -> None:
         config.superuser,
         timeout=5.0,
         superuser=True,
-        # No standby can stream, and confirm this, before its role is there.
+        # No standby can stream, and so confirm this commit, until its role exists.
         settings={"synchronous_commit": "local"},
     ) as conn:
         if config.replication.user != config.superuser.user:

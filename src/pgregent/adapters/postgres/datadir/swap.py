@@ -1,8 +1,4 @@
-"""Makes a member's data directory: a new cluster's, or a copy of another member's.
-
-The new directory is made beside the old one, and replaces it once it is complete. pg_rewind changes
-the old one in place.
-"""
+"""Swaps a new data directory in for the old one, and removes old ones that are no longer needed."""
 
 from pathlib import Path
 
@@ -15,8 +11,8 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 
 KEPT = "aside.kept"
-"""This file in the state directory names the newest old data directory as of the last time when the
-one in use had shown that it works."""
+"""The file in the state directory that names the newest old data directory at the last time that
+the current one proved to work."""
 
 
 def check_replaceable(config: ServerConfig) -> None:
@@ -25,7 +21,7 @@ def check_replaceable(config: ServerConfig) -> None:
 
 
 def swap(config: ServerConfig) -> Path | None:
-    """Put the complete new data directory in place; returns where the old one was set aside."""
+    """Move the complete new data directory into place. Return where the old one was moved."""
     data = tablespaces.home(config)
     aside: Path | None = None
     local_files.save(config)
@@ -43,22 +39,22 @@ def swap(config: ServerConfig) -> Path | None:
 
 
 def measure_aside(config: ServerConfig, aside: Path) -> int:
-    """The size in bytes of `aside`, the newest old data directory. Also removes clones that never
-    worked: of the directories set aside since one last worked, all but the first and the last."""
+    """Return the size in bytes of `aside`, the newest old data directory. Also remove clones that
+    never worked: of those set aside since one last worked, all but the first and the last."""
     asides, first = _set_aside(tablespaces.home(config)), 1
     try:
         worked = (config.state_dir / KEPT).read_text()
         asides = [directory for directory in asides if directory.name > worked]
     except OSError:
-        first = 2  # The first one may be of an earlier incident.
+        first = 2  # The first one may be from an earlier incident.
     for unproven in asides[first:-1]:
         tablespaces.remove_whole(config, unproven)
     return sum(f.lstat().st_size for f in aside.rglob("*") if f.is_file())
 
 
 def keep_newest_aside(config: ServerConfig) -> None:
-    """Remove all data directories that were set aside but the newest. Call this only once the
-    directory in use has shown that it works."""
+    """Remove all old data directories but the newest. Call this only once the current one has
+    proved to work."""
     asides = _set_aside(tablespaces.home(config))
     write_file(config.state_dir / KEPT, asides[-1].name if asides else "")
     for old in asides[:-1]:
@@ -66,8 +62,8 @@ def keep_newest_aside(config: ServerConfig) -> None:
 
 
 def _next_aside(data: Path) -> Path:
-    """Where to set the data directory aside: a name that sorts after all earlier ones, even if the
-    clock has been set back since."""
+    """Return a name for the old data directory that sorts after all earlier ones, even if the clock
+    has been set back."""
     newest = max((old.name for old in _set_aside(data)), default="")
     name = f"{data.name}.aside-{tablespaces.now_as_name()}"
     return data.with_name(name if name > newest else f"{newest}+")

@@ -1,8 +1,8 @@
-"""Finds where the log ends of a standby that lets nobody in.
+"""Finds the end of WAL of a standby that does not accept connections.
 
-PostgreSQL opens a standby once it knows which transactions are running. If one with more than 64
-subtransactions was open at the last checkpoint, only WAL of a primary tells that it has ended. So
-the end of the log is looked up in the WAL itself.
+A standby accepts connections once it knows which transactions are running. If one with more than 64
+subtransactions was open at the last checkpoint, only WAL from a primary shows that it has ended.
+The end of WAL is then read from the files.
 """
 
 import asyncio
@@ -33,21 +33,21 @@ from pgregent.core.types import Position
 log = logging.getLogger("pgregent")
 
 LOOK_EVERY = 1.0
-"""Seconds between looks whether a standby has read its log and stays closed."""
+"""Seconds between checks whether a standby has replayed all WAL but still rejects connections."""
 RETRY_AFTER = 30.0
-"""Seconds before the log is read once more if that failed."""
+"""Seconds before reading the WAL again after a failure."""
 TAIL_BYTES = 16 << 20
-"""A log that is known to be whole is read from the last multiple of this on. A record nearly always
-begins behind that."""
+"""WAL that is known to be complete is read from the last multiple of this size. Nearly always, a
+record begins after that point."""
 _OPEN = re.compile(rb"/([0-9A-F]{24}|RECOVERYXLOG)$", re.MULTILINE)
-"""A segment among the files that a process has open; pg_wal may be a link to another directory."""
+"""Matches a segment among a process's open files; pg_wal may be a link to another directory."""
 _RECOVERS = re.compile(rb"startup (?:recovering|waiting for) ([0-9A-F]{24})")
 """The title of the startup process once it reads WAL: "postgres: n1: startup recovering 0000…"."""
 
 
 async def note_end(config: ServerConfig, observer: Observer) -> None:
-    """Look in a moment whether the server that starts now has read its log, and if so, note in
-    `observer` where that ends."""
+    """After a short wait, check whether the starting server has replayed all its WAL. If so, record
+    the end of WAL in `observer`."""
     postmaster = observer.postmaster
     await asyncio.sleep(LOOK_EVERY)
     if postmaster is None or postmaster != observer.postmaster:
@@ -57,7 +57,9 @@ async def note_end(config: ServerConfig, observer: Observer) -> None:
             return
         end = await log_end(config)
     except (Refused, Unavailable) as error:
-        log.warning("cannot tell where the log ends of a standby that does not open: %s", error)
+        log.warning(
+            "could not find the end of WAL of this standby, which is starting up: %s", error
+        )
         await asyncio.sleep(RETRY_AFTER)
         return
     if postmaster == observer.postmaster:
@@ -65,15 +67,15 @@ async def note_end(config: ServerConfig, observer: Observer) -> None:
 
 
 def _stays_closed(config: ServerConfig, postmaster: int) -> bool:
-    """Whether this is a standby that waits for WAL and has nowhere to get it from."""
+    """True if this is a standby that waits for WAL and has no upstream."""
     receives = config.passfile.exists()
     standby = (config.data_dir / "standby.signal").exists()
     return standby and not receives and awaited(config, postmaster) is not None
 
 
 def awaited(config: ServerConfig, postmaster: int) -> int | None:
-    """The number of the segment for which recovery waits; None if it reads one: it has a segment
-    open while it does. Raises Refused."""
+    """Return the number of the segment that recovery waits for; None while it has a segment open,
+    which means that it is reading. Raises Refused."""
     for pid in children_titled(postmaster, b"postgres: "):
         with contextlib.suppress(OSError):
             if title := _RECOVERS.search(Path(f"/proc/{pid}/cmdline").read_bytes()):
@@ -87,9 +89,9 @@ def awaited(config: ServerConfig, postmaster: int) -> int | None:
 
 
 async def log_end(config: ServerConfig, flushed: int = 0) -> Position:
-    """Where recovery will find the end of the log. Reads all WAL since the last checkpoint, which
-    may take minutes, or only the end behind `flushed`, up to which the log is known to be whole.
-    Call this only while nothing writes WAL. Raises Refused, Unavailable."""
+    """Return where recovery will find the end of WAL. Reads all WAL since the last checkpoint,
+    which may take minutes, or only the part after `flushed`, up to which WAL is known to be
+    complete. Call this only while nothing writes WAL. Raises Refused, Unavailable."""
     control = await asyncio.to_thread(controldata, config.bin_dir, config.data_dir)
     folder, size = config.state_dir / "log", control.wal_segment_size
     start = max(control.redo_lsn, (flushed - 1) // TAIL_BYTES * TAIL_BYTES)
@@ -103,12 +105,11 @@ async def log_end(config: ServerConfig, flushed: int = 0) -> Position:
 
 
 def _link(data_dir: Path, folder: Path, start: int, size: int) -> int:
-    """Make a `folder` of links to the segments that recovery reads from `start` on; returns the
-    number of the last one. All have names of timeline 1, since pg_waldump reads a single timeline.
-    Zeros follow them: without another segment, it would not name the last record. Raises Refused.
-    """
+    """Fill `folder` with links to the segments that recovery reads from `start` on. They are named
+    as timeline 1, because pg_waldump reads a single timeline. Add a segment of zeros, without which
+    it would not report the last record, and return that segment's number. Raises Refused."""
     directory = folder / "pg_wal"
-    with file_errors(f"cannot link WAL into {directory}"):
+    with file_errors(f"could not link WAL into {directory}"):
         shutil.rmtree(folder, ignore_errors=True)
         directory.mkdir(parents=True)
         segments = torn_record.readable_segments(data_dir, start)

@@ -1,9 +1,9 @@
-"""Drops physical slots that nobody uses on a standby. Each would hold back WAL until the disk is
-full, and with hot_standby_feedback the primary's VACUUM, too.
+"""Drops unused physical slots on a standby. Each would retain WAL until the disk is full and, with
+hot_standby_feedback, also hold back VACUUM on the primary.
 
-A former primary has such slots: of pg_receivewal, which reads from the new primary, or of members
-that are gone. Patroni drops them at once. Here they stay for `member_slots_ttl`, in case a program
-that reads from this standby comes back.
+A former primary has such slots: for pg_receivewal, which now reads from the new primary, or for
+removed members. Patroni drops them at once. Here they stay for `member_slots_ttl`, in case a
+program that reads from this standby comes back.
 """
 
 import logging
@@ -18,14 +18,14 @@ log = logging.getLogger("pgregent")
 
 
 class IdleSlots:
-    """Knows since when each slot has been idle."""
+    """Tracks since when each slot has been inactive."""
 
     def __init__(self) -> None:
         self._since: dict[str, float] = {}
 
     async def drop(self, conn: sql.Connection, config: ServerConfig, kept: Set[str]) -> None:
-        """Drop the slots that have been idle for long. `kept`: those of members that stream from
-        here. Raises Refused, Unavailable."""
+        """Drop the slots that have been inactive for too long, except `kept`, the slots of members
+        that stream from here. Raises Refused, Unavailable."""
         now, kept = time.monotonic(), kept | config.permanent_slots | config.ignored_slots
         idle = {slot.name for slot in await slot_queries.slots(conn) if not slot.active} - kept
         idle.discard(ARCHIVE_SLOT)
@@ -35,8 +35,8 @@ class IdleSlots:
         for name, since in sorted(self._since.items()):
             if now - since >= config.slot_ttl and await slot_queries.drop_idle(conn, name):
                 log.warning(
-                    "the replication slot %s is dropped: nobody has used it on this standby for "
-                    "%.0f s (`ignore_slots` would keep it)",
+                    "dropped replication slot %s: unused on this standby for %.0f s (list a slot "
+                    "in `ignore_slots` to keep it)",
                     name,
                     now - since,
                 )

@@ -1,5 +1,5 @@
-"""Looks after the logical slots of a primary: creates those of the configuration, has their
-consumers wait for the standbys where PostgreSQL can do that, and reports lost ones."""
+"""Maintains a primary's logical slots: creates the configured ones, makes their consumers wait for
+the standbys where PostgreSQL supports that, and reports lost slots."""
 
 import asyncio
 import logging
@@ -22,16 +22,16 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import SLOT_LOST, SLOT_UNPROTECTED, Problem
 
 _OF_TABLE_SYNC = re.compile(r"pg_\d+_sync_\d+_\d+")
-"""The short-lived slots by which a subscription copies its tables."""
+"""The short-lived slots that a subscription uses for the initial copy of its tables."""
 REPLAY_TIMEOUT = 5.0
 UNREPORTED = 16 << 20
-"""Bytes of WAL that an old primary may have sent to consumers although it reported none."""
+"""Bytes of WAL that an old primary may have sent to consumers without reporting it."""
 
 log = logging.getLogger("pgregent")
 
 
 def following(config: ServerConfig, slots: Mapping[str, DecodingSlot]) -> dict[str, DecodingSlot]:
-    """Those of a primary's logical slots that have to follow it to the next primary."""
+    """Return those of a primary's logical slots that must survive a failover."""
     return {
         name: slot
         for name, slot in slots.items()
@@ -48,7 +48,7 @@ def _is_ignored(config: ServerConfig, slot: DecodingSlot) -> bool:
 
 
 def listed(names: Iterable[str]) -> str:
-    """Slots' names for a message."""
+    """Format slot names for a message."""
     return ", ".join(sorted(names))
 
 
@@ -59,18 +59,18 @@ class LogicalSlots:
         self._files = files
         self._one = asyncio.Lock()
         self._left_out = frozenset[str]()
-        """The slots that were last found not to follow the primary."""
+        """The slots that, at the last check, did not need to survive a failover."""
         self._disconnected: set[str] = set()
         self.problems: tuple[Problem, ...] = ()
 
     def names(self, config: ServerConfig) -> tuple[str, ...]:
-        """The slots that a successor needs, including one that was created a moment ago. Blocks."""
+        """Return the slots that the next primary needs, including brand-new ones. Blocks."""
         found = slot_files.usable(config.data_dir).keys() - self._left_out
         return tuple(sorted(name for name in found if not _OF_TABLE_SYNC.fullmatch(name)))
 
     async def keep(self, config: ServerConfig, *, timeout: float = 10.0) -> None:
-        """Do what is due. `timeout`: seconds that the creation of a slot may wait for transactions
-        that write. Raises Refused, Unavailable."""
+        """Create, protect and check the slots. `timeout` is how long creating a slot may wait for
+        write transactions, in seconds. Raises Refused, Unavailable."""
         if self._one.locked():
             return
         async with self._one:
@@ -94,9 +94,9 @@ class LogicalSlots:
             gone &= config.decoding_slots.keys()  # A user has dropped the others.
         if gone:
             text = (
-                f"the primary of timeline {status.timeline} lacked the logical slots "
-                f"{listed(gone)}: their consumers miss the changes that they had not read, even if "
-                "a slot of that name is there again; synchronize them anew"
+                f"logical slots {listed(gone)} were missing on the primary of timeline "
+                f"{status.timeline}: their consumers have lost unread changes, even if a slot of "
+                "that name exists again; resynchronize the consumers"
             )
             await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
         missing = config.decoding_slots.keys() - have.keys()
@@ -107,7 +107,7 @@ class LogicalSlots:
             have = await slot_queries.decoding_slots(conn)
         follow = following(config, have)
         self._left_out = frozenset(n for n in have.keys() - follow.keys() if have[n].confirmed_lsn)
-        # An invalidated slot of the configuration must not be created again in silence, either.
+        # Also track invalidated configured slots, so that they are not recreated silently.
         names = follow.keys() | (have.keys() & config.decoding_slots.keys())
         await self._files(slot_files.track, config, names, status.timeline)
         unprotected = [n for n, slot in follow.items() if not await self._protect(config, slot)]
@@ -115,9 +115,9 @@ class LogicalSlots:
         self.problems = (*_unprotected(config, unprotected), *_invalidated(invalid))
 
     async def _protect(self, config: ServerConfig, slot: DecodingSlot) -> bool:
-        """Whether the slot's consumer waits for the standbys. This takes the flag `failover`, which
-        can be set only while the slot is idle; so the consumer of a slot of the configuration is
-        disconnected once."""
+        """Make the slot's consumer wait for the standbys, and return True if it does. This needs
+        the `failover` flag, which can be set only on an inactive slot, so the consumer of a
+        configured slot is disconnected once."""
         if config.major < FAILOVER_SINCE or not config.use_slots:
             return False
         if slot.failover:
@@ -140,8 +140,8 @@ class LogicalSlots:
         return False
 
     async def finish_promotion(self, config: ServerConfig) -> None:
-        """Prepare a new primary, which clients cannot write to yet, for the consumers, unless that
-        is done. Raises Refused."""
+        """Prepare a new primary for logical consumers before clients can write to it, unless that
+        is done already. Raises Refused."""
         if (noted := await self._files(slot_files.noted_promotion, config)) is None:
             return
         self.problems, (timeline, sent, accepts_loss) = (), noted
@@ -160,9 +160,8 @@ class LogicalSlots:
     async def _skip_discarded(
         self, conn: sql.Connection, config: ServerConfig, fork: int, sent: int, accepts_loss: bool
     ) -> None:
-        """Leave the LSNs unused that the old primary may have sent to consumers. A consumer that
-        has received a discarded commit asks for what follows its LSN, and would miss all commits
-        that get a lower one."""
+        """Skip the LSNs that the old primary may have sent to consumers. A consumer that received a
+        discarded commit resumes after its LSN, and would miss all new commits with a lower one."""
         slots = following(config, await slot_queries.decoding_slots(conn))
         # The old primary may have written as much again since its last report.
         ahead = max(0, sent - fork)
@@ -170,24 +169,24 @@ class LogicalSlots:
         exposed = [name for name, slot in slots.items() if not (slot.failover and config.use_slots)]
         if accepts_loss and slots:  # Even `failover` slots wait for nobody while no standby runs.
             text = (
-                f"the operator accepted the loss of the WAL after {format_lsn(fork)}: the "
-                f"consumers of the logical slots {listed(slots)} may have received commits from "
-                "it, and may miss later ones; compare their data with the primary's"
+                f"the operator accepted the loss of WAL after {format_lsn(fork)}: consumers of "
+                f"logical slots {listed(slots)} may have received lost commits, and may miss later "
+                "ones; compare their data with the primary's"
             )
             await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
         elif ahead and exposed:
             also = "" if skipped > sent else ", and may miss later ones"
             text = (
-                f"a failover discarded the WAL from {format_lsn(fork)} to {format_lsn(sent)}: the "
-                f"consumers of the logical slots {listed(exposed)} may have received commits from "
-                f"it{also}; compare their data with the primary's"
+                f"a failover discarded WAL from {format_lsn(fork)} to {format_lsn(sent)}: "
+                f"consumers of logical slots {listed(exposed)} may have received discarded "
+                f"commits{also}; compare their data with the primary's"
             )
             await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
 
 
 async def drop_copies_beyond_wal(conn: sql.Connection, config: ServerConfig) -> None:
-    """Drop a sealed standby's copies that begin after the end of its WAL. After the promotion they
-    would look like slots whose consumers have read on. Raises Refused, Unavailable."""
+    """Drop a sealed standby's slot copies that start after its end of WAL. After the promotion they
+    would look like slots whose consumers had read that far. Raises Refused, Unavailable."""
     until = time.monotonic() + REPLAY_TIMEOUT
     while True:
         ended = await status_queries.startup_waits_for_wal(conn) or time.monotonic() > until
@@ -202,18 +201,18 @@ async def drop_copies_beyond_wal(conn: sql.Connection, config: ServerConfig) -> 
 
 
 def are_in_use(config: ServerConfig) -> bool:
-    """Whether the cluster has logical slots, or is to have some. Blocks."""
+    """True if the cluster has logical slots, or some are configured. Blocks."""
     return bool(config.decoding_slots or slot_files.tracked(config).names)
 
 
 def _unprotected(config: ServerConfig, names: list[str]) -> tuple[Problem, ...]:
-    remedy = "list them under `slots`, or let their consumers pause for ten seconds"
+    remedy = "list them under `slots`, or disconnect their consumers for ten seconds"
     if config.major < FAILOVER_SINCE:
         remedy = f"only PostgreSQL {FAILOVER_SINCE} and newer can prevent this"
     elif not config.use_slots:
         remedy = "set postgresql.use_slots"
     text = (
-        f"consumers of the logical slots {listed(names)} get commits before the standbys do, so a "
+        f"consumers of logical slots {listed(names)} receive commits before the standbys do, so a "
         f"failover can discard commits that they have received; {remedy}"
     )
     return (Problem(SLOT_UNPROTECTED, text),) if names else ()
@@ -221,21 +220,21 @@ def _unprotected(config: ServerConfig, names: list[str]) -> tuple[Problem, ...]:
 
 def _invalidated(names: list[str]) -> tuple[Problem, ...]:
     text = (
-        f"PostgreSQL has invalidated the logical slots {listed(names)} (see "
-        "max_slot_wal_keep_size): drop them, and synchronize their consumers anew"
+        f"PostgreSQL has invalidated logical slots {listed(names)} (see max_slot_wal_keep_size): "
+        "drop them, and resynchronize their consumers"
     )
     return (Problem(SLOT_LOST, text),) if names else ()
 
 
 async def _create(config: ServerConfig, name: str, timeout: float) -> None:
-    """Create a slot of the configuration. What fails is logged, and tried again later."""
+    """Create a configured slot. A failure is logged, and retried later."""
     slot = config.decoding_slots[name]
     try:
         async with local_session(config, slot.database) as conn:
             await slot_queries.create_decoding_slot(conn, name, slot.plugin, timeout=timeout)
-        log.info("created the logical slot %s", name)
+        log.info("created logical slot %s", name)
     except (Refused, Unavailable) as error:
-        log.warning("cannot create the logical slot %s: %s", name, error)
+        log.warning("could not create logical slot %s: %s", name, error)
 
 
 def local_session(

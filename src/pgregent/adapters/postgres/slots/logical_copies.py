@@ -1,10 +1,10 @@
-"""Keeps copies of the primary's logical slots on a standby, so that consumers can go on at the next
-primary. Before a start, the agent puts a slot's file into the data directory; later it advances the
-copy.
+"""Keeps copies of the primary's logical slots on a standby, so that consumers can continue after a
+failover. The agent writes a slot's file into the data directory before a start, and later advances
+the copy.
 
-PostgreSQL's own synchronization (17 and newer) would not do: it leaves out slots without the flag
-`failover`, keeps a copy only once the consumer has read on, and does not work on a cascading
-standby.
+PostgreSQL's own slot synchronization (17 and newer) is not enough: it skips slots without the
+`failover` flag, persists a copy only once the consumer has advanced, and does not work on a
+cascading standby.
 """
 
 import asyncio
@@ -30,19 +30,19 @@ from pgregent.core.types import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED, Probl
 from pgregent.ports.postgres import Upstream
 
 MOST_FETCHED = 1 << 30
-"""Bytes of WAL, at most, that are fetched for one slot."""
+"""The most WAL that is fetched for one slot."""
 RESTART_AFTER, RESTART_AFTER_MAX = 20.0, 600.0
 """Seconds between two restarts for the same slot; doubled after each that did not help."""
 ADVANCE_STEP = 256 << 20
 """Bytes of WAL that one query reads to advance a copy."""
 HELD_FOR = 60.0
-"""Seconds, at most, for which a new copy's WAL and catalogs are held at the primary, until the
+"""The most seconds for which the primary holds a new copy's WAL and catalog rows, until the
 standby's feedback takes over."""
 FEEDBACK_HOPS = 3
-"""Servers between a standby and the primary, at most: a cascading member of a second site has its
-own upstream and that site's leader, and may stream from a standby of the first site."""
+"""The most servers between a standby and the primary: a cascading member of a standby cluster has
+its own upstream and the standby leader, which may stream from a standby of the first site."""
 INSTALL_WITHIN = 10.0
-"""Seconds: an election may need this standby's vote."""
+"""Seconds. Short, because an election may need this standby's vote."""
 POLL = 0.2
 
 log = logging.getLogger("pgregent")
@@ -50,8 +50,8 @@ log = logging.getLogger("pgregent")
 
 @dataclass(frozen=True, slots=True)
 class _Original:
-    """A logical slot of the primary: its file, and from which WAL segment on it needs WAL. As long
-    as the session `holder` lasts, the primary keeps what that state of the slot needs."""
+    """A logical slot on the primary: its state file, and the first WAL segment that it needs. While
+    the session `holder` is open, the primary keeps what this state of the slot needs."""
 
     name: str
     state: bytes
@@ -62,27 +62,27 @@ class _Original:
 
 
 class StandbySlots:
-    """The copies of one standby."""
+    """The logical slot copies of one standby."""
 
     def __init__(self, files: Files) -> None:
         self._files = files
         self._one = asyncio.Lock()
         self._restarts: dict[str, tuple[float, float]] = {}
-        """For each slot, when a restart was last asked for, and the seconds until the next one."""
+        """For each slot, when a restart was last requested, and the seconds until the next one."""
         self._why_missing: dict[str, str] = {}
         self._unlisted = frozenset[str]()
-        """The other cluster's slots that this standby cluster does not copy."""
+        """The upstream cluster's slots that this standby cluster does not copy."""
         self._invalidated = frozenset[str]()
-        """The primary's slots of the configuration that cannot be copied any more."""
+        """The configured slots that are invalidated on the primary, and so cannot be copied."""
         self._turn: sql.Connection | None = None
-        """A session at the primary: while it lasts, no other standby restarts for a slot."""
+        """A session on the primary. While it is open, no other standby restarts for a slot."""
         self._holding: asyncio.Task[None] | None = None
 
     def status(
         self, config: ServerConfig, end: int
     ) -> tuple[tuple[str, ...], bool, tuple[Problem, ...]]:
-        """The usable copies of a standby whose WAL ends at `end`, whether it lacks others, and
-        what to report. That a nostream standby has no copies is no problem. Blocks."""
+        """Return the usable copies of a standby whose WAL ends at `end`, whether any are missing,
+        and the problems. Missing copies are not reported for a nostream standby. Blocks."""
         tracked, unlisted = slot_files.tracked(config), self._unlisted
         there = slot_files.usable(config.data_dir) if tracked.names else {}
         copies = (tracked.names & there.keys()) - tracked.foreign
@@ -91,45 +91,46 @@ class StandbySlots:
         if (lacks := tracked.names.difference(have) | unlisted) and not config.nostream:
             whys = {
                 **self._why_missing,
-                **dict.fromkeys(tracked.foreign, "a slot of this name was created here: drop it"),
-                **dict.fromkeys(unlisted, "list it under `slots` or `ignore_slots` of this site"),
+                **dict.fromkeys(tracked.foreign, "created manually on this standby: drop it"),
+                **dict.fromkeys(unlisted, "add it to `slots` or `ignore_slots` in this cluster"),
             }
             reasons = "".join(f"; {name}: {whys[name]}" for name in sorted(lacks & whys.keys()))
             text = (
-                f"no copy of the logical slots {listed(lacks)}: their consumers would miss changes "
-                f"if this member became the primary{reasons}"
+                f"this standby has no copy of logical slots {listed(lacks)}: their consumers would "
+                f"miss changes if it became the primary{reasons}"
             )
             problems.append(Problem(SLOT_MISSING, text))
         if have and config.followed is not None:
             text = (
-                f"consumers of the logical slots {listed(have)} can be ahead of this site: if it "
-                "is promoted before the other one is demoted, compare their data with the primary's"
+                f"consumers of logical slots {listed(have)} can be ahead of this standby cluster: "
+                "if it is promoted before the upstream cluster is demoted, compare their data "
+                "with the primary's"
             )
             problems.append(Problem(SLOT_UNPROTECTED, text))
         return have, bool(lacks - unlisted), tuple(problems)
 
     def report_unlisted(self, config: ServerConfig) -> None:
-        """This site has a primary now: report the slots that it did not copy. Blocks."""
+        """Report the slots that this standby cluster was promoted without. Blocks."""
         if self._unlisted:
             text = (
-                f"this site was promoted without the logical slots {listed(self._unlisted)}: their "
-                "consumers miss the changes that they had not read; synchronize them anew"
+                "this standby cluster was promoted without logical slots "
+                f"{listed(self._unlisted)}: their consumers have lost unread changes; "
+                "resynchronize the consumers"
             )
             incidents.add(config.state_dir, Problem(SLOT_LOST, text))
             self._unlisted = frozenset[str]()
 
     async def keep(self, config: ServerConfig, source: Upstream) -> str:
-        """Advance the copies to where the slots of the primary `source` are, and drop those that
-        are of no use. Returns why the server has to be restarted; mostly empty. Raises Refused,
-        Unavailable."""
+        """Advance the copies to the slots of the primary `source`, and drop unusable ones. Return
+        the reason if the server needs a restart, otherwise "". Raises Refused, Unavailable."""
         if self._one.locked():
-            return ""  # A slot may have far to go.
+            return ""  # Advancing a slot can take long.
         async with self._one:
             await self._end_turn()
             if not await self._has_work(config, source):
                 if config.followed is not None and source.host:
-                    # The other cluster may have slots of which this site's configuration says
-                    # nothing. It may also admit only the replication role.
+                    # The upstream cluster may have slots that this cluster's configuration does not
+                    # list. It may also accept only the replication role.
                     with suppress(Refused, Unavailable):
                         await self._wanted(config, source, frozenset[str]())
                 return ""
@@ -144,7 +145,7 @@ class StandbySlots:
             # Copies need hot_standby_feedback, which a nostream standby cannot send.
             own = {n: s for n, s in wanted.items() if n not in foreign and not config.nostream}
             missing = await self._keep_copies(config, own, before.names - foreign)
-            # Without a host, the slots of the configuration are wanted but cannot be copied.
+            # Without a host, the configured slots are expected but cannot be copied.
             names = (
                 wanted.keys() | self._invalidated if source.host else config.decoding_slots.keys()
             )
@@ -161,10 +162,12 @@ class StandbySlots:
     async def _wanted(
         self, config: ServerConfig, source: Upstream, before: frozenset[str]
     ) -> dict[str, DecodingSlot]:
-        """The slots at `source` that a successor needs. Copies hold back VACUUM at the primary,
-        so another site keeps only those that it lists or has had."""
+        """Return the slots on `source` that the next primary needs. Copies hold back VACUUM on the
+        primary, so a standby cluster copies only those that it lists or had before."""
         if not source.host:
-            self._why_missing = dict.fromkeys(config.decoding_slots, "standby_cluster has no host")
+            self._why_missing = dict.fromkeys(
+                config.decoding_slots, "standby_cluster.host is unset"
+            )
             return {}
         async with restore_command.visit(config, source) as primary:
             found = await slot_queries.decoding_slots(primary.conn)
@@ -177,15 +180,15 @@ class StandbySlots:
     async def _keep_copies(
         self, config: ServerConfig, wanted: Mapping[str, DecodingSlot], before: frozenset[str]
     ) -> frozenset[str]:
-        """Returns the slots that take a restart: those without a copy, and those that PostgreSQL's
-        own synchronization has made."""
+        """Advance or drop each copy. Return the slots that need a restart: those without a copy,
+        and those created by PostgreSQL's own synchronization."""
         oldest = min(await self._files(newest_segments, config.data_dir), default=0)
         oldest *= await self._files(segment_size, config.data_dir)
         missing = set(wanted)
         async with local_session(config) as own:
             status = await status_queries.observe(own)
             if not status.in_recovery:
-                raise Unavailable("postgres", "it has been promoted")
+                raise Unavailable("postgres", "this standby has been promoted")
             for name, copy in (await slot_queries.decoding_slots(own)).items():
                 original = wanted.get(name)
                 if copy.synced or (original is None and name not in before):
@@ -214,12 +217,12 @@ class StandbySlots:
         for name in new:
             _, waited = self._restarts.get(name, (0.0, RESTART_AFTER / 2))
             self._restarts[name] = time.monotonic(), min(2 * waited, RESTART_AFTER_MAX)
-        return f"its PostgreSQL needs a restart for copies of the logical slots {', '.join(new)}"
+        return f"PostgreSQL needs a restart to copy logical slots {', '.join(new)}"
 
     async def _is_copyable(
         self, config: ServerConfig, source: Upstream, slot: DecodingSlot
     ) -> bool:
-        """Whether a restart would bring a copy, and none was asked for lately."""
+        """True if a restart would create a copy, and none was requested recently."""
         asked_at, wait = self._restarts.get(slot.name, (float("-inf"), 0.0))
         if time.monotonic() < asked_at + wait:
             return False
@@ -236,8 +239,8 @@ class StandbySlots:
             await sql.close(turn)
 
     async def install(self, config: ServerConfig, source: Upstream) -> None:
-        """Give the stopped server the logical slots of `source` that it lacks. What fails is
-        logged: a standby is worth more than its slots."""
+        """Copy the missing logical slots from `source` to the stopped server. Failures are only
+        logged: starting the standby matters more than its slots."""
         if not source.host or config.nostream or not await self._has_work(config, source):
             return
         held: list[sql.Connection] = []
@@ -246,9 +249,9 @@ class StandbySlots:
                 async with asyncio.timeout(INSTALL_WITHIN):
                     await self._install_missing(config, source, held, sessions)
             except TimeoutError:
-                log.warning("not all logical slots were copied within %g s", INSTALL_WITHIN)
+                log.warning("could not copy all logical slots within %g s", INSTALL_WITHIN)
             except (Refused, Unavailable) as error:
-                log.warning("cannot copy the logical slots: %s", error)
+                log.warning("could not copy logical slots: %s", error)
             if held:
                 await self._let_go()
                 self._holding = asyncio.create_task(_hold(config, held[0], sessions.pop_all()))
@@ -261,7 +264,7 @@ class StandbySlots:
         sessions: AsyncExitStack,
     ) -> None:
         before = (await self._files(slot_files.tracked, config)).names
-        if not before:  # A new member expects the slots of the configuration until it knows better.
+        if not before:  # A new member expects the configured slots until it has asked the primary.
             await self._files(slot_files.track, config, config.decoding_slots)
         wanted = await self._wanted(config, source, before)
         await self._files(slot_files.track, config, before | wanted.keys())
@@ -273,14 +276,14 @@ class StandbySlots:
                     held.append(original.holder)
                     await self._install(config, source, original)
             except (Refused, Unavailable) as error:
-                log.warning("cannot copy the logical slot %s: %s", name, error)
+                log.warning("could not copy logical slot %s: %s", name, error)
 
     @asynccontextmanager
     async def _find(
         self, config: ServerConfig, source: Upstream, slot: DecodingSlot
     ) -> AsyncGenerator[_Original | None]:
-        """The slot at `source`; None if there is none. Raises Refused if it cannot be copied,
-        Unavailable."""
+        """Hold and yield the slot on `source`; None if it does not exist. Raises Refused if it
+        cannot be copied, Unavailable."""
         server, name = sql.Server(source.host, source.port), slot.name
         async with sql.session(server, config.visitor, timeout=2.0, dbname=slot.database) as holder:
             since = await slot_queries.hold(holder, name)
@@ -288,7 +291,7 @@ class StandbySlots:
                 yield None
                 return
             async with restore_command.visit(config, source) as primary:
-                # The slot may have moved on: then its state needs less than what is held.
+                # If the slot has advanced meanwhile, its state needs less than what is held.
                 state = await slot_queries.read_state(primary.conn, name)
                 start = slot_files.restart_lsn(state)
                 snapshot = await slot_queries.read_snapshot(primary.conn, start)
@@ -296,13 +299,13 @@ class StandbySlots:
             most = MOST_FETCHED // primary.segment_size
             if len(await self._lacking(config, original)) > most:
                 raise Refused(
-                    f"it needs more than {most} WAL segments that only {source.name} has: "
+                    f"the slot needs more than {most} WAL segments that only {source.name} has: "
                     "let its consumer catch up"
                 )
             yield original
 
     async def _lacking(self, config: ServerConfig, original: _Original) -> range:
-        """The segments that the slot needs, and that are older than what this member has."""
+        """Return the segments that the slot needs from before this member's oldest one."""
         have = await self._files(newest_segments, config.data_dir)
         return range(original.first, min(have, default=original.first))
 
@@ -324,7 +327,7 @@ class StandbySlots:
                 await self._holding
 
     async def close(self) -> None:
-        """End all sessions at the primary."""
+        """Close all sessions on the primary."""
         await self._let_go()
         await self._end_turn()
 
@@ -332,9 +335,9 @@ class StandbySlots:
 async def _advance(
     config: ServerConfig, copy: DecodingSlot, original: DecodingSlot, oldest: int
 ) -> bool:
-    """Advance a copy as far as its original, or as this standby has replayed. False if the copy is
-    of no use. `oldest` is the LSN at which this standby's WAL begins. Raises Unavailable."""
-    # Patroni copies a slot without its WAL, and PostgreSQL does not call such a copy lost.
+    """Advance a copy to its original, or as far as this standby has replayed. Return False if the
+    copy is unusable. `oldest` is the LSN at which this standby's WAL begins. Raises Unavailable."""
+    # Patroni copies a slot without its WAL, and PostgreSQL does not mark such a copy as lost.
     lost = copy.lost or copy.restart_lsn < oldest
     if lost or (copy.database, copy.plugin) != (original.database, original.plugin):
         return False
@@ -346,22 +349,23 @@ async def _advance(
             for start in range(copy.confirmed_lsn, end, ADVANCE_STEP):
                 await slot_queries.advance_copy(conn, copy.name, min(start + ADVANCE_STEP, end))
     except Bug as error:  # PostgreSQL finds no valid record where the copy begins.
-        log.warning("the copy of the logical slot %s is damaged: %s", copy.name, error)
+        log.warning(
+            "the copy of logical slot %s is damaged and will be dropped: %s", copy.name, error
+        )
         return False
     return True
 
 
 async def _hold(config: ServerConfig, primary: sql.Connection, sessions: AsyncExitStack) -> None:
-    """Keep the sessions until the primary keeps what the copies need because of this standby's
-    feedback."""
+    """Keep the sessions open until this standby's feedback protects the copies on the primary."""
     with suppress(Refused, Unavailable, TimeoutError):
         async with sessions, asyncio.timeout(HELD_FOR):
             await _wait_for_feedback(config, primary)
 
 
 async def _wait_for_feedback(config: ServerConfig, primary: sql.Connection) -> None:
-    """The primary shows the feedback only of a member that streams from it. On other ways, each
-    server passes it on within its status interval."""
+    """Wait until feedback has reached the primary. It is visible there only for a direct standby;
+    in a cascade, each server forwards it within its status interval."""
     until = float("inf")
     while time.monotonic() < until:
         if await slot_queries.protects_catalogs(primary, config.slot_of(config.name)):
@@ -372,7 +376,7 @@ async def _wait_for_feedback(config: ServerConfig, primary: sql.Connection) -> N
 
 
 async def _feedback_interval(config: ServerConfig) -> float:
-    """The seconds between this standby's reports to its upstream; 0 while it sends none."""
+    """Return the seconds between this standby's reports to its upstream; 0 while it sends none."""
     with suppress(Refused, Unavailable):
         async with local_session(config) as conn:
             return await slot_queries.feedback_interval(conn)
@@ -387,7 +391,7 @@ def _write_state(config: ServerConfig, original: _Original) -> None:
         file = slot_queries.snapshot_name(slot_files.restart_lsn(original.state))
         path = config.data_dir / "pg_logical" / "snapshots" / file
         write_file(path, original.snapshot, config.owner)
-    with file_errors(f"cannot create {slot}"):
+    with file_errors(f"could not create {slot}"):
         unfinished.mkdir(mode=0o700, exist_ok=True)
         if config.owner is not None:
             os.chown(unfinished, config.owner.uid, config.owner.gid)

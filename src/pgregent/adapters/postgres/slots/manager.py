@@ -1,4 +1,4 @@
-"""Looks after all replication slots of one member, in whichever role it is."""
+"""Maintains all replication slots of one member, in any role."""
 
 import logging
 import time
@@ -16,7 +16,7 @@ from pgregent.core.types import SLOT_MISSING, PgState, Postgres, Problem
 from pgregent.ports.postgres import KeptSlots, Upstream
 
 REPORTED_AFTER = 30.0
-"""Seconds for which a streaming standby may fail to keep its copies before it reports that."""
+"""Seconds before a streaming standby reports that it fails to update its slot copies."""
 
 log = logging.getLogger("pgregent")
 
@@ -32,7 +32,7 @@ class MemberSlots:
         self.logical_copies = StandbySlots(files)
         self.kept = KeptSlots()
         self._error = ""
-        """Why the copies could not be kept last time."""
+        """Why the last update of the copies failed."""
         self._failing_since = 0.0
 
     async def keep_for_members(
@@ -47,8 +47,9 @@ class MemberSlots:
         await self._files(physical_copies.forget_consumers, config)
 
     async def keep_copies(self, config: ServerConfig, origin: Upstream, publisher: Upstream) -> str:
-        """Keep a standby's copies of the physical slots of `origin` and of the logical slots of
-        `publisher`. Returns why the server has to be restarted; mostly empty. Raises Refused."""
+        """Update a standby's copies of the physical slots of `upstream` and the logical slots of
+        `publisher`. Return the reason if the server needs a restart, otherwise "". Raises
+        Refused."""
         restart = ""
         try:
             try:
@@ -58,17 +59,17 @@ class MemberSlots:
             self._error = ""
         except Unavailable as error:
             if error.reason != self._error:
-                log.warning("cannot keep the copies of the primary's slots: %s", error.reason)
+                log.warning("could not update the copies of the primary's slots: %s", error.reason)
             if not self._error:
                 self._failing_since = time.monotonic()
             self._error = error.reason
         return restart
 
     def add_to(self, config: ServerConfig, seen: Postgres) -> Postgres:
-        """`seen` with the usable logical slots, and the problems with slots. Blocks."""
+        """Return `seen` with the usable logical slots and the slot problems added. Blocks."""
         if seen.state is PgState.PRIMARY:
             self.logical_copies.report_unlisted(config)
-        if not seen.streaming:  # The primary may be down, which is no fault of the slots.
+        if not seen.streaming:  # The primary may be down, which is not a slot problem.
             self._failing_since = time.monotonic()
         if seen.state is not PgState.STANDBY:
             found = self.logical.problems if seen.state is PgState.PRIMARY else ()
@@ -78,8 +79,8 @@ class MemberSlots:
         fails = self._error and time.monotonic() - self._failing_since > REPORTED_AFTER
         if fails and (config.permanent_slots or are_in_use(config)):
             text = (
-                "cannot create or advance the copies of the primary's slots, which keep WAL here "
-                f"meanwhile: {self._error}"
+                "could not create or advance the copies of the primary's slots, so they retain "
+                f"WAL on this standby: {self._error}"
             )
             found += (Problem(SLOT_MISSING, text),)
         return replace(seen, logical_slots=names, lacks_slots=lacks, problems=found)

@@ -1,5 +1,4 @@
-"""Keeps the members' and the operator's physical slots on a primary, and drops the members' on a
-standby."""
+"""Maintains the physical slots for members and the configured permanent slots."""
 
 import logging
 from collections.abc import Callable, Mapping
@@ -23,8 +22,8 @@ async def begin(
     config: ServerConfig,
     standbys: tuple[str, ...],
 ) -> None:
-    """Create the slots on which a new primary's first commit waits. Call this only once its history
-    file is right: until there is a slot, no standby reads that file."""
+    """Create the slots that a new primary's first commit waits for. Call this only after its
+    history file has been corrected: no standby reads that file until it has a slot."""
     if not config.use_slots:
         return
     try:
@@ -32,13 +31,13 @@ async def begin(
             for name in map(config.slot_of, standbys):
                 await slot_queries.create_slot(conn, name)
     except (Refused, Unavailable) as error:
-        # `keep` tries again soon. The promotion itself is complete.
-        log.warning("cannot create the slots of %s: %s", ", ".join(standbys), error)
+        # `maintain` retries soon. The promotion itself is complete.
+        log.warning("could not create the replication slots for %s: %s", ", ".join(standbys), error)
 
 
 @dataclass(frozen=True, slots=True)
 class OfMembers:
-    """See ports.postgres.PostgresServer.keep_slots."""
+    """The members that need slots; see the Postgres port's method that maintains slots."""
 
     members: tuple[str, ...]
     fed: tuple[str, ...] = ()
@@ -46,8 +45,8 @@ class OfMembers:
 
 
 async def keep(conn: sql.Connection, config: ServerConfig, told: OfMembers, files: Files) -> None:
-    """Do what ports.postgres.PostgresServer.keep_slots says for physical slots. Raises Refused,
-    Unavailable."""
+    """Create, advance and drop physical slots. A standby keeps member slots only for its downstream
+    members. Raises Refused, Unavailable."""
     await _drop_unwanted(conn, config, files)
     relayed = {config.slot_of(member): lsn for member, lsn in told.relayed.items()}
     of_members, fed = set(map(config.slot_of, told.members)), set(map(config.slot_of, told.fed))
@@ -66,7 +65,7 @@ async def keep(conn: sql.Connection, config: ServerConfig, told: OfMembers, file
     if not have.keys() - config.permanent_slots - {ARCHIVE_SLOT} and status.timeline in await files(
         history_files, config.data_dir
     ):
-        # It may have been promoted just now, and the answer lost.
+        # The server may have just been promoted, and the reply lost.
         await files(correct_fork, config.data_dir, status.timeline, config.owner)
     wanted = (of_members if config.use_slots else set[str]()) | config.permanent_slots
     lost = {name for name in wanted & idle if have[name].wal_status == "lost"}
@@ -78,7 +77,7 @@ async def keep(conn: sql.Connection, config: ServerConfig, told: OfMembers, file
 
 
 async def kept(conn: sql.Connection, config: ServerConfig, members: tuple[str, ...]) -> KeptSlots:
-    """The slots that this server keeps for `members` and for the operator. Raises Unavailable."""
+    """Return this server's slots for `members` and its configured slots. Raises Unavailable."""
     of_members = set(map(config.slot_of, members))
     wanted = of_members | config.permanent_slots | config.decoding_slots.keys()
     found = {
@@ -91,15 +90,14 @@ async def kept(conn: sql.Connection, config: ServerConfig, members: tuple[str, .
 async def _advance(
     conn: sql.Connection, relayed: Mapping[str, int], idle: Mapping[str, slot_queries.Slot]
 ) -> None:
-    """Keep no more WAL for members that may stream from elsewhere than they need next."""
+    """Advance the slots of members that may stream elsewhere to the WAL that they need next."""
     for name in relayed.keys() & idle.keys():
         await slot_queries.move_idle(conn, idle[name], relayed[name])
 
 
 async def _drop_unwanted(conn: sql.Connection, config: ServerConfig, files: Files) -> None:
-    """Drop the slots that an agent has created here for the operator, and that the configuration
-    does not name any more, once they are idle. Users create others, which pgregent does not
-    drop."""
+    """Drop inactive slots that an agent created from the configuration, but that are no longer
+    configured. Slots that users created are not dropped here."""
     left = await files(slot_files.made, config)
     for name in sorted(left - config.decoding_slots.keys() - config.permanent_slots):
         # A standby refuses to drop a copy that PostgreSQL's own synchronization has made.

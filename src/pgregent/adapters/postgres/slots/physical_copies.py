@@ -1,5 +1,5 @@
-"""Keeps copies of the operator's physical slots on a standby, so that whoever reads WAL through
-such a slot can go on at the next primary."""
+"""Keeps copies of the configured physical slots on a standby, so that their consumers can continue
+after a failover."""
 
 import time
 from contextlib import suppress
@@ -14,23 +14,23 @@ from pgregent.adapters.postgres.standby import upstream_host
 from pgregent.ports.postgres import FOLLOWED, Upstream
 
 CONSUMERS = "slots-read-here"
-"""The file in the state directory that names the slots from which somebody has read at this site
+"""The file in the state directory that lists the slots that have had a consumer in this cluster
 since it became a standby cluster."""
 CONSUMER_TIMEOUT = 20.0
-"""Seconds for which a standby cluster's leader waits for such a consumer. Then it takes an unread
-slot for a copy of the other cluster's."""
+"""Seconds for which a standby leader waits for such a consumer. After that, it treats an unused
+slot as a copy of the upstream cluster's slot."""
 
 
 class PhysicalCopies:
-    """The copies of one standby."""
+    """The physical slot copies of one standby."""
 
     def __init__(self, files: Files) -> None:
         self._files = files
         self._idle_since: dict[str, float] = {}
 
     async def keep(self, config: ServerConfig, source: Upstream) -> None:
-        """Keep copies of the slots that `source` has: the primary, a standby cluster's leader, or
-        the cluster that this leader follows. Raises Refused, Unavailable."""
+        """Update the copies of the slots on `source`: the primary, a standby leader, or that
+        leader's upstream cluster. Raises Refused, Unavailable."""
         idle_since, self._idle_since = self._idle_since, {}
         if not config.permanent_slots:
             return
@@ -44,13 +44,13 @@ class PhysicalCopies:
                 return
             async with upstream_host.session(config, source) as there:
                 await _copy(own, there, config, source.name)
-                if config.followed is not None:  # This member may lead later.
+                if config.followed is not None:  # This member may become the standby leader.
                     await self._files(_note_consumers, config, await slot_queries.slots(there))
 
     async def _keep_as_leader(
         self, own: sql.Connection, config: ServerConfig, source: Upstream, since: dict[str, float]
     ) -> None:
-        """Both sites may list a slot whose consumer reads at whichever has the primary."""
+        """Both sites may list a slot whose consumer connects to whichever site has the primary."""
         for name in sorted(config.permanent_slots):
             await slot_queries.create_slot(own, name)
         here, now = await slot_queries.slots(own), time.monotonic()
@@ -58,7 +58,7 @@ class PhysicalCopies:
         self._idle_since = {name: since.get(name, now) for name in unread}
         due = [s for s in here if now - self._idle_since.get(s.name, now) > CONSUMER_TIMEOUT]
         if due and not source.host:
-            # Nobody can tell how far the consumer is. What it lacks is in the archive.
+            # The consumer's position is unknown, but any WAL that it lacks is in the archive.
             replayed = (await status_queries.observe(own)).replay_lsn
             for slot in due:
                 await slot_queries.advance(own, slot.name, max(replayed, slot.restart_lsn))
@@ -70,12 +70,12 @@ class PhysicalCopies:
 
 
 def _note_consumers(config: ServerConfig, slots: tuple[slot_queries.Slot, ...]) -> frozenset[str]:
-    """Add those of `slots` that are in use to CONSUMERS; returns all names there."""
+    """Add the active ones of `slots` to CONSUMERS, and return all names in that file."""
     file, before = config.state_dir / CONSUMERS, frozenset[str]()
     with suppress(FileNotFoundError):
         before = frozenset(file.read_text().split())
     active = config.permanent_slots & {slot.name for slot in slots if slot.active}
-    # Just after a demotion, the other site still reads through the slot that both stream by.
+    # Just after a demotion, the other site is still using the slot that connects the two sites.
     names = before | (active - {config.followed.slot if config.followed else ""})
     if names != before:
         write_file(file, "".join(f"{name}\n" for name in sorted(names)))
@@ -83,7 +83,7 @@ def _note_consumers(config: ServerConfig, slots: tuple[slot_queries.Slot, ...]) 
 
 
 def forget_consumers(config: ServerConfig) -> None:
-    """Remove CONSUMERS once this is no standby cluster any more."""
+    """Remove CONSUMERS if this is no longer a standby cluster."""
     if config.followed is None:
         (config.state_dir / CONSUMERS).unlink(missing_ok=True)
 
@@ -91,8 +91,8 @@ def forget_consumers(config: ServerConfig) -> None:
 async def _copy(
     own: sql.Connection, upstream: sql.Connection, config: ServerConfig, source: str
 ) -> None:
-    """`source` is the name of the member that `upstream` leads to. It has no slot of its own name,
-    and a copy from its time as a standby would never move on."""
+    """Sync the slots with `upstream`, a session on the member `source`. That member has no slot in
+    its own name, so a copy from its time as a standby would never advance, and is dropped."""
     there = {s.name: s for s in await slot_queries.slots(upstream)}
     here = {s.name: s for s in await slot_queries.slots(own)}
     if (left := config.slot_of(source)) in config.permanent_slots & here.keys() - there.keys():
@@ -104,5 +104,5 @@ async def _copy(
         elif not copy.active:
             await slot_queries.move_idle(own, copy, original.restart_lsn)
         elif not original.active:
-            # The consumer reads from this standby: the original would keep WAL for ever.
+            # The consumer reads from this standby: the original would keep WAL forever.
             await slot_queries.move_idle(upstream, original, copy.restart_lsn)

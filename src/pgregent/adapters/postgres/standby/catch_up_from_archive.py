@@ -1,9 +1,9 @@
-"""Gives a running standby WAL from the operator's archive: what its upstream has removed and, in a
-standby cluster, all that follows while the upstream cannot be reached, and before a promotion.
+"""Restores WAL from the archive for a running standby: WAL that its upstream has removed and, in a
+standby cluster, all further WAL while the upstream is unreachable and before a promotion.
 
-An upstream sends no WAL that a removed segment would have to precede, so as a rule no walreceiver
-writes to the files that come into pg_wal here; one that does writes the same bytes. Recovery finds
-the files there.
+An upstream sends no WAL that comes after a removed segment, so normally no walreceiver writes to
+the files that are installed here; one that does writes the same bytes. Recovery finds them in
+pg_wal.
 """
 
 import asyncio
@@ -33,22 +33,22 @@ POLL = 0.02
 REPLAY_PATIENCE = 15.0
 """Seconds without progress after which replay counts as stuck."""
 READERS_PATIENCE = 2.0
-"""Seconds without progress of replay after which, before a promotion, queries are ended."""
+"""Seconds without replay progress after which a promotion terminates conflicting queries."""
 LAST_COMMAND_S = 30.0
 """Seconds that restore_command may take for one file while a promotion waits."""
 ATTEMPTS = 3
-"""How often a promotion tries an archive that fails."""
+"""How many times a promotion tries to read a failing archive."""
 STARTING_BATCH = 256 << 20
-"""Bytes of WAL, or two segments, that a starting server gets before it has replayed them."""
+"""Bytes of WAL (at least two segments) to restore at once for a server that is starting up."""
 LARGEST_GAP = 56
-"""Missing history files beyond which a promotion still looks: earlier releases did not archive
-those of skipped timelines."""
+"""How many missing history files a promotion searches past: earlier releases did not archive those
+of skipped timelines."""
 
 log = logging.getLogger("pgregent")
 
 
 class Feeder:
-    """Puts segments from the archive into pg_wal as recovery needs them."""
+    """Restores segments from the archive into pg_wal as recovery needs them."""
 
     def __init__(
         self, config: ServerConfig, files: Files, observer: Observer, *, promoting: bool = False
@@ -58,17 +58,18 @@ class Feeder:
         self._timeout = LAST_COMMAND_S if promoting else restore_command.COMMAND_S
         self.timelines = upstream_archive.Timelines(config, self._timeout)
         self.placed: set[str] = set()
-        """The segments that came from the archive, and that recovery may still wait in."""
+        """The restored segments in which recovery may still be waiting."""
         self.failed_for = 0.0
         """Seconds for which the archive has lacked a segment that the upstream has removed."""
         self._failing_since: float | None = None
 
     async def run(self, source: Upstream) -> None:
-        """Get what `source` has removed, whenever recovery waits for it, until `source` has the
-        rest. A standby that does not stream gets everything in this way.
+        """Restore the WAL that `source` has removed, whenever recovery waits for it, until `source`
+        has the rest. A nostream standby gets all its WAL this way.
 
-        Do not end this because the standby streams: a walreceiver shows that for a moment, too,
-        before it hears that the segment is gone."""
+        Do not cancel this because the standby is streaming: a walreceiver also reports that state
+        briefly before it learns that the segment is gone.
+        """
         told, needed = "", True
         while needed:
             # The operator may have corrected restore_command meanwhile.
@@ -76,22 +77,25 @@ class Feeder:
             try:
                 await self._feed_for(source)
                 needed = config.nostream
-            except Unavailable:  # The upstream, or this standby.
+            except Unavailable:  # The upstream or this standby did not answer.
                 self._failing_since, self.failed_for = None, 0.0
                 needed = config.followed is None or await self._feed_without_upstream()
             except Refused as error:
-                if not config.nostream:  # Else the segment may only not be archived yet.
+                if not config.nostream:  # With nostream, it may just not be archived yet.
                     absent = isinstance(error, restore_command.NotArchived)
                     self._failing_since = (absent and self._failing_since) or now()
                     self.failed_for = now() - self._failing_since
                     if str(error) != told:
                         told = str(error)
-                        text = "%s has removed WAL that this standby needs: %s"
+                        text = (
+                            "%s has removed WAL that this standby needs, and restoring it failed: "
+                            "%s"
+                        )
                         log.warning(text, source.name, told)
             await asyncio.sleep(RETRY_S)
 
     async def _feed_for(self, source: Upstream) -> None:
-        """Get the WAL of the lineage of `source` that it no longer has."""
+        """Restore the WAL on the timeline history of `source` that it no longer has."""
         config = self._config
         async with upstream_host.session(config, source) as conn:
             status = await status_queries.observe(conn)
@@ -102,14 +106,14 @@ class Feeder:
             size = status.wal_segment_size
             lineage = restore_command.Lineage(status.system_identifier, timeline, history, size)
             if config.followed is not None and await self._has_left(lineage):
-                return  # The files of that lineage would hide that this standby needs a rewind.
+                return  # The upstream's segments would hide that this standby needs a rewind.
             if config.nostream:
                 await self._files(restore_command.keep_history, config, config.data_dir, lineage)
             await self._feed(lineage, None if config.nostream else conn)
         self._failing_since, self.failed_for = None, 0.0
 
     async def _has_left(self, lineage: restore_command.Lineage) -> bool:
-        """Whether this standby's WAL has diverged from `lineage`."""
+        """True if this standby's WAL has diverged from `lineage`."""
         end = await self._end(await self.until_replayed())
         ours = await self._files(read_history, self._config.data_dir, end.timeline)
         return divergence.left_at(end, ours, lineage.timeline, lineage.history) != 0
@@ -119,8 +123,8 @@ class Feeder:
         return Position(await self._files(wal_timeline_at, data_dir, lsn) or status.timeline, lsn)
 
     async def _feed_without_upstream(self) -> bool:
-        """Get all that the archive has. False if the standby streams, although its agent cannot
-        log in at the upstream."""
+        """Restore all WAL in the archive. Return False instead if the standby is streaming,
+        although its agent cannot connect to the upstream."""
         with contextlib.suppress(Refused, Unavailable):
             async with self._observer.connection() as conn:
                 receiver = (await status_queries.observe(conn)).walreceiver
@@ -130,8 +134,8 @@ class Feeder:
         return True
 
     async def feed_to_end(self) -> None:
-        """Get all WAL that follows in the archive, along the newest lineage there that this log is
-        a beginning of. Raises Refused at the first segment that it cannot get, Unavailable."""
+        """Restore all further WAL along the newest archived timeline that this standby can follow.
+        Raises Refused at the first segment that cannot be restored, Unavailable."""
         status = await self.until_replayed()
         gap = LARGEST_GAP if self._promoting else 0
         end = await self._end(status)
@@ -140,7 +144,7 @@ class Feeder:
     async def _feed(
         self, lineage: restore_command.Lineage, upstream: sql.Connection | None
     ) -> None:
-        """Get one segment after the other, until `upstream` can send the next one."""
+        """Restore segments in order, until `upstream` can send the next one."""
         config, number, size = self._config, -1, lineage.segment_size
         while True:
             wanted = (await self.until_replayed()).replay_lsn // size
@@ -149,7 +153,7 @@ class Feeder:
                 return
             name = lineage.file_of(number)
             if name in self.placed:
-                continue  # Its last record goes on in the next segment.
+                continue  # Its last record continues in the next segment.
             path = await restore_command.fetch(config, config.data_dir, name, timeout=self._timeout)
             self._observer.fed = (number + 1) * size
             await self._files(self._place, path, name, lineage)
@@ -162,8 +166,8 @@ class Feeder:
         self._observer.fed_at, self._observer.restored = now(), name
 
     async def until_replayed(self) -> status_queries.PgStatus:
-        """The standby's status once recovery waits for more WAL. Raises Unavailable, also if replay
-        is stuck."""
+        """Wait until recovery needs more WAL, and return the standby's status. Raises Unavailable,
+        also if replay is stuck."""
         replayed, moved_at = 0, now()
         while now() - moved_at < REPLAY_PATIENCE:
             async with self._observer.connection() as conn:
@@ -180,7 +184,7 @@ class Feeder:
 
 
 async def _has_removed(upstream: sql.Connection, number: int) -> bool:
-    """Whether a server lacks a segment that it has had: the next one may not exist yet."""
+    """True if `upstream` had this segment and removed it; False if it does not exist yet."""
     status = await status_queries.observe(upstream)
     start = number * status.wal_segment_size
     if upstream_host.wal_end(status) <= start:
@@ -191,9 +195,9 @@ async def _has_removed(upstream: sql.Connection, number: int) -> bool:
 async def feed_starting(
     config: ServerConfig, files: Files, observer: Observer, source: Upstream, first: int
 ) -> None:
-    """Get some segments from `first` on that `source` has removed, for a server that lets nobody in
-    yet. They are of its own timeline, unless its replay is surely before the fork of a newer one:
-    files of that would hide that it needs a rewind. Raises Refused, Unavailable."""
+    """Restore a batch of segments from `first` on that `source` has removed, for a server that does
+    not accept connections yet. Use a newer timeline only if replay is certainly before its fork:
+    otherwise its segments would hide that a rewind is needed. Raises Refused, Unavailable."""
     control = await files(controldata, config.bin_dir, config.data_dir)
     timeline = max(control.timeline, control.min_recovery_end_timeline)
     history = await files(read_history, config.data_dir, timeline)
@@ -207,7 +211,7 @@ async def feed_starting(
         if first < fork // size and control.min_recovery_end_lsn <= fork:
             lineage = restore_command.Lineage(control.system_identifier, newer, theirs, size)
             await files(restore_command.keep_history, config, config.data_dir, lineage)
-            end += end == fork // size  # The next batch could not tell, if it began there.
+            end += end == fork // size  # A batch that began at the fork could not decide this.
         for number in range(first, end):
             if not observer.is_starting() or not await _has_removed(upstream, number):
                 return
@@ -219,9 +223,9 @@ async def feed_starting(
 
 
 async def read_to_end(config: ServerConfig, files: Files, observer: Observer) -> int:
-    """Have a sealed standby replay all WAL that the other cluster has archived; returns the newest
-    timeline in the archive, 0 if that is unknown. An archive that fails does not keep the standby
-    from being promoted, so this never raises."""
+    """Make a sealed standby replay all WAL that the upstream cluster has archived. Return the
+    newest timeline in the archive, or 0 if unknown. Never raises: a failing archive must not
+    prevent the promotion."""
     command = await files(upstream_archive.command, config)
     if not command:
         return 0
@@ -229,7 +233,7 @@ async def read_to_end(config: ServerConfig, files: Files, observer: Observer) ->
     # Until recovery has read the new configuration, it may run restore_command itself.
     await asyncio.sleep(LOOKS_WITHIN)
     if why := await _why_not_read(feeder):
-        text = f"promoted before the other cluster's archive was read to its end: {why}"
+        text = f"promoted before all WAL in the upstream cluster's archive was replayed: {why}"
         await files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
     with contextlib.suppress(Refused, Unavailable):
         replayed = 0
@@ -240,7 +244,7 @@ async def read_to_end(config: ServerConfig, files: Files, observer: Observer) ->
 
 
 async def _why_not_read(feeder: Feeder) -> str:
-    """Read the archive to its end; returns why that failed, else ""."""
+    """Restore the archive to its end. Return the error, or "" on success."""
     why = ""
     for attempt in range(ATTEMPTS):
         await asyncio.sleep(RETRY_S if attempt else 0.0)

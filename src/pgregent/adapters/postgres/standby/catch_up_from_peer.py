@@ -1,7 +1,7 @@
-"""Completes a sealed standby's log with WAL from the disk of a member whose server has stopped.
+"""Completes a sealed standby's WAL from the disk of a member whose server has stopped.
 
-Recovery looks for new WAL in pg_wal again and again. Each segment is replaced as a whole, so it
-never reads one that is half written.
+Recovery polls pg_wal for new WAL. Each segment is replaced atomically, so recovery never reads one
+that is half written.
 """
 
 from collections.abc import Awaitable, Callable
@@ -16,26 +16,25 @@ from pgregent.adapters.postgres.wal.timelines import newest_segments
 from pgregent.core.errors import Refused
 
 Fetch = Callable[[int, int, int], Awaitable[tuple[int, bytes]]]
-"""Gets a part of a segment from the other member, given the segment's number and the part's start
-and end; also returns the segment's timeline."""
+"""Takes a segment number and start and end offsets; returns the segment's timeline and that part of
+it, from the other member."""
 
 
 def read(data_dir: Path, number: int, start: int, end: int) -> tuple[int, bytes]:
-    """The timeline of segment `number`, and its bytes from `start` to `end`. Raises Refused."""
+    """Return the timeline of segment `number` and its bytes `start` to `end`. Raises Refused."""
     if not 0 <= start < end <= min(segment_size(data_dir), start + PART):
-        raise Refused(f"a segment has no part from {start} to {end}")
+        raise Refused(f"invalid byte range {start} to {end} for a WAL segment")
     found = newest_segments(data_dir).get(number)
     if found is None:
-        raise Refused(f"there is no segment {number} in {data_dir / 'pg_wal'}")
+        raise Refused(f"WAL segment number {number} is not in {data_dir / 'pg_wal'}")
     timeline, path = found
-    with file_errors(f"cannot read {path}"), open(path, "rb") as segment:
+    with file_errors(f"could not read {path}"), open(path, "rb") as segment:
         segment.seek(start)
         return timeline, segment.read(end - start)
 
 
 async def complete(config: ServerConfig, files: Files, fetch: Fetch, end: int, until: int) -> None:
-    """Add the WAL from `end`, where this standby's log ends, up to `until`. Raises Refused,
-    Unavailable."""
+    """Add the WAL from this standby's `end` of WAL to `until`. Raises Refused, Unavailable."""
     at, size = end // PAGE * PAGE, await files(segment_size, config.data_dir)
     while at < until:
         number, start = divmod(at, size)
@@ -50,6 +49,6 @@ async def complete(config: ServerConfig, files: Files, fetch: Fetch, end: int, u
             for offset in range(start + PART, stop, PART):
                 found, data = await fetch(number, offset, min(offset + PART, stop))
                 if found != timeline:
-                    raise Refused(f"the other member's log has changed while {path.name} was read")
+                    raise Refused(f"the other member changed timeline while sending {path.name}")
                 await files(segment.write, offset, data)
             await files(segment.install, size, None)

@@ -1,8 +1,8 @@
-"""Compares a standby cluster's member with the cluster that it follows.
+"""Checks whether a standby cluster's member can follow the upstream cluster.
 
-No register tells where that cluster's timelines fork. PostgreSQL only goes on trying to stream if
-the member's log has left them, or if the WAL that comes next is gone. Meanwhile it looks as if it
-streamed for most of the time: it receives the last segment of the old timeline again and again.
+No register records where that cluster's timelines fork. If the member's WAL has diverged, or the
+next WAL has been removed, PostgreSQL just keeps retrying. Most of the time it appears to be
+streaming, because it receives the last segment of the old timeline again and again.
 """
 
 import asyncio
@@ -26,9 +26,9 @@ from pgregent.ports.postgres import Upstream
 
 LOOKS = 5
 LOOK_EVERY = 0.1
-"""Recovery that reads WAL has no segment open for a moment, too, between two of them."""
+"""Check several times: between two segments, recovery that is reading has none open either."""
 ENDLESS = 1 << 64
-"""Where the newest timeline ends: after any LSN."""
+"""The end of the newest timeline: greater than any LSN."""
 COMPARED_BYTES = 65536
 
 
@@ -37,11 +37,11 @@ class Finding:
     """The result of one comparison."""
 
     left_at: int | None = 0
-    """See core.types.Divergence.lsn; 0 if it can follow; None if unknown."""
+    """See core.types.Divergence.lsn; 0 if the member can follow; None if unknown."""
     removed: bool = False
-    """Whether the upstream has removed the WAL that comes next. An archive may still have it."""
+    """True if the upstream has removed the next WAL. An archive may still have it."""
     no_primary: bool = False
-    """Whether the other cluster has several hosts, and only standbys among them answer."""
+    """True if the upstream cluster has several hosts, and only standbys answer."""
     end: Position | None = None
     replay_lsn: int = 0
 
@@ -49,8 +49,8 @@ class Finding:
 async def compare(
     config: ServerConfig, observer: Observer, there: Upstream, source: Upstream, before: Finding
 ) -> Finding:
-    """`there` is the other cluster, `source` the server from which this one streams, and `before`
-    what the last comparison found. Raises Refused, Unavailable."""
+    """Compare this standby with the upstream `cluster`. `source` is the server that it streams
+    from, and `previous` the last result. Raises Refused, Unavailable."""
     async with observer.connection() as conn:
         own = await status_queries.observe(conn)
         end = await observer.log_end(conn, own)
@@ -59,7 +59,7 @@ async def compare(
         if status.system_identifier != own.system_identifier:
             raise Refused(
                 f"standby_cluster: {there.host} has system identifier {status.system_identifier}, "
-                f"expected {own.system_identifier}, this cluster's: correct host and port"
+                f"but this cluster has {own.system_identifier}: correct host and port"
             )
         no_primary = status.in_recovery and "," in there.host
         found = Finding(0, False, no_primary, end or before.end, own.replay_lsn)
@@ -70,7 +70,7 @@ async def compare(
         has_all = own.replay_lsn == upstream_host.wal_end(status)
         if _streams(own, upstream_host.timeline(status)) and (has_all or (grows and replays)):
             return found
-        # Without a primary it is open which of that cluster's logs will go on.
+        # Without a primary, it is not known yet which standby's WAL will be continued.
         if not no_primary and (left := await _diverged_at(config, conn, status, end)):
             return replace(found, left_at=left)
     return replace(found, removed=not grows and not await _has_next(config, source, end))
@@ -79,14 +79,14 @@ async def compare(
 async def _diverged_at(
     config: ServerConfig, conn: sql.Connection, status: status_queries.PgStatus, end: Position
 ) -> int:
-    """Where the WAL that ends at `end` leaves that of the server at `conn`; 0 if it does not.
-    NEEDS_CLONE if both have written one timeline: pg_rewind would miss that fork."""
+    """Return where the WAL that ends at `end` diverges from the server at `conn`; 0 if it does not.
+    Return NEEDS_CLONE if both wrote the same timeline: pg_rewind would miss that fork."""
     timeline, reached = upstream_host.timeline(status), upstream_host.wal_end(status)
     theirs = await wal_queries.history(conn, timeline)
     ours = await asyncio.to_thread(read_history, config.data_dir, end.timeline)
     left = left_at(end, ours, timeline, theirs)
     if status.in_recovery:
-        return left if left < reached else 0  # Else that standby is only behind.
+        return left if left < reached else 0  # Otherwise that standby is just lagging.
     if left and timeline == end.timeline:
         return NEEDS_CLONE
     size = status.wal_segment_size
@@ -101,7 +101,7 @@ async def _diverged_at(
     start, own = await asyncio.to_thread(_last_bytes, segment, common, size)
     if own and await read(start, len(own)) not in (own, b""):
         return NEEDS_CLONE
-    # The walreceiver may have overwritten that segment with the other side's, but not pg_control.
+    # The walreceiver may have overwritten that segment with the upstream's, but not pg_control.
     control = await asyncio.to_thread(controldata, config.bin_dir, config.data_dir)
     at, redo = control.checkpoint_lsn, control.redo_lsn
     if at + CHECKPOINT_REDO.size <= min(common, (at // PAGE + 1) * PAGE):
@@ -112,8 +112,8 @@ async def _diverged_at(
 
 
 def _last_bytes(segment: Path, end: int, size: int) -> tuple[int, bytes]:
-    """The last WAL before `end` in a segment, without the zeros after a switch, and its LSN. Empty
-    if the file is gone."""
+    """Return the LSN and bytes of the last WAL before `end` in a segment, without the zeros after a
+    switch. The bytes are empty if the file is gone."""
     first = (end - 1) // size * size
     try:
         with segment.open("rb") as file:
@@ -127,8 +127,8 @@ def _last_bytes(segment: Path, end: int, size: int) -> tuple[int, bytes]:
 async def awaited_removed_segment(
     config: ServerConfig, observer: Observer, source: Upstream
 ) -> int | None:
-    """The number of the segment for which a server waits that lets nobody in yet, if `source` no
-    longer has it. Raises Refused, Unavailable."""
+    """Return the number of the segment that a starting server waits for, if `source` has removed
+    it. Raises Refused, Unavailable."""
     postmaster, awaited = observer.postmaster, set[int | None]()
     for _ in range(LOOKS):
         if postmaster is None:
@@ -144,7 +144,7 @@ async def awaited_removed_segment(
 
 
 def _streams(own: status_queries.PgStatus, timeline: int) -> bool:
-    """Whether this standby receives WAL of this timeline or of a newer one."""
+    """True if this standby receives WAL of `timeline` or a newer one."""
     receiver = own.walreceiver
     if receiver is None or receiver.status != "streaming":
         return False
@@ -152,8 +152,8 @@ def _streams(own: status_queries.PgStatus, timeline: int) -> bool:
 
 
 def left_at(end: Position, ours: bytes, timeline: int, theirs: bytes) -> int:
-    """Where a log that ends at `end`, and has the history file `ours`, leaves the lineage of
-    `timeline`, which has the history file `theirs`; 0 if that log is a beginning of the lineage."""
+    """Return where WAL that ends at `end`, with the history file `ours`, diverges from `timeline`,
+    with the history file `theirs`; 0 if it is a prefix of that timeline's WAL."""
     other = [(e.timeline, e.switch_lsn) for e in parse_history(theirs)]
     own = [(e.timeline, e.switch_lsn) for e in parse_history(ours)]
     own = own or [entry for entry in other if entry[0] < end.timeline]
@@ -169,7 +169,7 @@ def left_at(end: Position, ours: bytes, timeline: int, theirs: bytes) -> int:
 
 
 async def _has_next(config: ServerConfig, source: Upstream, end: Position) -> bool:
-    """Whether the server from which this one streams has the WAL that comes next."""
+    """True unless `source` has removed the WAL that follows `end`."""
     async with upstream_host.session(config, source) as conn:
         reached = upstream_host.wal_end(await status_queries.observe(conn))
         return reached <= end.lsn or await wal_queries.has_wal(conn, format_lsn(end.lsn + 1))

@@ -1,8 +1,8 @@
 """Proves that a standby whose primary_conninfo was cleared will receive no more WAL.
 
-A missing walreceiver is no proof. The startup process may not have read the new configuration yet,
-or may have asked the postmaster for a walreceiver that is still to come. Either can be frozen for
-any time, and without a password nothing else keeps that walreceiver out.
+The absence of a walreceiver is no proof. The startup process may not have read the new
+configuration yet, or may have requested a walreceiver that the postmaster has yet to start. Either
+can be frozen for any time, and if no password is required, nothing else stops that walreceiver.
 """
 
 import asyncio
@@ -24,10 +24,10 @@ _IDLE = "RecoveryRetrieveRetryInterval"
 """Before this wait, recovery has withdrawn its request for a walreceiver. After it, recovery
 handles its signals."""
 _REPLAYS = ("RecoveryConflict", "RecoveryPause", "RecoveryApplyDelay", "DataFile", "Buffer")
-"""The beginnings of the wait events within the replay of a record, besides those of locks."""
+"""Prefixes of the wait events that occur while a record is replayed, other than locks."""
 _POSITIONS = 3
-"""Recovery handles its signals before it applies a record. Of the records applied since a signal,
-the first may have been begun before it."""
+"""Distinct replay positions that prove that a signal was handled. Recovery handles signals before
+it applies a record, but the first record may have been started before the signal."""
 _STARTUP: LiteralString = """
 SELECT pid, wait_event_type, coalesce(wait_event, '') AS wait_event,
        pg_last_wal_replay_lsn()::text AS replayed, current_setting('primary_conninfo') AS conninfo
@@ -42,12 +42,12 @@ async def until_sealed(conn: sql.Connection, config: ServerConfig) -> None:
         async with asyncio.timeout(TIMEOUT):
             await _until_no_request_follows(conn, config)
             while not await status_queries.walreceiver_gone(conn):
-                # Recovery ends it only when it has replayed all, which a delay or a query holds up.
+                # Recovery stops it only after replaying all WAL, which a delay or query can block.
                 for row in await sql.fetch(conn, _WALRECEIVER, timeout=1.0):
                     _send(row["pid"], signal.SIGTERM)
                 await asyncio.sleep(POLL)
     except OSError:
-        raise Unavailable("postgres", f"its walreceiver has not ended in {TIMEOUT:.0f} s") from None
+        raise Unavailable("postgres", f"walreceiver did not stop within {TIMEOUT:.0f} s") from None
 
 
 async def _until_no_request_follows(conn: sql.Connection, config: ServerConfig) -> None:
@@ -71,8 +71,8 @@ async def _until_no_request_follows(conn: sql.Connection, config: ServerConfig) 
             or startup["wait_event_type"] == "Lock"
             or waits.startswith(_REPLAYS)
         ):
-            # Recovery handles its signals before its next request. A postmaster that answers has
-            # served an earlier one.
+            # Recovery handles signals before it requests another walreceiver. A postmaster that
+            # answers has served any earlier request.
             await first_word(config.local, config.superuser.user, timeout=TIMEOUT)
             return
         await asyncio.sleep(POLL)

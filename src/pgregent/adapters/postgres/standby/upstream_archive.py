@@ -1,4 +1,4 @@
-"""The WAL archive of the cluster that a standby cluster follows: its command, and its timelines."""
+"""The upstream cluster's WAL archive, as a standby cluster sees it: command and timelines."""
 
 import asyncio
 import time
@@ -13,14 +13,14 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import STANDBY_STUCK, Position, Problem
 
 COMMAND_FILE = "standby_cluster.restore_command"
-"""This file in the state directory keeps the command for the promotion, which begins when the
-section standby_cluster is removed from the configuration."""
+"""The file in the state directory that saves the command for the promotion, which starts when the
+standby_cluster section is removed from the configuration."""
 GAP_SEARCH_S = 5.0
-"""Seconds for which history files are looked for beyond a missing one."""
+"""Seconds to keep searching for history files after a missing one."""
 
 
 def remember_command(config: ServerConfig) -> None:
-    """Keep a standby cluster's restore_command; outside of one, remove it. Raises Refused."""
+    """Save a standby cluster's restore_command; in other clusters, remove it. Raises Refused."""
     if config.followed is not None and config.restore_command:
         write_file(config.state_dir / COMMAND_FILE, config.restore_command)
     else:
@@ -28,7 +28,7 @@ def remember_command(config: ServerConfig) -> None:
 
 
 def command(config: ServerConfig) -> str:
-    """The restore_command that this member has, or last had, in a standby cluster; "": none."""
+    """Return this member's current or last restore_command as a standby cluster; "" if none."""
     if config.followed is not None:
         return config.restore_command
     try:
@@ -38,23 +38,23 @@ def command(config: ServerConfig) -> str:
 
 
 def divergence(config: ServerConfig, end: Position) -> tuple[Problem, ...]:
-    """Whether a server that runs restore_command itself has replayed, up to `end`, WAL that a
-    failover discarded. PostgreSQL keeps the new history file, and stays on its timeline for ever.
-    Raises Refused."""
+    """Report if a server that runs restore_command itself has replayed, up to `end`, WAL that a
+    failover discarded. PostgreSQL then fetches the new history file, but stays on its old timeline
+    forever. Raises Refused."""
     timeline, theirs = timelines.newest_timeline(config.data_dir)
     ours = timelines.read_history(config.data_dir, end.timeline)
     if timeline <= end.timeline or not (fork := left_at(end, ours, timeline, theirs)):
         return ()
     text = (
-        f"this site has replayed WAL past {format_lsn(fork)}, where the archive's timeline "
-        f"{timeline} forks, and cannot follow that timeline: give standby_cluster a host, so that "
-        "its members are rewound"
+        f"this standby cluster has replayed WAL past {format_lsn(fork)}, where timeline {timeline} "
+        "in the archive forks, and cannot follow that timeline: set standby_cluster.host so that "
+        "its members can be rewound"
     )
     return (Problem(STANDBY_STUCK, text),)
 
 
 class Timelines:
-    """The history files that were found in the archive so far."""
+    """The history files found in the archive so far."""
 
     def __init__(self, config: ServerConfig, timeout: float) -> None:
         self.config, self._timeout = config, timeout
@@ -62,12 +62,12 @@ class Timelines:
 
     @property
     def newest(self) -> int:
-        """The highest timeline found, of whatever branch; 0 if there is none."""
+        """The highest timeline found, on any branch; 0 if there is none."""
         return max(self._found, default=0)
 
     async def lineage(self, system_id: int, end: Position, gap: int = 0) -> restore_command.Lineage:
-        """The newest lineage of which the log that ends at `end` is a beginning. The search goes on
-        past up to `gap` missing history files in succession. Raises Refused."""
+        """Return the newest timeline that WAL ending at `end` can follow. The search continues past
+        up to `gap` consecutive missing history files. Raises Refused."""
         local = await asyncio.to_thread(timelines.history_files, self.config.data_dir)
         await self._search(end.timeline, max(local, default=1), gap)
         ours = local.get(end.timeline, b"")
@@ -84,8 +84,7 @@ class Timelines:
         return restore_command.Lineage(system_id, end.timeline, ours, size)
 
     async def _search(self, above: int, known: int, gap: int) -> None:
-        """Ask for one history file after the other. Timelines up to `known` exist, even if the
-        archive lacks their files."""
+        """Fetch history files in order. Timelines up to `known` exist, even if not archived."""
         number, found_at = max(above, self.newest), time.monotonic()
         while number <= max(known, above, self.newest) + gap:
             number += 1

@@ -14,15 +14,15 @@ from pgregent.ports.postgres import Upstream
 
 @contextlib.asynccontextmanager
 async def session(config: ServerConfig, source: Upstream) -> AsyncGenerator[sql.Connection]:
-    """A session at the host that `choose` picks. Raises Unavailable."""
+    """Open a session on the host that `choose` picks. Raises Unavailable."""
     one = await choose(config, source)
     async with sql.session(sql.Server(one.host, one.port), config.visitor, timeout=5.0) as conn:
         yield conn
 
 
 async def choose(config: ServerConfig, source: Upstream) -> Upstream:
-    """`source` with a single host: the primary, or else the standby that has the most WAL. Raises
-    Unavailable if none of several answers."""
+    """Return `source` with a single host: the primary, or else the standby with the most WAL.
+    Raises Unavailable if there are several hosts and none answers."""
     names, ports = source.host.split(","), str(source.port).split(",")
     if len(names) == 1:
         return source
@@ -35,7 +35,7 @@ async def choose(config: ServerConfig, source: Upstream) -> Upstream:
         for answer in asyncio.as_completed(asked):
             one, status = await answer
             if isinstance(status, str):
-                reason = max(reason, status)  # The same one, in whatever order they come.
+                reason = max(reason, status)  # Independent of the order of the answers.
             elif status.in_recovery:
                 standbys.append((one, status))
             else:
@@ -51,7 +51,7 @@ async def choose(config: ServerConfig, source: Upstream) -> Upstream:
 async def _ask(
     config: ServerConfig, one: Upstream
 ) -> tuple[Upstream, status_queries.PgStatus | str]:
-    """The status of one host, or why there is none."""
+    """Return the host with its status, or with the error."""
     try:
         async with session(config, one) as conn:
             return one, await status_queries.observe(conn)
@@ -60,11 +60,11 @@ async def _ask(
 
 
 def wal_end(status: status_queries.PgStatus) -> int:
-    """Up to where a primary or a standby can send WAL."""
+    """Return the LSN up to which a primary or standby can send WAL."""
     return max(status.flush_lsn, status.receive_lsn, status.replay_lsn)
 
 
 def timeline(status: status_queries.PgStatus) -> int:
-    """The newest timeline that a primary or a standby is known to be on."""
+    """Return the newest timeline that a primary or standby is known to be on."""
     receiver = status.walreceiver
     return max(status.timeline, receiver.received_timeline if receiver is not None else 0)

@@ -13,10 +13,10 @@ from pgregent.core.errors import Refused, Unavailable
 
 @dataclass(frozen=True, slots=True)
 class ControlData:
-    """What pg_controldata says. LSNs and sizes in bytes; 0 where PostgreSQL has none."""
+    """The output of pg_controldata. LSNs and sizes are in bytes; 0 if not set."""
 
     system_identifier: int
-    state: str  # PostgreSQL's words: "in production", "shut down", "shut down in recovery", …
+    state: str  # "in production", "shut down", "shut down in recovery", …
     timeline: int
     checkpoint_lsn: int
     redo_lsn: int
@@ -35,18 +35,18 @@ class ControlData:
 
     @property
     def shut_down(self) -> bool:
-        """Whether the server was stopped cleanly, as a primary or as a standby."""
+        """True if the server was stopped cleanly, as a primary or as a standby."""
         return self.state in ("shut down", "shut down in recovery")
 
 
 def tool_environment() -> dict[str, str]:
-    """The environment of PostgreSQL's tools: messages in English, no secrets of this process."""
+    """Return the environment for PostgreSQL's tools: English messages, and none of our secrets."""
     kept = {name: os.environ[name] for name in ("PATH", "LD_LIBRARY_PATH") if name in os.environ}
     return kept | {"LC_ALL": "C"}
 
 
 def controldata(bin_dir: Path, data_dir: Path, timeout: float = 10.0) -> ControlData:
-    """Run pg_controldata; blocks for some milliseconds, `timeout` seconds at most.
+    """Run pg_controldata. Blocks for a few milliseconds, and at most `timeout` seconds.
 
     Raises Refused (no data directory, corrupt control file), Unavailable("postgres").
     """
@@ -55,17 +55,18 @@ def controldata(bin_dir: Path, data_dir: Path, timeout: float = 10.0) -> Control
     try:
         done = subprocess.run(argv, check=False, capture_output=True, timeout=timeout, env=env)
     except OSError as error:
-        raise refusal(error, f"cannot run {argv[0]}") from error
+        raise refusal(error, f"could not run {argv[0]}") from error
     except subprocess.TimeoutExpired as error:
-        reason = f"pg_controldata did not end within {timeout:g} s"
+        reason = f"pg_controldata did not finish within {timeout:g} s"
         raise Unavailable("postgres", reason) from error
     text, complaint = done.stdout.decode("utf-8", "replace"), done.stderr.decode("utf-8", "replace")
-    # pg_controldata only warns about a wrong checksum (PostgreSQL 15 does so in the output), prints
-    # garbage and ends with success.
+    # With a wrong checksum, pg_controldata only warns (on stdout in PostgreSQL 15), prints garbage
+    # and exits with 0.
     if done.returncode != 0 or "CRC" in text + complaint:
         raise Refused(
-            f"pg_controldata cannot read {data_dir}: {complaint.strip() or 'wrong CRC checksum'}; "
-            "is it a data directory, and of this PostgreSQL version?"
+            f"pg_controldata could not read {data_dir}: "
+            f"{complaint.strip() or 'wrong CRC checksum'}; check that it is a data directory of "
+            "this PostgreSQL version"
         )
     return parse_controldata(text)
 
@@ -95,14 +96,14 @@ def parse_controldata(text: str) -> ControlData:
             track_commit_timestamp=fields["track_commit_timestamp setting"],
         )
     except (KeyError, ValueError) as error:
-        reason = f"pg_controldata's output lacks or garbles {error}; expected PostgreSQL 14 to 18"
+        reason = f"could not parse pg_controldata output at {error}; expected PostgreSQL 14 to 18"
         raise Refused(reason) from error
 
 
 def backup_start(data_dir: Path) -> tuple[int, int]:
     """Return the LSN and timeline at which backup_label has recovery start. Raises Refused."""
     label = data_dir / "backup_label"
-    with file_errors(f"cannot read {label}"):
+    with file_errors(f"could not read {label}"):
         start = re.search(r"START WAL LOCATION: (\S+) \(file ([0-9A-F]{8})", label.read_text())
     if start is None:
         raise Refused(f"{label} has no START WAL LOCATION")

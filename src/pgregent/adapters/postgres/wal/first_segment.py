@@ -11,14 +11,14 @@ _SECTOR = 512
 
 
 def fill_holes(data_dir: Path, end: int = 0) -> tuple[str, ...]:
-    """Complete the first segment file of each timeline, up to the fork, from the newest ancestor's
-    file of that segment. Returns the names of the files that were completed.
+    """Complete each timeline's first segment, up to the fork, from the newest ancestor's file of
+    that segment. Return the names of the files that changed.
 
-    A walreceiver begins a new timeline at the start of the segment that holds the fork, in a new
-    file, and recovery prefers that file to the parent's. If the walreceiver ends before it comes to
-    the fork, the new file hides what the parent's holds, which may be acknowledged commits. `end`
-    is where this server's log is known to end: timelines that fork before it are complete. Call
-    this only while no walreceiver runs. Raises Refused.
+    A walreceiver starts a new timeline in a new file, at the start of the segment that contains the
+    fork, and recovery prefers that file to the parent's. If the walreceiver stops before the fork,
+    the new file hides the parent's WAL, which may contain acknowledged commits. `end` is the known
+    end of this server's WAL: timelines that fork before it are complete. Call this only while no
+    walreceiver runs. Raises Refused.
     """
     filled: list[str] = []
     ancestors: dict[int, tuple[Path, int]] = {}  # By segment: the newest file, and its fork.
@@ -32,14 +32,14 @@ def fill_holes(data_dir: Path, end: int = 0) -> tuple[str, ...]:
         new = parent.with_name(segment_name(child, number, size))
         if entry.switch_lsn < end or number not in ancestors or not new.exists():
             continue
-        with file_errors(f"cannot complete {new}"):
+        with file_errors(f"could not complete {new}"):
             if _fill(new, *ancestors[number], size):
                 filled.append(new.name)
     return tuple(filled)
 
 
 def _fill(new: Path, old: Path, fork: int, size: int) -> bool:
-    """Copy what `new` lacks before the fork from `old`; returns whether anything was missing."""
+    """Copy what `new` lacks before the fork from `old`. Return True if anything was missing."""
     changed, before = False, fork % size
     with open(new, "r+b") as to, open(old, "rb") as of:
         page = (fork - 1) // PAGE * PAGE
@@ -61,10 +61,10 @@ def _fill(new: Path, old: Path, fork: int, size: int) -> bool:
 
 
 def _completed(have: bytes, whole: bytes) -> bytes:
-    """`have`, with those sectors from `whole` that `have` lacks wholly or from some byte on.
+    """Return `partial` with its missing or truncated sectors taken from `complete`.
 
-    A new segment file begins as zeros, and after a power cut any of its sectors may be missing. A
-    sector that differs from the one in `whole` before its zeros is complete, and stays.
+    A new segment file starts as zeros, and after a power failure any sector may be missing. A
+    sector that differs from `complete` before its trailing zeros was fully written, and is kept.
     """
     sectors: list[bytes] = []
     for at in range(0, len(whole), _SECTOR):

@@ -1,4 +1,4 @@
-"""Where the last complete record of a standby's WAL ends."""
+"""Finds the end of the last complete record in a standby's WAL."""
 
 import io
 from pathlib import Path
@@ -12,10 +12,9 @@ _LAST_PAGES = 64
 
 
 def whole_until(data_dir: Path, timeline: int, start: int, end: int, most: int) -> int:
-    """Where the last record ends that was received completely. This reads from `start`, where a
-    record begins. The WAL was received up to `end`, which may be within a record if the primary
-    died while sending. Returns `end` if it is more than `most` records away, or if the files do not
-    tell. Raises Refused."""
+    """Return the end of the last completely received record, scanning from the record at `start`.
+    WAL was received up to `end`, which is inside a record if the primary died while sending it.
+    Return `end` if it is more than `max_records` away, or the files are missing. Raises Refused."""
     size = segment_size(data_dir)
     with _Log(data_dir, timeline, size) as log:
         for _ in range(most):
@@ -24,7 +23,7 @@ def whole_until(data_dir: Path, timeline: int, start: int, end: int, most: int) 
             begin = record_start(start, size)
             length = log.length_at(begin)
             if length < RECORD_HEADER:
-                # The server may have begun the next segment early, as pg_switch_wal() has it do.
+                # The server may have switched segments early, as after pg_switch_wal().
                 start += -start % size or size
                 continue
             if (after := record_end(begin, length, size)) > end:
@@ -34,9 +33,8 @@ def whole_until(data_dir: Path, timeline: int, start: int, end: int, most: int) 
 
 
 def surely_whole_until(data_dir: Path, timeline: int, end: int) -> int:
-    """The end of a record that was received completely, if the WAL was received up to `end`. This
-    reads only the last pages, however far replay is behind; 0 if they do not tell. Raises
-    Refused."""
+    """Return the end of some complete record shortly before `end`, the end of received WAL; 0 if
+    none is found. Reads only the last pages, however far replay lags. Raises Refused."""
     size, last = segment_size(data_dir), (end - 1) // PAGE * PAGE
     with _Log(data_dir, timeline, size) as log:
         for page in range(last, max(0, last - _LAST_PAGES * PAGE), -PAGE):
@@ -57,8 +55,8 @@ def surely_whole_until(data_dir: Path, timeline: int, end: int) -> int:
 
 
 def end_of(data_dir: Path, timeline: int, begin: int, size: int) -> int:
-    """Where the record ends, for recovery, that begins at `begin`. Only the record with which a
-    server begins the next segment early is a header alone, and the rest of its segment counts."""
+    """Return where recovery continues after the record at `begin`. Only a switch record consists of
+    just a header, and it extends to the end of its segment."""
     with _Log(data_dir, timeline, size) as log:
         length = log.length_at(begin)
     end = record_end(begin, length, size)
@@ -66,7 +64,7 @@ def end_of(data_dir: Path, timeline: int, begin: int, size: int) -> int:
 
 
 class _Log:
-    """The segment files of a timeline, or of its parents where it has none."""
+    """The segment files of a timeline, falling back to those of its parents."""
 
     def __init__(self, data_dir: Path, timeline: int, size: int) -> None:
         self._directory, self._timeline, self._size = data_dir / "pg_wal", timeline, size

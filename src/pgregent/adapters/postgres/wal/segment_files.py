@@ -1,4 +1,4 @@
-"""Reads and writes WAL segments in parts: one may have 1 GB."""
+"""Writes WAL segments in parts, since one can be 1 GB, and installs them in pg_wal."""
 
 import contextlib
 import os
@@ -10,13 +10,13 @@ from pgregent.adapters.postgres.wal.layout import CHUNK, check_segment
 from pgregent.adapters.postgres.wal.segments import file_errors
 
 PART = 16 << 20
-"""Bytes of a segment, at most, that are asked of another server or agent at once."""
+"""The most bytes of a segment to request from another server or agent at once."""
 SLOWEST_RATE = 4 << 20
-"""Bytes per second that are expected of any disk, network and archive."""
+"""The minimum bytes per second expected of any disk, network or archive."""
 
 
 def extra_time(segment_size: int) -> float:
-    """Seconds to add to a time limit that suffices for a segment of 16 MB."""
+    """Return the seconds to add to a timeout that is sized for 16 MB segments."""
     return max(0, segment_size - PART) / SLOWEST_RATE
 
 
@@ -27,7 +27,7 @@ def install_segment(
     (None: any), and rename it to `path` durably. Names with a suffix, such as .history, are not
     checked. `archived`: the archive has the segment, so mark it .done. Raises Refused."""
     done = path.parent / "archive_status" / f"{path.name}.done"
-    with file_errors(f"cannot install {path}"), open(source, "rb") as new:
+    with file_errors(f"could not install {path}"), open(source, "rb") as new:
         if not path.suffix:
             check_segment(new, path.name, system_id)
         if archived:
@@ -44,11 +44,11 @@ def install_segment(
 
 
 class NewSegment:
-    """A file that replaces `path` atomically and durably once it is finished. Leaving the `with`
-    block before that changes nothing. The methods block, and raise Refused."""
+    """A temporary file that `install` renames to `path`. Leaving the `with` block before that
+    changes nothing. All methods block, and raise Refused."""
 
     def __init__(self, path: Path, owner: Owner | None) -> None:
-        self._path, self._owner, self._failure = path, owner, f"cannot write {path}"
+        self._path, self._owner, self._failure = path, owner, f"could not write {path}"
         self._temporary = path.with_name(f".{path.name}.pgregent")
         with file_errors(self._failure):
             # O_EXCL on a name just removed: root must not follow a link that another user planted.
@@ -67,13 +67,13 @@ class NewSegment:
                 self._temporary.unlink()
 
     def write(self, offset: int, data: bytes) -> None:
-        """Put `data` at `offset`."""
+        """Write `data` at `offset`."""
         with file_errors(self._failure):
             self._file.seek(offset)
             self._file.write(data)
 
     def copy(self, source: Path | int, length: int) -> None:
-        """Begin with the first `length` bytes of a file, or of a descriptor, which stays open."""
+        """Copy the first `length` bytes of a file, or of a descriptor, which stays open."""
         with (
             file_errors(self._failure),
             open(source, "rb", closefd=isinstance(source, Path)) as file,

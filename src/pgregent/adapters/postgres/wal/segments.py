@@ -1,4 +1,4 @@
-"""Reads, and where necessary corrects, the WAL and timeline history files of a data directory."""
+"""Converts between LSNs, segment numbers and file names, and lists the segments in pg_wal."""
 
 import contextlib
 import os
@@ -16,7 +16,7 @@ _LSN = re.compile(r"([0-9A-Fa-f]{1,8})/([0-9A-Fa-f]{1,8})")
 _FLOAT_FORMAT = struct.pack("=d", 1234567.0)
 """A constant in the control file. Its offset depends on the version; what follows it does not."""
 _SIZES = struct.Struct("=12xI")
-"""Behind it: blcksz, relseg_size, xlog_blcksz and xlog_seg_size."""
+"""What follows it: blcksz, relseg_size, xlog_blcksz and xlog_seg_size."""
 
 
 @contextlib.contextmanager
@@ -29,19 +29,21 @@ def file_errors(failure: str) -> Generator[None]:
 
 
 def segment_size(data_dir: Path) -> int:
-    """The bytes in a WAL segment of this cluster. Cheap, and right also while a server writes the
-    control file: this part of it never changes. Raises Refused."""
+    """Return the cluster's WAL segment size in bytes. Cheap, and safe while a server writes the
+    control file, because this field never changes. Raises Refused."""
     path = data_dir / "global" / "pg_control"
-    with file_errors(f"cannot read {path}"):
+    with file_errors(f"could not read {path}"):
         sizes = path.read_bytes().partition(_FLOAT_FORMAT)[2]
     size: int = _SIZES.unpack_from(sizes)[0] if len(sizes) >= _SIZES.size else 0
     if size not in SEGMENT_SIZES:
-        raise Refused(f"{path} has no WAL segment size; is it of PostgreSQL 14 to 18, and intact?")
+        raise Refused(
+            f"{path} has no WAL segment size: it is damaged or not of PostgreSQL 14 to 18"
+        )
     return size
 
 
 def parse_lsn(text: str) -> int:
-    """The byte position of "X/Y". Raises Refused."""
+    """Return the byte position for "X/Y". Raises Refused."""
     found = _LSN.fullmatch(text)
     if found is None:
         raise Refused(f"{text!r} is not an LSN; expected two hexadecimal numbers like 0/3000148")
@@ -49,28 +51,28 @@ def parse_lsn(text: str) -> int:
 
 
 def format_lsn(lsn: int) -> str:
-    """PostgreSQL's text of the byte position `lsn` (0..2**64-1)."""
+    """Format the byte position `lsn` (0..2**64-1) as PostgreSQL does."""
     if not 0 <= lsn < 1 << 64:
         raise Bug(f"LSN {lsn}")
     return f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"
 
 
 def file_names(directory: Path) -> list[str]:
-    with file_errors(f"cannot list {directory}"):
+    with file_errors(f"could not list {directory}"):
         return os.listdir(directory)
 
 
 def segment_name(timeline: int, number: int, size: int) -> str:
-    """The file name of a segment of `size` bytes; the first one has number 0."""
+    """Return the file name of a segment of `size` bytes. Segments are numbered from 0."""
     log, rest = divmod(number, (1 << 32) // size)
     return f"{timeline:08X}{log:08X}{rest:08X}"
 
 
 def segment_number(name: str, size: int) -> int:
-    """The number of the segment of `size` bytes that the file `name` is of."""
+    """Return the number of the segment file `name`, for segments of `size` bytes."""
     return int(name[8:16], 16) * ((1 << 32) // size) + int(name[16:24], 16)
 
 
 def segment_names(data_dir: Path) -> list[str]:
-    """The names of all segment files. Raises Refused."""
+    """Return the names of all segment files in pg_wal. Raises Refused."""
     return [name for name in file_names(data_dir / "pg_wal") if _SEGMENT_NAME.fullmatch(name)]

@@ -18,11 +18,11 @@ _ENTRY = re.compile(r"\s*(\d+)\s+([0-9A-Fa-f]{1,8}/[0-9A-Fa-f]{1,8})(?:\s+(.*))?
 
 
 def wal_timeline_at(data_dir: Path, lsn: int) -> int | None:
-    """The timeline of the WAL that ends at `lsn`; None: no segment file covers it.
+    """Return the timeline of the WAL that ends at `lsn` (> 0); None if no segment file covers it.
 
-    It is the highest timeline among the segment files that hold the byte before `lsn` (> 0). Files
-    that PostgreSQL allocated in advance have later numbers, so they do not count. The first file of
-    a timeline counts only behind the fork: before it the file has the parent's WAL. Raises Refused.
+    This is the highest timeline among the segment files that contain the byte before `lsn`.
+    Preallocated files have later numbers, so they do not count. A timeline's first file counts only
+    after the fork: before the fork it contains the parent's WAL. Raises Refused.
     """
     if lsn <= 0:
         raise Bug(f"no WAL ends at {lsn}")
@@ -40,10 +40,10 @@ def wal_timeline_at(data_dir: Path, lsn: int) -> int | None:
 
 
 def _with_history(timelines: set[int], data_dir: Path) -> set[int]:
-    """Those of `timelines` that recovery can know of; all, if it knows of none. pg_rewind may leave
-    segments of an abandoned timeline, but removes its history file."""
+    """Return those of `timelines` that a history file names; all of them if none is named.
+    pg_rewind may leave segments of an abandoned timeline, but removes its history file."""
     if len(timelines) < 2:
-        return timelines  # The usual case must not read a file for each timeline there ever was.
+        return timelines  # The usual case: avoid reading every history file.
     known = {1}
     for timeline, content in history_files(data_dir).items():
         if lineage := parse_history(content):
@@ -53,71 +53,71 @@ def _with_history(timelines: set[int], data_dir: Path) -> set[int]:
 
 @dataclass(frozen=True, slots=True)
 class HistoryEntry:
-    """The lineage left `timeline` at `switch_lsn`."""
+    """One line of a history file: the next timeline forked from `timeline` at `switch_lsn`."""
 
     timeline: int
     switch_lsn: int
 
 
 def parse_history(content: bytes) -> tuple[HistoryEntry, ...]:
-    """The ancestors in a history file, oldest first; none in a stub. Raises Refused."""
+    """Return the ancestors in a history file, oldest first; none for a stub. Raises Refused."""
     entries: list[HistoryEntry] = []
     for line in content.decode("utf-8", "replace").splitlines():
         if not line.strip() or line.lstrip().startswith("#"):
             continue
         found = _ENTRY.fullmatch(line)
         if found is None or (entries and int(found[1]) <= entries[-1].timeline):
-            raise Refused(f"corrupt timeline history: {line!r}; restore the file from a member")
+            raise Refused(f"corrupt timeline history line {line!r}; copy the file from a member")
         entries.append(HistoryEntry(int(found[1]), segments.parse_lsn(found[2])))
     return tuple(entries)
 
 
 def is_stub(content: bytes) -> bool:
-    """Whether a history file names no ancestor: nobody was promoted to that timeline."""
+    """True if a history file names no ancestor: no server was promoted to that timeline."""
     return not parse_history(content)
 
 
 def fork_point(history: bytes, timeline: int) -> int | None:
-    """The LSN where the lineage of `history` left `timeline`; None if `timeline` is not in it."""
+    """Return the LSN at which `history` forks from `timeline`; None if that is no ancestor."""
     return next((e.switch_lsn for e in parse_history(history) if e.timeline == timeline), None)
 
 
 def history_name(timeline: int) -> str:
-    """The file name of the history of `timeline` (>= 2)."""
+    """Return the name of the history file of `timeline` (>= 2)."""
     return f"{timeline:08X}.history"
 
 
 def history_files(data_dir: Path) -> dict[int, bytes]:
-    """All history files in pg_wal by timeline, stubs included. Raises Refused."""
+    """Return all history files in pg_wal by timeline, including stubs. Raises Refused."""
     directory = data_dir / "pg_wal"
     found = [match for name in file_names(directory) if (match := _HISTORY.fullmatch(name))]
-    with file_errors(f"cannot read the timeline history in {directory}"):
+    with file_errors(f"could not read the timeline history in {directory}"):
         return {int(match[1], 16): (directory / match[0]).read_bytes() for match in found}
 
 
 def read_history(data_dir: Path, timeline: int) -> bytes:
     """Return the history file of `timeline`; empty if there is none. Raises Refused."""
     path = data_dir / "pg_wal" / history_name(timeline)
-    with file_errors(f"cannot read {path}"), suppress(FileNotFoundError):
+    with file_errors(f"could not read {path}"), suppress(FileNotFoundError):
         return path.read_bytes()
     return b""
 
 
 def newest_history(data_dir: Path) -> int:
-    """The highest timeline with a history file in pg_wal, stubs included; 1 if there is none."""
+    """Return the highest timeline with a history file or stub in pg_wal; 1 if there is none."""
     names = (_HISTORY.fullmatch(name) for name in file_names(data_dir / "pg_wal"))
     return max((int(match[1], 16) for match in names if match), default=1)
 
 
 def newest_timeline(data_dir: Path) -> tuple[int, bytes]:
-    """The highest timeline whose history file is no stub, and that file. Raises Refused."""
+    """Return the highest timeline whose history is not a stub, and that history. Raises Refused."""
     files = history_files(data_dir)
     newest = max((n for n, content in files.items() if not is_stub(content)), default=1)
     return newest, files.get(newest, b"")
 
 
 def forks(data_dir: Path) -> dict[int, HistoryEntry]:
-    """Where each timeline of the newest lineage began. Raises Refused."""
+    """Return the fork at which the newest timeline and each ancestor began. Raises Refused."""
     newest, history = newest_timeline(data_dir)
     lineage = parse_history(history)
     children = [*(entry.timeline for entry in lineage[1:]), newest]
@@ -125,8 +125,8 @@ def forks(data_dir: Path) -> dict[int, HistoryEntry]:
 
 
 def file_of(history: bytes, timeline: int, number: int, size: int) -> str:
-    """The name of the file that has all WAL in the segment `number` of the lineage of `timeline`,
-    which has this `history`: later timelines' files begin with what earlier ones wrote."""
+    """Return the file name of segment `number` on the path to `timeline`, which has this `history`.
+    At a fork this is the later timeline's file, which begins with the earlier one's WAL."""
     lineage = parse_history(history)
     timelines = [*(entry.timeline for entry in lineage), timeline]
     begun = (entry.switch_lsn // size <= number for entry in lineage)
@@ -140,11 +140,11 @@ def ensure_history(
     below: int,
     owner: Owner | None = None,
 ) -> tuple[int, ...]:
-    """Give pg_wal a history file for every timeline from 2 to `below` - 1; returns those written.
+    """Give pg_wal a history file for each timeline from 2 to `below` - 1; return those written.
 
-    Real histories come from `complete` (also those of `below` and above), and every other file is a
-    stub. A real history replaces a stub, and nothing replaces a real one. Raises Refused when two
-    real ones differ: then two servers were promoted to that timeline.
+    Real histories come from `known` (also those of `below` and above); all other files are stubs. A
+    real history replaces a stub, and is never replaced. Raises Refused if two real histories
+    differ, which means that two servers were promoted to that timeline.
     """
     have = history_files(data_dir)
     written: list[int] = []
@@ -158,8 +158,8 @@ def ensure_history(
             if (ours := parse_history(local)) != (theirs := parse_history(given)):
                 raise Refused(
                     f"timeline {timeline} has two histories: {ours} in {data_dir} and {theirs} in "
-                    "the cluster; this server was promoted by somebody else: "
-                    "clone it from the primary"
+                    "the cluster; this server was promoted outside pgregent: reinitialize it from "
+                    "the primary"
                 )
             continue
         write_file(data_dir / "pg_wal" / history_name(timeline), given, owner)
@@ -168,8 +168,8 @@ def ensure_history(
 
 
 def ancestor_histories(history: bytes) -> dict[int, bytes]:
-    """The history files of the ancestors that `history` names. PostgreSQL begins a timeline's file
-    with its parent's, so each is a beginning of `history`. Raises Refused."""
+    """Return the history files of the ancestors that `history` names. PostgreSQL starts a
+    timeline's file with its parent's, so each is a prefix of `history`. Raises Refused."""
     found: dict[int, bytes] = {}
     lines = history.splitlines(keepends=True)
     for number, line in enumerate(lines):
@@ -180,11 +180,11 @@ def ancestor_histories(history: bytes) -> dict[int, bytes]:
 
 
 def fill_history(data_dir: Path, timeline: int, history: bytes, owner: Owner | None = None) -> None:
-    """Give pg_wal the file `history` of `timeline`, and one for each lower number: the real one of
-    an ancestor, else a stub. Recovery stops looking for newer timelines at the first missing file.
-    Real files that are there stay. Raises Refused."""
+    """Write the `history` of `timeline` to pg_wal, and a file for each lower timeline: the real one
+    for an ancestor, otherwise a stub. Recovery stops searching for newer timelines at the first
+    missing file. Existing real files are kept. Raises Refused."""
     have, real = history_files(data_dir), {**ancestor_histories(history), timeline: history}
-    # Downwards: recovery must not find a stub before it can find the real file above.
+    # Highest first: recovery must not find a stub before the real file above it exists.
     for number in range(timeline, 1, -1):
         local = have.get(number)
         if local is None or (number in real and is_stub(local)):
@@ -192,12 +192,11 @@ def fill_history(data_dir: Path, timeline: int, history: bytes, owner: Owner | N
 
 
 def correct_fork(data_dir: Path, timeline: int, owner: Owner | None = None) -> HistoryEntry:
-    """Where `timeline`, which this server has just begun, leaves its parent.
+    """Return where `timeline`, which this server has just begun, forks from its parent.
 
-    PostgreSQL names as the parent the newest timeline that the standby had heard of, even if its
-    log ends before that timeline's fork. Standbys would ask for WAL that is not there, and
-    pg_rewind would look for the fork in the wrong place, so the history file is corrected. Raises
-    Refused.
+    PostgreSQL records the newest timeline that the standby knew of as the parent, even if its WAL
+    ends before that timeline began. Standbys would then request WAL that does not exist, and
+    pg_rewind would use the wrong fork, so this corrects the history file. Raises Refused.
     """
     path = data_dir / "pg_wal" / history_name(timeline)
     lineage = parse_history(history_files(data_dir)[timeline])
@@ -215,9 +214,8 @@ def correct_fork(data_dir: Path, timeline: int, owner: Owner | None = None) -> H
 
 
 def remove_late_stubs(data_dir: Path) -> tuple[int, ...]:
-    """Remove the stubs above the newest real timeline; returns their timelines. Call this before
-    every start: with such a stub a standby does not start ("unexpected timeline ID"). Raises
-    Refused."""
+    """Remove the stubs above the newest real timeline, and return their timelines. Call this before
+    every start: such a stub makes a standby fail with "unexpected timeline ID". Raises Refused."""
     newest = newest_timeline(data_dir)[0]
     late = tuple(sorted(n for n in history_files(data_dir) if n > newest))
     for timeline in late:
@@ -226,15 +224,15 @@ def remove_late_stubs(data_dir: Path) -> tuple[int, ...]:
 
 
 def set_aside_above(data_dir: Path, timeline: int) -> tuple[str, ...]:
-    """Rename the segments of timelines above `timeline` to *.partial; returns their old names.
+    """Rename the segments of timelines above `timeline` to *.partial; return their old names.
 
-    Recovery does not read *.partial, and PostgreSQL removes them when it removes old WAL. Call this
-    only before the member starts as a new incarnation: the segments may have WAL that it has
+    Recovery ignores *.partial, and PostgreSQL removes such files along with old WAL. Call this only
+    before the member starts as a new incarnation: the segments may contain WAL that it has
     acknowledged. Raises Refused.
     """
     directory = data_dir / "pg_wal"
     above = tuple(sorted(name for name in segment_names(data_dir) if int(name[:8], 16) > timeline))
-    with file_errors(f"cannot set segments aside in {directory}"):
+    with file_errors(f"could not rename WAL segments to *.partial in {directory}"):
         for name in above:
             (directory / name).replace(directory / f"{name}.partial")
         if above:
@@ -243,8 +241,8 @@ def set_aside_above(data_dir: Path, timeline: int) -> tuple[str, ...]:
 
 
 def newest_segments(data_dir: Path) -> dict[int, tuple[int, Path]]:
-    """Timeline and file of each segment, by number: the highest timeline that has it, abandoned
-    ones aside. Raises Refused."""
+    """Map each segment number to the highest timeline that has the segment, and its file. Abandoned
+    timelines are ignored. Raises Refused."""
     timelines = {name: int(name[:8], 16) for name in sorted(segment_names(data_dir))}
     known, size = _with_history(set(timelines.values()), data_dir), segments.segment_size(data_dir)
     return {

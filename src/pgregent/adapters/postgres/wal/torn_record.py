@@ -1,9 +1,9 @@
-"""Overwrites the beginning of a record that goes on in a segment which a standby lacks.
+"""Erases the start of a record that continues in a segment which a standby lacks.
 
-Recovery that has read such a beginning asks its primary for the next segment alone. A new primary's
-timeline may fork before that segment. The standby would then get WAL with a gap, never replay what
-follows, and still acknowledge commits. Without the beginning, recovery asks for the whole segment
-in which the record began.
+Recovery that has read such a start asks its primary only for the next segment. A new primary's
+timeline may fork before that segment. The standby would then receive WAL with a gap, never replay
+what follows, and still acknowledge commits. Once the start is erased, recovery asks for the entire
+segment in which the record began.
 """
 
 import os
@@ -18,11 +18,11 @@ from pgregent.adapters.postgres.wal.timelines import forks, newest_segments
 
 
 def cut(data_dir: Path, known: int) -> bool:
-    """Overwrite the unfinished record that the WAL ends with, if it goes on in another segment.
-    Returns whether there was one. `known` is a position in the WAL that this server surely has.
-    Call this only while no walreceiver runs. Raises Refused."""
+    """Zero the incomplete record at the end of WAL if it continues in another segment, and return
+    True if there was one. `known_lsn` is a position that this server certainly has. Call this only
+    while no walreceiver runs. Raises Refused."""
     size = segment_size(data_dir)
-    with file_errors(f"cannot cut the end of {data_dir / 'pg_wal'}"):
+    with file_errors(f"could not erase an incomplete record in {data_dir / 'pg_wal'}"):
         segments = readable_segments(data_dir, known)
         number = _begun_in(segments, size) if segments else None
         if number is None:
@@ -39,14 +39,14 @@ def cut(data_dir: Path, known: int) -> bool:
 
 
 def readable_segments(data_dir: Path, lsn: int) -> dict[int, Path]:
-    """The segments, from the one with `lsn` on, that recovery can read one after the other."""
+    """Return the segments that recovery can read without a gap, starting at the one with `lsn`."""
     files, fork_of = newest_segments(data_dir), forks(data_dir)
     found: dict[int, Path] = {}
     size = segment_size(data_dir)
     last, number = 0, lsn // size
     while number in files:
         timeline, path = files[number]
-        # A later timeline begins in a file of its own for the segment that holds its fork.
+        # A later timeline must have its own file for the segment that contains its fork.
         fork = fork_of.get(timeline) if found and timeline > last else None
         gap = fork is not None and fork.switch_lsn // size < number
         if timeline < last or gap or _header(path, 0).address != number * size:
@@ -57,7 +57,7 @@ def readable_segments(data_dir: Path, lsn: int) -> dict[int, Path]:
 
 
 def _begun_in(segments: Mapping[int, Path], size: int) -> int | None:
-    """The segment in which the record begins that may go on in a segment which is not complete."""
+    """Return the segment with the start of a record that may continue in an incomplete segment."""
     last = max(segments)
     path, start, pages = segments[last], last * size, size // PAGE
     # The last page usually decides, which spares a vote from reading up to 1 GB.
@@ -65,7 +65,7 @@ def _begun_in(segments: Mapping[int, Path], size: int) -> int | None:
     if not has_last_page or _written(path, start, pages) < pages:
         end = _continued_until(path, start, size)
         if end <= start + _written(path, start, (end - start) // PAGE + 1) * PAGE:
-            return None  # Whatever is not complete begins in this segment.
+            return None  # Any incomplete record begins in this segment.
         last -= 1
     while last in segments:
         if _continued_until(segments[last], last * size, size) <= (last + 1) * size:
@@ -80,7 +80,7 @@ def _header(path: Path, offset: int) -> layout.PageHeader:
 
 
 def _written(path: Path, start: int, most: int) -> int:
-    """Count the leading pages, up to `most`, that were written in the segment at LSN `start`."""
+    """Count the leading pages, up to `limit`, that were written in the segment at LSN `start`."""
     with open(path, "rb") as segment:
         for number in range(most):
             if layout.page_header(segment, number * PAGE).address != start + number * PAGE:
