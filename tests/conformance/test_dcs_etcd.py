@@ -19,10 +19,11 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from pgregent.adapters.dcs.etcd.connection import CALL_TIMEOUT_S, CONNECT_TIMEOUT_S, Link
+from pgregent.adapters.dcs.etcd.connection import Link
 from pgregent.adapters.dcs.etcd.options import Login
-from pgregent.adapters.dcs.etcd.store import CALLS_MAX, EtcdDcs, EtcdOptions
+from pgregent.adapters.dcs.etcd.store import EtcdDcs, EtcdOptions
 from pgregent.adapters.dcs.etcd.watch import PULSE_S
+from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, CALLS_MAX, CONNECT_TIMEOUT_S
 from pgregent.agent.open_dcs import open_dcs
 from pgregent.config.load import check_config
 from pgregent.core.errors import Refused, Unavailable

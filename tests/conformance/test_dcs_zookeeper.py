@@ -20,13 +20,9 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 from kazoo.security import make_acl, make_digest_acl, make_digest_acl_credential
 
+from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, CALLS_MAX
 from pgregent.adapters.dcs.zookeeper.connection import Link
-from pgregent.adapters.dcs.zookeeper.store import (
-    CALL_TIMEOUT_S,
-    CALLS_MAX,
-    ZookeeperDcs,
-    ZookeeperOptions,
-)
+from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs, ZookeeperOptions
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Versioned
 from tests.conformance import pg, zookeeper_servers

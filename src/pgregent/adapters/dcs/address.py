@@ -1,15 +1,22 @@
 """Reads the address of a DCS server from the configuration."""
 
+from collections.abc import Sequence
 from urllib.parse import urlsplit
 
 from pgregent.core.errors import Refused
 
 
-def address(key: str, found: str, port: int, example: str) -> str:
-    """Return `found` as host:port, with `port` if it names none and IPv6 addresses in brackets.
+def addresses(key: str, hosts: Sequence[str], port: int, example: str) -> tuple[str, ...]:
+    """Return each host as host:port, with IPv6 addresses in brackets; `port` is the default.
 
-    `key`, the configuration's key, and `example`, a host, are for messages. Raises Refused.
+    `key` (of the configuration) and `example` (a host name) are for messages. Raises Refused.
     """
+    if not hosts:
+        raise Refused(f"{key}: found nothing, expected at least one host:port")
+    return tuple(_address(key, host.strip(), port, example) for host in hosts)
+
+
+def _address(key: str, found: str, port: int, example: str) -> str:
     try:
         parts = urlsplit(f"//{found}")
         host, given = parts.hostname, parts.port or port

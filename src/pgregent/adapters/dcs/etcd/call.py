@@ -2,9 +2,8 @@
 
 from dataclasses import dataclass
 
-from pgregent.adapters.dcs.etcd.connection import Declined, Link, Message
+from pgregent.adapters.dcs.etcd.connection import Link, Message
 from pgregent.adapters.dcs.etcd.versions import Moment
-from pgregent.core.errors import Unavailable
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,7 +16,4 @@ class Call:
 
     async def ask(self, path: str, message: Message, *, once: bool = False) -> Message:
         """Return etcd's answer. Raises Unavailable, and Unsure if the outcome is unknown."""
-        try:
-            return await self.link.ask(path, message, self.deadline, once=once)
-        except Declined as declined:
-            raise Unavailable("dcs", str(declined)) from None
+        return await self.link.ask(path, message, self.deadline, once=once)

@@ -18,14 +18,19 @@ import aiohttp
 from pgregent.adapters import dns, http
 from pgregent.adapters.dcs.address import host_of
 from pgregent.adapters.dcs.etcd.options import Login
+from pgregent.adapters.dcs.network import (
+    CALL_TIMEOUT_S,
+    CONNECT_TIMEOUT_S,
+    FAREWELL_S,
+    QUIET_S,
+    RETRY_S,
+    Unsure,
+)
 from pgregent.core.errors import Unavailable
 
-CALL_TIMEOUT_S = 1.2
-CONNECT_TIMEOUT_S = 2.0
-# A member whose kernel does not answer for this long is given up.
-QUIET_S = 1.0
+# Checking a password costs the server a tenth of a second of work.
+LOGIN_RETRY_S = 2.0
 KEEPALIVE_S = 60.0
-FAREWELL_S = 0.3
 MESSAGE_BYTES_MAX = 64 << 20
 LINE_CHARS_MAX = 200
 
@@ -47,15 +52,11 @@ _NO_PERMISSION = "etcdserver: permission denied"
 _WRONG_PASSWORD = "etcdserver: authentication failed"
 
 
-class Unsure(Exception):
-    """No reply, or one that does not tell what happened."""
-
-
-class Declined(Exception):
+class Declined(Unavailable):
     """The member says that it surely did nothing: `said` are its own words, `advice` is ours."""
 
     def __init__(self, url: str, said: str, advice: str) -> None:
-        super().__init__(f"etcd {url}: {advice}")
+        super().__init__("dcs", f"etcd {url}: {advice}")
         self.said = said
         self.advice = advice
 
@@ -65,8 +66,9 @@ class Link:
 
     def __init__(self, url: str, *, tls: ssl.SSLContext | None, login: Login | None) -> None:
         self.url = url
+        self.name = f"etcd {url}"
         self.ended = asyncio.Event()
-        self.is_login_refused = False
+        self.retry_s = RETRY_S
         self._reason = ""
         self._login = login
         self._token = ""
@@ -80,7 +82,7 @@ class Link:
     @property
     def why(self) -> str:
         """Why the link could not be used, or ended."""
-        return f"etcd {self.url}: {self._reason or 'no answer'}"
+        return f"{self.name}: {self._reason or 'no answer'}"
 
     async def connect(self) -> None:
         """Authenticate, and see that the member is part of a majority.
@@ -99,9 +101,8 @@ class Link:
             await self.ask("kv/range", {"key": encoded("/"), "keys_only": True}, deadline)
         except Declined as declined:
             if declined.said.startswith((*_NO_TOKEN, _WRONG_PASSWORD)):
-                self.is_login_refused = True
-                self.end(declined.advice)
-            elif not declined.said.startswith(_NO_PERMISSION):
+                self.retry_s = LOGIN_RETRY_S
+            if not declined.said.startswith(_NO_PERMISSION):
                 self.end(declined.advice)
         except Unsure:
             pass
@@ -220,7 +221,7 @@ class Link:
         if code in _NOT_DONE:
             raise Declined(self.url, said, self._advice(said))
         if code == _EXHAUSTED:
-            raise Unsure(f"etcd {self.url}: {said}")
+            raise Unsure(f"{self.name}: {said}")
         self.end(said or f"its answer is not etcd's (HTTP status {status}{_first_line(body)})")
         raise Unsure(self.why)
 

@@ -2,12 +2,10 @@
 
 import ssl
 from dataclasses import dataclass, field
-from functools import partial
 from pathlib import Path
 
-from pgregent.adapters.dcs.address import address
+from pgregent.adapters.dcs.address import addresses
 from pgregent.adapters.dcs.tls import client_context
-from pgregent.adapters.tls_reload import RenewingContext, system_authorities
 from pgregent.core.errors import Refused
 
 PORT = 2379
@@ -43,9 +41,7 @@ def urls(options: EtcdOptions) -> tuple[str, ...]:
     """Return the URL of each member, without a slash at the end. Raises Refused."""
     if options.protocol not in ("http", "https"):
         raise Refused(f"etcd3.protocol: found {options.protocol!r}, expected http or https")
-    if not options.hosts:
-        raise Refused("etcd3.hosts: found nothing, expected at least one host:port")
-    hosts = (address("etcd3.hosts", host.strip(), PORT, "etcd1") for host in options.hosts)
+    hosts = addresses("etcd3.hosts", options.hosts, PORT, "etcd1")
     return tuple(f"{options.protocol}://{host}" for host in hosts)
 
 
@@ -62,7 +58,4 @@ def tls(options: EtcdOptions) -> ssl.SSLContext | None:
     """Return the TLS settings, None for plain http; they follow the files. Raises Refused."""
     if options.protocol != "https":
         return None
-    make = partial(client_context, "etcd3", options.cacert, options.cert, options.key)
-    return RenewingContext(
-        make, (options.cacert or system_authorities(), options.cert, options.key)
-    )
+    return client_context("etcd3", options.cacert, options.cert, options.key)

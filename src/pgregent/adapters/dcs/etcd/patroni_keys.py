@@ -5,8 +5,7 @@ from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager
 
 from pgregent.adapters.dcs.etcd.call import Call
-from pgregent.adapters.dcs.etcd.connection import Declined, Message, Unsure, decoded, encoded
-from pgregent.core.errors import Unavailable
+from pgregent.adapters.dcs.etcd.connection import Declined, Message, decoded, encoded
 from pgregent.ports.patroni_keys import Found, Guard
 
 _NO_LEASE = "etcdserver: requested lease not found"
@@ -92,14 +91,12 @@ class EtcdKeys:
     async def _ask(self, call: Call, path: str, message: Message) -> Message:
         """Return the answer; {}: the lease is gone, nothing was done. Raises Unavailable."""
         try:
-            return await call.link.ask(path, message, call.deadline)
+            return await call.ask(path, message)
         except Declined as declined:
             if not declined.said.startswith(_NO_LEASE):
-                raise Unavailable("dcs", str(declined)) from None
+                raise
             self._lease = ""
             return {}
-        except Unsure as error:
-            raise Unavailable("dcs", str(error)) from None
 
 
 def _unchanged(key: str, found: Found | None) -> Message:

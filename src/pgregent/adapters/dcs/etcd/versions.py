@@ -3,6 +3,8 @@
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
+from pgregent.adapters.dcs.network import version_number
+
 
 @dataclass(frozen=True, slots=True)
 class Known:
@@ -78,10 +80,6 @@ class Versions:
                 return True
         return False
 
-    def number(self, revision: int) -> int:
-        """Return the version of a key that the present life's `revision` wrote."""
-        return (self._lives << 64) + revision
-
     def known(self, key: str, version: int) -> Known | None:
         """Return that version of the key, if it is the last one that was shown."""
         known = self._known.get(key)
@@ -89,7 +87,7 @@ class Versions:
 
     def note(self, key: str, revision: int, value: bytes) -> int:
         """Keep what the present life shows of a key; returns its version."""
-        version, known = self.number(revision), self._known.get(key)
+        version, known = version_number(self._lives, revision), self._known.get(key)
         # Replies can overtake each other: an older one must not replace what is known.
         if known is None or known.revision < revision:
             self._known[key] = Known(version, revision, value)

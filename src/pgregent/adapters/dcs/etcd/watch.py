@@ -12,14 +12,9 @@ import time
 from collections.abc import Mapping
 from typing import Any, cast
 
-from pgregent.adapters.dcs.etcd.connection import (
-    CALL_TIMEOUT_S,
-    Declined,
-    Link,
-    Message,
-    Unsure,
-    encoded,
-)
+from pgregent.adapters.dcs import network
+from pgregent.adapters.dcs.etcd.connection import Link, Message, encoded
+from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, Unsure
 from pgregent.core.errors import Unavailable
 
 PULSE_S = 1.0
@@ -37,7 +32,7 @@ def ranges(prefix: str) -> list[dict[str, Any]]:
     return [{"key": encoded(path)}, below] if path else [below]
 
 
-class Watcher:
+class Watcher(network.Watcher[Link]):
     """One `watch`, on one link after another.
 
     `changed` is set when etcd tells of a change, and whenever the watch is complete on a new
@@ -46,8 +41,7 @@ class Watcher:
     """
 
     def __init__(self, prefix: str) -> None:
-        self.changed = asyncio.Event()
-        self.complete = asyncio.Event()
+        super().__init__()
         self._prefix = prefix
         self._ranges = ranges(prefix)
         self._since = 0
@@ -55,13 +49,11 @@ class Watcher:
         self._following: asyncio.Task[None] | None = None
 
     def begin(self, link: Link) -> None:
-        """Watch on this link until it ends; what happened before is unknown."""
         self.stop()
         self.complete.clear()
         self._following = asyncio.create_task(self._follow(link))
 
     def stop(self) -> None:
-        """Stop watching."""
         if self._following is not None:
             self._following.cancel()
 
@@ -87,7 +79,7 @@ class Watcher:
         try:
             # Renews the token, which a stream cannot, and ends the link if the member is gone.
             await self._newest(link)
-        except (Unavailable, Declined, Unsure) as error:
+        except (Unavailable, Unsure) as error:
             return str(error)
         body = "\n".join(json.dumps({"create_request": range_}) for range_ in self._ranges)
         created = 0
@@ -125,7 +117,7 @@ class Watcher:
             heard = self._heard
             try:
                 now = await self._newest(link)
-            except (Unavailable, Declined, Unsure) as error:
+            except (Unavailable, Unsure) as error:
                 return str(error)
             if due is not None and self._heard <= due:
                 return SILENT

@@ -18,18 +18,14 @@ from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
     ThrottledOpError,
 )
 
+from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, Unsure
 from pgregent.adapters.dcs.zookeeper.connection import Answer, Link, Request
 from pgregent.core.errors import Unavailable
 
-CALL_TIMEOUT_S = 1.2
 # The server's errors after which it has surely changed nothing. Those in REFUSED do not depend on
 # what the keys hold.
 REFUSED = (InvalidACLError, NoAuthError, QuotaExceededError, ThrottledOpError)
 NOT_DONE = (BadVersionError, NodeExistsError, NoNodeError, *REFUSED)
-
-
-class Unsure(Exception):
-    """No reply, or one that does not tell what happened."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +86,11 @@ def done(answer: Answer, path: str) -> Any:
 def creation(path: str, value: bytes | None) -> Request:
     """Return the request that creates the znode."""
     return lambda client: client.create_async(path, value)
+
+
+def data_request(path: str) -> Request:
+    """Return the request that reads the znode's data and stat."""
+    return lambda client: client.get_async(path)
 
 
 def parents(key: str) -> list[str]:

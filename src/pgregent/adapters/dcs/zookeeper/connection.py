@@ -29,13 +29,9 @@ from kazoo.protocol.states import KazooState  # pyright: ignore[reportMissingTyp
 from kazoo.retry import KazooRetry  # pyright: ignore[reportMissingTypeStubs]
 
 from pgregent.adapters import dns
+from pgregent.adapters.dcs.network import CONNECT_TIMEOUT_S, FAREWELL_S, QUIET_S, RETRY_S
 from pgregent.adapters.dcs.zookeeper.sasl import Login, NotAuthenticated, authenticate
 from pgregent.core.errors import Unavailable
-
-# A server that is silent for this long in a handshake or within a message is given up.
-QUIET_S = 1.0
-CONNECT_TIMEOUT_S = 2.0
-FAREWELL_S = 0.3
 
 # kazoo comes without types.
 Client = Any
@@ -56,7 +52,8 @@ class Link:
         login: Login | None,
         acl: Sequence[Any] | None,
     ) -> None:
-        self.server = server
+        self.name = f"ZooKeeper {server}"
+        self.retry_s = RETRY_S
         self.ended = asyncio.Event()
         self.session = 0
         """The session's id once connected; an ephemeral znode names it as its owner."""
@@ -119,7 +116,7 @@ class Link:
     @property
     def why(self) -> str:
         """Why the connection could not be made, or ended."""
-        return f"ZooKeeper {self.server}: {self._reason or self._why.text or 'no answer'}"
+        return f"{self.name}: {self._reason or self._why.text or 'no answer'}"
 
     def ask(self, request: Request) -> "asyncio.Future[Answer]":
         """Send a request after all earlier ones; the future's result may be an exception.
@@ -146,6 +143,8 @@ class Link:
 
     async def close(self) -> None:
         """End the session, waiting FAREWELL_S (0.3 s) at most for the server; then cut."""
+        if self.ended.is_set():
+            return
         self.ended.set()
         stopped = self._dispose()
         await asyncio.wait([stopped], timeout=FAREWELL_S)

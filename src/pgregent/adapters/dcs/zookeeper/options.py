@@ -4,15 +4,14 @@ import importlib.util
 import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 from kazoo.security import ACL, Id, Permissions  # pyright: ignore[reportMissingTypeStubs]
 
-from pgregent.adapters.dcs.address import address
+from pgregent.adapters.dcs.address import addresses
+from pgregent.adapters.dcs.tls import client_context
 from pgregent.adapters.dcs.zookeeper.sasl import Login
-from pgregent.adapters.tls_reload import RenewingContext, system_authorities
 from pgregent.core.errors import Refused
 
 PORT = 2181
@@ -46,10 +45,7 @@ class ZookeeperOptions:
 
 def servers(options: ZookeeperOptions) -> tuple[str, ...]:
     """Return every host as kazoo wants it. Raises Refused."""
-    if not options.hosts:
-        raise Refused("zookeeper.hosts: found nothing, expected at least one host:port")
-    hosts = (host.strip() for host in options.hosts)
-    return tuple(address("zookeeper.hosts", host, PORT, "zoo") for host in hosts)
+    return addresses("zookeeper.hosts", options.hosts, PORT, "zoo")
 
 
 def acl(options: ZookeeperOptions) -> list[Any] | None:
@@ -104,48 +100,7 @@ def tls(options: ZookeeperOptions) -> ssl.SSLContext | None:
     """Return the TLS settings, None without TLS; they follow the files. Raises Refused."""
     if not options.use_ssl:
         return None
-    files = (options.cacert or system_authorities(), options.cert, options.key)
-    return RenewingContext(partial(_context, options), files)
-
-
-def _context(options: ZookeeperOptions) -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    if not options.verify:
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-    if options.cacert is None:
-        context.load_default_certs(ssl.Purpose.SERVER_AUTH)
-    else:
-        _load("cacert", options.cacert, lambda: context.load_verify_locations(options.cacert))
     if (options.cert is None) != (options.key is None):
         raise Refused("zookeeper: found only one of cert and key, expected both or neither")
-    if options.cert is not None and options.key is not None:
-        cert, key = options.cert, options.key
-        _readable("cert", cert)
-        _readable("key", key)
-        # Without any password OpenSSL would ask for it on the terminal.
-        password = options.key_password or ""
-        _load("cert and key", cert, lambda: context.load_cert_chain(cert, key, password))
-    return context
-
-
-def _readable(name: str, path: Path) -> None:
-    try:
-        path.open("rb").close()
-    except OSError as error:
-        raise Refused(
-            f"zookeeper.{name}: cannot read {path} ({error.strerror}): name a PEM file that the "
-            "agent's user may read"
-        ) from None
-
-
-def _load(name: str, path: Path, load: Any) -> None:
-    _readable(name, path)
-    try:
-        load()
-    except (ssl.SSLError, ValueError) as error:
-        reason = getattr(error, "reason", None) or type(error).__name__
-        raise Refused(
-            f"zookeeper.{name}: {path} is of no use ({reason}): expected PEM, and for an encrypted "
-            "key its key_password"
-        ) from None
+    files, password = (options.cacert, options.cert, options.key), options.key_password or ""
+    return client_context("zookeeper", *files, password=password, verify=options.verify)

@@ -10,11 +10,10 @@ from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
     NoNodeError,
 )
 
-from pgregent.adapters.dcs.zookeeper.call import Call, Unsure, creation, done, parents, parts
-from pgregent.adapters.dcs.zookeeper.connection import Answer, Client, Request
+from pgregent.adapters.dcs.zookeeper.call import Call, creation, data_request, done, parents, parts
+from pgregent.adapters.dcs.zookeeper.connection import Client, Request
 from pgregent.adapters.dcs.zookeeper.versions import Known, Versions
 from pgregent.adapters.dcs.zookeeper.watch import join
-from pgregent.core.errors import Unavailable
 from pgregent.ports.patroni_keys import Found, Guard
 
 _CHANGED = BadVersionError | NodeExistsError | NoNodeError
@@ -35,7 +34,7 @@ class ZookeeperKeys:
     async def read(self, keys: Collection[str]) -> dict[str, Found]:
         found: dict[str, Found] = {}
         with self._call() as call:
-            answers = await self._answers(call, *(_data(key) for key in keys))
+            answers = await call.answers(*(data_request(key) for key in keys))
             for key, answer in zip(keys, answers, strict=True):
                 if not isinstance(answer, NoNodeError):
                     value, stat = done(answer, key)
@@ -68,7 +67,7 @@ class ZookeeperKeys:
                 return True
             if found is None:
                 # The key's parents may be missing: create them for the caller's next try.
-                await self._answers(call, *(creation(path, None) for path in parents(key)))
+                await call.answers(*(creation(path, None) for path in parents(key)))
             return False
 
     async def remove(self, key: str, found: Found) -> bool:
@@ -77,22 +76,12 @@ class ZookeeperKeys:
 
     async def _is_done(self, call: Call, key: str, request: Request) -> bool:
         """Whether the server did what was asked; False: a key had changed. Raises Unavailable."""
-        (answer,) = await self._answers(call, request)
+        (answer,) = await call.answers(request)
         for part in parts(answer):
             if isinstance(part, _CHANGED):
                 return False
             done(part, key)
         return True
-
-    async def _answers(self, call: Call, *requests: Request) -> list[Answer]:
-        try:
-            return await call.answers(*requests)
-        except Unsure as error:
-            raise Unavailable("dcs", str(error)) from None
-
-
-def _data(key: str) -> Request:
-    return lambda client: client.get_async(key)
 
 
 def _check(transaction: Any, key: str, known: Known) -> None:

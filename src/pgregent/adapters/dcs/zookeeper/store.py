@@ -7,16 +7,10 @@ cannot take the new key for the old one. A key that was created by hand gets a m
 CAS, which conflicts. Only put, not CAS, turns a znode that leads to keys into a key.
 """
 
-import asyncio
-import logging
-import random
-import time
 import uuid
-from collections.abc import AsyncIterator, Generator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping
 from functools import partial
-from itertools import count
-from typing import Any
+from typing import Any, Self
 
 from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
     BadVersionError,
@@ -24,15 +18,13 @@ from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
     NoNodeError,
 )
 
-from pgregent.adapters import dns
-from pgregent.adapters.dcs.address import host_of
+from pgregent.adapters.dcs.network import NetworkDcs, Unsure, version_number
 from pgregent.adapters.dcs.zookeeper import options as zookeeper_options
 from pgregent.adapters.dcs.zookeeper.call import (
-    CALL_TIMEOUT_S,
     REFUSED,
     Call,
-    Unsure,
     creation,
+    data_request,
     done,
     parents,
     parts,
@@ -43,26 +35,16 @@ from pgregent.adapters.dcs.zookeeper.patroni_keys import ZookeeperKeys
 from pgregent.adapters.dcs.zookeeper.versions import Known, Versions
 from pgregent.adapters.dcs.zookeeper.watch import MARK, Watcher, is_hidden, join
 from pgregent.core.errors import Unavailable
-from pgregent.ports.dcs import CasConflict, CasDone, CasResult, CasUnknown, Versioned
-
-CALLS_MAX = 32
-RETRY_S = 0.2
-
-log = logging.getLogger("pgregent")
+from pgregent.ports.dcs import CasConflict, CasDone, CasResult, Versioned
 
 
-class ZookeeperDcs:
-    """A client of one ZooKeeper server or ensemble. Create with `open`; end with `close`.
-
-    Every call ends within CALL_TIMEOUT_S (1.2 s); without an answer by then the connection is given
-    up for one to the next server. At most CALLS_MAX (32) calls wait at a time, further ones are
-    Unavailable at once. After a new connection every CAS conflicts until its key was read again.
-    """
+class ZookeeperDcs(NetworkDcs[Link, Call]):
+    """A client of one ZooKeeper ensemble. On a new connection, a CAS conflicts until this client
+    has read the key again."""
 
     def __init__(self, options: ZookeeperOptions, client: str) -> None:
-        """Raises Refused."""
-        self._servers = list(zookeeper_options.servers(options))
-        self._link_to = partial(
+        servers = zookeeper_options.servers(options)
+        link_to = partial(
             Link,
             session_timeout_s=options.session_timeout_s,
             tls=zookeeper_options.tls(options),
@@ -70,163 +52,60 @@ class ZookeeperDcs:
             login=zookeeper_options.login(options),
             acl=zookeeper_options.acl(options),
         )
-        self._client = client
-        self._link: Link | None = None
-        self._why = "no connection yet"
-        self._connected = asyncio.Event()
         self._versions = Versions()
-        self._watchers: list[Watcher] = []
-        self._calls = 0
-        self._closed = False
-        random.shuffle(self._servers)
-        self._connecting = asyncio.create_task(self._keep_connected())
+        super().__init__(client, servers, link_to)
 
     @classmethod
-    async def open(cls, options: ZookeeperOptions, client: str) -> "ZookeeperDcs":
-        """Return a client that connects, again and again, until `close`.
+    async def open(cls, options: ZookeeperOptions, client: str) -> Self:
+        """Return a client, even if no server answers yet. Raises Refused for invalid options."""
+        return await cls(options, client)._await_connection()
 
-        Returns after CALL_TIMEOUT_S (1.2 s) also while no server answers.
+    def _new_call(self, link: Link, deadline: float) -> Call:
+        return Call(link, deadline)
 
-        `client` is the agent's name, for the log. Raises Refused.
-        """
-        dcs = cls(options, client)
-        wait = asyncio.ensure_future(dcs._connected.wait())
-        try:
-            await asyncio.wait([wait], timeout=CALL_TIMEOUT_S)
-        except BaseException:
-            await dcs.close()
-            raise
-        finally:
-            wait.cancel()
-        return dcs
+    def _new_watcher(self, prefix: str) -> Watcher:
+        return Watcher(_path(prefix))
 
     async def read(self, prefix: str) -> Mapping[str, Versioned]:
         with self._call() as call:
-            try:
-                return await self._read(call, prefix)
-            except Unsure as error:
-                raise Unavailable("dcs", str(error)) from None
+            return await self._read(call, prefix)
 
-    async def cas(self, key: str, expected_version: int, value: bytes) -> CasResult:
-        with self._call() as call:
-            if expected_version == 0:
-                return await self._create(call, key, value)
-            known = self._versions.known(call.link, key, expected_version)
-            if known is None:
-                return CasConflict()
-            if known.mark is None:
-                await self._adopt(call, key, known)
-                return CasConflict()
-            return await self._replace(call, key, known, known.mark, value)
+    async def _cas(self, call: Call, key: str, expected_version: int, value: bytes) -> CasResult:
+        if expected_version == 0:
+            return await self._create(call, key, value)
+        known = self._versions.known(call.link, key, expected_version)
+        if known is None:
+            return CasConflict()
+        if known.mark is None:
+            await self._adopt(call, key, known)
+            return CasConflict()
+        return await self._replace(call, key, known, known.mark, value)
 
     async def put(self, key: str, value: bytes) -> None:
         with self._call() as call:
             for _ in range(2):
-                try:
-                    (answer,) = await call.answers(lambda c: c.set_async(key, value))
-                except Unsure as error:
-                    raise Unavailable("dcs", str(error)) from None
+                (answer,) = await call.answers(lambda client: client.set_async(key, value))
                 if not isinstance(answer, NoNodeError):
                     done(answer, key)
                     return
-                created = await self._create(call, key, value)
-                if isinstance(created, CasDone):
+                if isinstance(await self._create(call, key, value), CasDone):
                     return
-                if isinstance(created, CasUnknown):
-                    raise Unavailable("dcs", created.reason)
             raise Unavailable("dcs", f"{key}: somebody keeps creating and deleting it")
 
     async def remove(self, key: str) -> None:
         with self._call() as call:
-            try:
-                (names,) = await call.answers(lambda client: client.get_children_async(key))
-                if isinstance(names, NoNodeError):
-                    return
-                # The key's children are its birth mark: ZooKeeper deletes no znode that has any.
-                paths = [*(join(key, name) for name in done(names, key)), key]
-                (answer,) = await call.answers(_deletion(paths))
-            except Unsure as error:
-                raise Unavailable("dcs", str(error)) from None
+            (names,) = await call.answers(_children(key))
+            if isinstance(names, NoNodeError):
+                return
+            # The key's children are its birth mark: ZooKeeper deletes no znode that has any.
+            paths = [*(join(key, name) for name in done(names, key)), key]
+            (answer,) = await call.answers(_deletion(paths))
             for part in parts(answer):
                 done(part, key)
-
-    async def watch(self, prefix: str) -> AsyncIterator[None]:
-        watcher = Watcher(_path(prefix))
-        self._watchers.append(watcher)
-        try:
-            if self._link is not None:
-                watcher.begin(self._link)
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(CALL_TIMEOUT_S):
-                        await watcher.complete.wait()
-            while not self._closed:
-                watcher.changed.clear()
-                yield None
-                await watcher.changed.wait()
-        finally:
-            watcher.link = None
-            self._watchers.remove(watcher)
 
     def patroni_keys(self, ttl: int) -> ZookeeperKeys:
         # Not `ttl`: ZooKeeper keeps a session, and its ephemeral keys, for session_timeout_s.
         return ZookeeperKeys(self._call, self._versions)
-
-    async def close(self) -> None:
-        self._closed = True
-        self._why = "closed"
-        self._connecting.cancel()
-        for watcher in self._watchers:
-            watcher.changed.set()
-        link, self._link = self._link, None
-        if link is not None:
-            await link.close()
-
-    # --- the connection ------------------------------------------------------------------------
-
-    async def _keep_connected(self) -> None:
-        said: set[str] = set()
-        dns.prefetch(map(host_of, self._servers))
-        for attempt in count():
-            server = self._servers[attempt % len(self._servers)]
-            link = self._link_to(server)
-            try:
-                await link.connect()
-            except Unavailable as error:
-                self._why = error.reason
-                if self._why not in said:
-                    log.warning("%s: not connected to %s", self._client, self._why)
-                    said.add(self._why)
-                await asyncio.sleep(RETRY_S / len(self._servers))
-                continue
-            except asyncio.CancelledError:
-                link.end("closed")
-                raise
-            log.info("%s: connected to ZooKeeper %s", self._client, server)
-            self._begin(link)
-            await link.ended.wait()
-            self._link = None
-            self._why = link.why
-            said.clear()
-            log.warning("%s: connection lost to %s", self._client, self._why)
-
-    def _begin(self, link: Link) -> None:
-        self._link = link
-        for watcher in self._watchers:
-            watcher.begin(link)
-        self._connected.set()
-
-    @contextmanager
-    def _call(self) -> Generator[Call]:
-        """Begin a call. Raises Unavailable: nothing was sent."""
-        if self._link is None or self._link.ended.is_set():
-            raise Unavailable("dcs", self._why if self._link is None else self._link.why)
-        if self._calls >= CALLS_MAX:
-            raise Unavailable("dcs", f"{CALLS_MAX} calls are waiting already")
-        self._calls += 1
-        try:
-            yield Call(self._link, time.monotonic() + CALL_TIMEOUT_S)
-        finally:
-            self._calls -= 1
 
     # --- reading -------------------------------------------------------------------------------
 
@@ -330,11 +209,8 @@ class ZookeeperDcs:
         self, call: Call, key: str, mark: str, request: Request
     ) -> CasResult | NoNodeError:
         """Send a transaction that ends with the key's new data. Raises Unavailable."""
-        number = self._versions.numbering()
-        try:
-            (answer,) = await call.answers(request)
-        except Unsure as error:
-            return CasUnknown(str(error))
+        generation = self._versions.lives
+        (answer,) = await call.answers(request)
         for part in parts(answer):
             match part:
                 case NoNodeError():
@@ -347,7 +223,7 @@ class ZookeeperDcs:
                     pass
         stat = answer[-1]
         self._note(call, key, stat, mark)
-        return CasDone(number(stat.mzxid))
+        return CasDone(version_number(generation, stat.mzxid))
 
 
 def _agreement(path: str) -> Request:
@@ -367,15 +243,11 @@ def _looks(paths: list[str]) -> list[Request]:
     In this order, because a CAS with an old birth mark and a new version fails, as it must, and one
     with a new mark and an old version could pass.
     """
-    return [look for path in paths for look in (_children(path), _data(path))]
+    return [look for path in paths for look in (_children(path), data_request(path))]
 
 
 def _children(path: str) -> Request:
     return lambda client: client.get_children_async(path)
-
-
-def _data(path: str) -> Request:
-    return lambda client: client.get_async(path)
 
 
 def _path(prefix: str) -> str:

@@ -1,9 +1,9 @@
 """Versions of ZooKeeper's keys that stay comparable after the store was emptied or restored."""
 
-from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
+from pgregent.adapters.dcs.network import version_number
 from pgregent.adapters.dcs.zookeeper.connection import Link
 
 
@@ -27,23 +27,15 @@ class Versions:
     """
 
     def __init__(self) -> None:
-        self._lives = 0
+        self.lives = 0
         self._known: dict[str, Known] = {}
 
     def number(self, mzxid: int) -> int:
-        return self.numbering()(mzxid)
-
-    def numbering(self) -> Callable[[int], int]:
-        """Return `number` as it is now, even if a store that came back changes it later."""
-        lives = self._lives
-        return lambda mzxid: (lives << 64) + mzxid
-
-    def of(self, key: str) -> int:
-        return self.number(self._known[key].written[0])
+        return version_number(self.lives, mzxid)
 
     def known(self, link: Link, key: str, version: int) -> Known | None:
         known = self._known.get(key)
-        if known is None or known.link is not link or self.of(key) != version:
+        if known is None or known.link is not link or self.number(known.written[0]) != version:
             return None
         return known
 
@@ -54,7 +46,7 @@ class Versions:
             # A newer reply overtook this one.
             return
         if old is not None and old.link is not link and _is_another_life(old, new):
-            self._lives += 1
+            self.lives += 1
             self._known.clear()
         self._known[key] = new
 

@@ -9,6 +9,7 @@ from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
     NoNodeError,
 )
 
+from pgregent.adapters.dcs import network
 from pgregent.adapters.dcs.zookeeper.connection import Answer, Link
 
 MARK = ".pgregent-"
@@ -22,7 +23,7 @@ def is_hidden(path: str, name: str) -> bool:
     return name.startswith(MARK) or (path, name) == ("/", "zookeeper")
 
 
-class Watcher:
+class Watcher(network.Watcher[Link]):
     """One `watch`: a one-shot watch on every znode under the prefix, set again when it fires.
 
     `changed` is set when the server's reply to setting a watch shows a new version, not when a
@@ -30,23 +31,21 @@ class Watcher:
     """
 
     def __init__(self, prefix: str) -> None:
-        self.changed = asyncio.Event()
-        self.complete = asyncio.Event()
+        super().__init__()
         self.link: Link | None = None
         self._prefix = prefix
         self._seen: dict[str, int] = {}
         self._asked = 0
 
     def begin(self, link: Link) -> None:
-        """Watch on this connection; what happened before it is unknown.
-
-        Sets `complete` and `changed` as soon as all watches are set.
-        """
         self.link = link
         self.complete.clear()
         self._seen, self._asked = {}, 0
         self._event = link.watcher(lambda event: self._happened(link, event))
         self._look(link, self._prefix)
+
+    def stop(self) -> None:
+        self.link = None
 
     def _look(self, link: Link, path: str) -> None:
         self._seen[path] = 0
