@@ -69,9 +69,8 @@ async def client_gets_in(server: LocalServer) -> bool:
 async def test_a_file_by_hand_is_closed_and_opened_and_stays(members: Members) -> None:  # noqa: F811
     n1, n2 = await members.add("n1"), await members.add("n2")
     await members.start_primary(n1)
-    conn = await sql.connect(n1.config.local, pg.ADMIN, timeout=5)
-    await conn.execute("CREATE ROLE c LOGIN PASSWORD 'c'")
-    await sql.close(conn)
+    async with sql.session(n1.config.local, pg.ADMIN, timeout=5) as conn:
+        await conn.execute("CREATE ROLE c LOGIN PASSWORD 'c'")
     await n1.stop(immediate=True)
     files = {conf_format.HBA_CONF: MINE.encode(), conf_format.IDENT_CONF: b"staff a b\n"}
     for name, content in files.items():

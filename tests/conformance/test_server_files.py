@@ -52,11 +52,9 @@ async def values(server: LocalServer) -> dict[str, str]:
 
 
 async def run(server: LocalServer, command: LiteralString) -> None:
-    conn = await sql.connect(sql.Server("127.0.0.1", server.config.port), pg.ADMIN, timeout=5)
-    try:
+    address = sql.Server("127.0.0.1", server.config.port)
+    async with sql.session(address, pg.ADMIN, timeout=5) as conn:
         await conn.execute(command)
-    finally:
-        await sql.close(conn)
 
 
 async def test_pg_ident_says_who_may_be_whom(members: Members) -> None:

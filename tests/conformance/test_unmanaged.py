@@ -20,6 +20,7 @@ from pgregent.adapters.postgres.wal.timelines import STUB, history_name
 from pgregent.core.migration.adoption import DataDir, Ended
 from pgregent.core.types import PgState
 from tests.conformance import pg
+from tests.conformance.test_settings import NOBODY
 from tests.conformance.trio import end
 
 
@@ -156,7 +157,7 @@ async def test_the_files_come_back(servers: pg.Servers) -> None:
     server = LocalServer(config, lambda path, size: None)
     try:
         await server.open(lambda why: None)
-        await server.start("a@1", conf_format.PLACEHOLDER_NAMES, None, False, None)
+        await server.start("a@1", NOBODY, None, False, None)
         patroni_files.keep(config)
         assert (kept / conf_format.HBA_CONF).read_text() == hba, "not ours over it"
         await server.stop(immediate=False)

@@ -4,7 +4,7 @@ import contextlib
 import errno
 import os
 import pwd
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import ParamSpec, Protocol, TypeVar
@@ -32,6 +32,15 @@ def refusal(error: OSError, doing: str) -> Refused:
         case _:
             hint = "check the path"
     return Refused(f"{doing}: {error.strerror or error}; {hint}")
+
+
+@contextlib.contextmanager
+def refusing(failure: str, path: Path | None = None) -> Generator[None]:
+    """Turn an OSError into Refused; the message names `path`, or else the error's own file."""
+    try:
+        yield
+    except OSError as error:
+        raise refusal(error, f"{failure} {path or error.filename}") from error
 
 
 def _user_name(uid: int) -> str:
@@ -105,13 +114,17 @@ def group_reads(data_dir: Path) -> bool:
     return data_dir.stat().st_mode & 0o050 == 0o050
 
 
+def set_owner(path: Path, owner: Owner | None) -> None:
+    """Change the owner of `path`, if there is an `owner`. Raises OSError."""
+    if owner is not None:
+        os.chown(path, owner.uid, owner.gid)
+
+
 def remove_file(path: Path) -> None:
     """Remove `path` durably; absent is fine. Raises Refused."""
-    try:
+    with refusing("cannot remove", path):
         path.unlink(missing_ok=True)
         fsync_dir(path.parent)
-    except OSError as error:
-        raise refusal(error, f"cannot remove {path}") from error
 
 
 P = ParamSpec("P")

@@ -16,6 +16,7 @@ from pgregent.adapters.postgres.atomic_files import (
     fsync_dir,
     group_reads,
     refusal,
+    refusing,
     remove_file,
     write_file,
 )
@@ -30,7 +31,6 @@ HBA_CONF = "pg_hba.conf"
 IDENT_CONF = "pg_ident.conf"
 HEADER = "# Written by pgregent; edits are overwritten.\n"
 REMOVED = "# Taken out of postgresql.auto.conf (ALTER SYSTEM) by pgregent, the newest last.\n"
-PLACEHOLDER_NAMES = 'ANY 1 ("pgregent_placeholder")'
 NAME_BYTES_MAX = 63
 
 ROLE_PARAMETERS = frozenset(
@@ -232,10 +232,8 @@ def settings(parameters: Mapping[str, Value]) -> str:
 def custom_conf(path: Path) -> bytes:
     """The content of the operator's file, for a copy elsewhere: absolute paths name what it
     includes. Raises Refused when it cannot be read."""
-    try:
+    with refusing("postgresql.custom_conf: cannot read", path):
         text = path.read_text(encoding="utf-8", errors="surrogateescape")
-    except OSError as error:
-        raise refusal(error, f"postgresql.custom_conf: cannot read {path}") from error
 
     def absolute(line: re.Match[str]) -> str:
         named = line[2].removeprefix("'").removesuffix("'").replace("''", "'")

@@ -17,7 +17,7 @@ from datetime import datetime
 from pathlib import Path
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.atomic_files import Owner, refusal, remove_file, write_file
+from pgregent.adapters.postgres.atomic_files import refusing, remove_file, set_owner, write_file
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
@@ -67,14 +67,10 @@ async def options(config: ServerConfig, source: Upstream) -> tuple[str, ...]:
     """Make the directories on other disks that a copy of `source` needs. Returns the options with
     which pg_basebackup uses them. Raises Refused, Unavailable."""
     stamp = now_as_name()
-    conn = await sql.connect(sql.Server(source.host, source.port), config.visitor, timeout=5.0)
-    try:
-        moves = [
-            await _move(config, source, conn, space)
-            for space in await status_queries.tablespaces(conn)
-        ]
-    finally:
-        await sql.close(conn)
+    server = sql.Server(source.host, source.port)
+    async with sql.session(server, config.visitor, timeout=5.0) as conn:
+        spaces = await status_queries.tablespaces(conn)
+        moves = [await _move(config, source, conn, space) for space in spaces]
     return await asyncio.to_thread(_prepare, config, moves, stamp)
 
 
@@ -85,7 +81,9 @@ def _prepare(config: ServerConfig, moves: Sequence[Move], stamp: str) -> tuple[s
     if made:
         write_file(config.state_dir / PLACES, "".join(f"{place}\n" for place in made))
     for place in made:
-        _make(place, config.owner)
+        with refusing("cannot make", place):
+            place.mkdir(mode=0o700)
+            set_owner(place, config.owner)
     mappings = (f"{_escaped(move.there)}={_escaped(str(move.here))}" for move in moves)
     return (
         *(f"--tablespace-mapping={mapping}" for mapping in mappings),
@@ -133,10 +131,8 @@ def _signed(
             "PostgreSQL's user"
         )
     sign = here / f".{MARK}{uuid.uuid4().hex}"
-    try:
+    with refusing("cannot write to", here):
         sign.touch()
-    except OSError as error:
-        raise refusal(error, f"cannot write to {here}") from error
     return here, sign
 
 
@@ -151,15 +147,6 @@ def _beside(place: Path, stamp: str) -> Path:
     if os.path.ismount(place):
         return place / f"{MARK}{stamp}"
     return place.with_name(f"{place.name.split(f'.{MARK}')[0]}.{MARK}{stamp}")
-
-
-def _make(place: Path, owner: Owner | None) -> None:
-    try:
-        place.mkdir(mode=0o700)
-        if owner is not None:
-            os.chown(place, owner.uid, owner.gid)
-    except OSError as error:
-        raise refusal(error, f"cannot make {place}") from error
 
 
 def _escaped(path: str) -> str:

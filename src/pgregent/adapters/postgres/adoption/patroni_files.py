@@ -1,10 +1,9 @@
 """Keeps the configuration files that Patroni wrote in a data directory, and gives them back."""
 
-import contextlib
 from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.atomic_files import refusal, remove_file, write_file
+from pgregent.adapters.postgres.atomic_files import refusing, remove_file, write_file
 from pgregent.adapters.postgres.conf import access_files
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.timelines import remove_late_stubs
@@ -19,14 +18,14 @@ def keep(config: ServerConfig) -> Path:
     """Copy the files that pgregent will write over, each once; returns the directory of the copies.
     Raises Refused."""
     to = config.state_dir / KEPT
-    with _refusing(to):
+    with refusing("cannot create", to):
         to.mkdir(mode=0o700, exist_ok=True)
     found = [config.conf_dir / name for name in (conf_format.POSTGRESQL_CONF, *ACCESS)]
     for file in (*found, config.data_dir / conf_format.AUTO_CONF):
         copy = to / file.name
         if copy.exists() or not file.exists():
             continue
-        with _refusing(file):
+        with refusing("cannot read", file):
             content = file.read_bytes()
         if not _is_ours(content):
             write_file(copy, content)
@@ -35,7 +34,7 @@ def keep(config: ServerConfig) -> Path:
 
 def records(file: Path) -> list[str]:
     """The lines of a pg_hba.conf or pg_ident.conf, without comments. Raises Refused."""
-    with _refusing(file):
+    with refusing("cannot read", file):
         text = file.read_text("utf-8", "replace") if file.exists() else ""
     lines = (line.strip() for line in text.splitlines())
     return [line for line in lines if line and not line.startswith("#")]
@@ -77,17 +76,9 @@ def in_force(config: ServerConfig) -> bool:
 
 
 def _ours_is_at(file: Path) -> bool:
-    with _refusing(file):
+    with refusing("cannot read", file):
         return file.exists() and _is_ours(file.read_bytes())
 
 
 def _is_ours(content: bytes) -> bool:
     return content.startswith(conf_format.HEADER.encode())
-
-
-@contextlib.contextmanager
-def _refusing(path: Path):
-    try:
-        yield
-    except OSError as error:
-        raise refusal(error, f"cannot read or write {path}") from error

@@ -6,7 +6,6 @@ import logging
 import os
 import signal
 import time
-from collections.abc import AsyncGenerator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -73,14 +72,11 @@ async def look(config: ServerConfig) -> Look:
     return Look(data, tuple(name for slot, name in users.items() if slot == config.slot_of(name)))
 
 
-@contextlib.asynccontextmanager
-async def session(config: ServerConfig) -> AsyncGenerator[sql.Connection]:
+def session(
+    config: ServerConfig, timeout: float = 5.0
+) -> contextlib.AbstractAsyncContextManager[sql.Connection]:
     """Log in as the agent will. Raises Unavailable."""
-    conn = await sql.connect(_address(config), config.superuser, timeout=5.0)
-    try:
-        yield conn
-    finally:
-        await sql.close(conn)
+    return sql.session(_address(config), config.superuser, timeout=timeout)
 
 
 async def streams_as(config: ServerConfig) -> str:
@@ -134,11 +130,8 @@ async def end(config: ServerConfig) -> None:
         return
     log.info("PostgreSQL (process %d) runs without a guard: it is shut down first", postmaster)
     with contextlib.suppress(Unavailable, Refused):
-        conn = await sql.connect(_address(config), config.superuser, timeout=2.0)
-        try:
+        async with session(config, timeout=2.0) as conn:
             await promotion_queries.checkpoint(conn, timeout=CHECKPOINT_S)
-        finally:
-            await sql.close(conn)
     await _shut_down(config, postmaster)
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from pgregent.adapters.dns import is_address
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.atomic_files import fsync_dir, group_reads, refusal, write_file
+from pgregent.adapters.postgres.atomic_files import fsync_dir, group_reads, refusing, write_file
 from pgregent.adapters.postgres.conf import hba
 from pgregent.adapters.postgres.conf_format import HBA_CONF, HEADER, IDENT_CONF
 from pgregent.adapters.postgres.server_config import DEFAULT_HBA, ServerConfig
@@ -42,16 +42,14 @@ def write_hba(config: ServerConfig, *, open_to_clients: bool) -> None:
         _keep_operators(config, file)
         _write(config, file, text, durably=False)
         return
-    try:
+    with refusing("cannot read or write", file):
         _write_operators(config, file, open_to_clients)
-    except OSError as error:
-        raise refusal(error, f"cannot read or write {file}") from error
 
 
 def _keep_operators(config: ServerConfig, file: Path) -> None:
     """Copy a file that no agent wrote to *.base.conf, or *.base.2.conf and so on, if it has any
     records. Raises Refused."""
-    try:
+    with refusing("cannot read"):
         if not file.exists() or conf_format.is_agents(file):
             return
         text = _opened(config, _read(file))
@@ -61,8 +59,6 @@ def _keep_operators(config: ServerConfig, file: Path) -> None:
         kept = next(
             p for p in map(file.with_suffix, suffixes) if not p.exists() or _read(p) == text
         )
-    except OSError as error:
-        raise refusal(error, f"cannot read {error.filename}") from error
     _write(config, kept, text)
     log.warning("%s gets the configuration's lines; its content is kept in %s", file, kept.name)
 
@@ -133,14 +129,12 @@ def write_ident(config: ServerConfig) -> None:
         _keep_operators(config, file)
         _write(config, file, conf_format.lines_conf(config.pg_ident))
         return
-    try:
+    with refusing("cannot read or write", file):
         if not file.exists():
             _write(config, file, _inherited(config, IDENT_CONF) or "")
         if (found := _read(file)).startswith(HEADER):
             _replace(file, found.removeprefix(HEADER))
         _copy_for_clones(config, file, found, linked=file.is_symlink())
-    except OSError as error:
-        raise refusal(error, f"cannot read or write {file}") from error
 
 
 def begin(config: ServerConfig, fresh: Path) -> None:
@@ -151,7 +145,7 @@ def begin(config: ServerConfig, fresh: Path) -> None:
         if config.restoration is None:
             _write(config, own, conf_format.lines_conf(config.pg_hba), fresh)
         return
-    try:
+    with refusing("cannot read or write"):
         if config.restoration is None or not own.exists():
             _write(config, own, _text(config.first_hba), fresh)
         elif _lets_agent_in(config, _opened(config, _read(own))):
@@ -160,8 +154,6 @@ def begin(config: ServerConfig, fresh: Path) -> None:
             kept = own.rename(own.with_suffix(".base.conf"))
             log.warning("the backup's %s keeps the agent out: renamed to %s", HBA_CONF, kept.name)
             _write(config, own, _text(config.first_hba), fresh)
-    except OSError as error:
-        raise refusal(error, f"cannot read or write {error.filename}") from error
 
 
 def join(config: ServerConfig) -> None:
@@ -169,12 +161,10 @@ def join(config: ServerConfig) -> None:
     never started. Raises Refused."""
     if config.pg_hba or config.config_dir is None:
         return
-    try:
+    with refusing("cannot read or write"):
         has_run = (config.config_dir / conf_format.BASE_CONF).exists()
         if not has_run and (file := config.config_dir / HBA_CONF).exists():
             _append(config, file)
-    except OSError as error:
-        raise refusal(error, f"cannot read or write {error.filename}") from error
 
 
 def _lets_agent_in(config: ServerConfig, text: str) -> bool:

@@ -1,15 +1,15 @@
 """Writes the configuration files of a member's server, and prepares its directory for a start."""
 
 import logging
-import os
 from collections.abc import Mapping
 
 from pgregent.adapters.postgres import conf_format, slot_files, sql
 from pgregent.adapters.postgres.atomic_files import (
     group_reads,
     overwrite,
-    refusal,
+    refusing,
     remove_file,
+    set_owner,
     write_file,
 )
 from pgregent.adapters.postgres.conf import (
@@ -72,7 +72,10 @@ def prepare_start(
     local_files.put_back(config)
     _make_socket_dir(config)
     if not config.conf_dir.exists():
-        _make_config_dir(config)
+        # The operator's restore command could have created it, but has not.
+        with refusing("cannot create config_dir", config.conf_dir):
+            config.conf_dir.mkdir(mode=0o700)
+            set_owner(config.conf_dir, owner)
     conf_format.keep_base(config.conf_dir, data, owner)
     strip_auto_conf(config)
     control = controldata(config.bin_dir, data) if standby else None
@@ -164,16 +167,6 @@ def strip_auto_conf(config: ServerConfig, *also: str) -> None:
         )
 
 
-def _make_config_dir(config: ServerConfig) -> None:
-    """Make the config_dir that was left to the operator's command, which has not made it."""
-    try:
-        config.conf_dir.mkdir(mode=0o700)
-        if config.owner is not None:
-            os.chown(config.conf_dir, config.owner.uid, config.owner.gid)
-    except OSError as error:
-        raise refusal(error, f"cannot create config_dir {config.conf_dir}") from error
-
-
 def _make_socket_dir(config: ServerConfig) -> None:
     directory = config.socket_dir
     if config.own_sockets in config.socket_directories:
@@ -182,8 +175,7 @@ def _make_socket_dir(config: ServerConfig) -> None:
         # process's by now, PostgreSQL refuses to start.
         for left in directory.glob(".s.PGSQL.*"):
             remove_file(left)
-        if config.owner is not None:
-            os.chown(directory, config.owner.uid, config.owner.gid)
+        set_owner(directory, config.owner)
 
 
 def write_role(

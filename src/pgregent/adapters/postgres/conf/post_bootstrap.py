@@ -26,10 +26,7 @@ def set_due(data_dir: Path) -> None:
 def refuse_begun(data_dir: Path) -> None:
     """Raise Refused if post_bootstrap was started in `data_dir` and has not succeeded."""
     if (data_dir / _DUE).exists() and (data_dir / _BEGUN).exists():
-        raise Refused(
-            "bootstrap.post_bootstrap failed, or was interrupted: the cluster is not created; "
-            f"correct the command and move {data_dir} away: the agent then creates a new one"
-        )
+        raise _failure(data_dir, "the command failed or was interrupted")
 
 
 async def run_if_due(config: ServerConfig) -> None:
@@ -50,15 +47,8 @@ async def _run(config: ServerConfig) -> None:
     host, port, superuser = config.local.host, str(config.local.port), config.superuser
     entry = conf_format.PassEntry(host, port, superuser.user, superuser.password)
     passfile = config.state_dir / "post_bootstrap.pgpass"
-    target = conf_format.script_conninfo(
-        {
-            "host": host,
-            "port": port,
-            "user": superuser.user,
-            "dbname": "postgres",
-            **superuser.options,
-        }
-    )
+    login = {"host": host, "port": port, "user": superuser.user, "dbname": "postgres"}
+    target = conf_format.script_conninfo({**login, **superuser.options})
     write_file(passfile, conf_format.pass_file([entry]), config.owner)
     try:
         await tools.run_command(
@@ -68,9 +58,13 @@ async def _run(config: ServerConfig) -> None:
             last_words=config.state_dir / "post_bootstrap.log",
         )
     except Refused as error:
-        raise Refused(
-            f"bootstrap.post_bootstrap: {error}: the cluster is not created; correct the command "
-            f"and move {config.data_dir} away: the agent then creates a new one"
-        ) from error
+        raise _failure(config.data_dir, str(error)) from error
     finally:
         remove_file(passfile)
+
+
+def _failure(data_dir: Path, reason: str) -> Refused:
+    return Refused(
+        f"bootstrap.post_bootstrap: {reason}; the cluster is not created: correct the command and "
+        f"move {data_dir} away, and the agent creates a new data directory"
+    )

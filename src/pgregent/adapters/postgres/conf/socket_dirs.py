@@ -7,7 +7,7 @@ import subprocess
 from functools import lru_cache
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner
+from pgregent.adapters.postgres.atomic_files import Owner, set_owner
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.process.environment import may_write
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -66,8 +66,7 @@ def prepare(config: ServerConfig, directories: str) -> None:
         with contextlib.suppress(OSError, ValueError):  # PostgreSQL says what is wrong there.
             if not directory.exists():
                 directory.mkdir(parents=True)
-                if config.owner is not None:
-                    os.chown(directory, config.owner.uid, config.owner.gid)
+                set_owner(directory, config.owner)
             if _is_ours(lock := _lock(directory, config), config):
                 lock.with_suffix("").unlink(missing_ok=True)
                 lock.unlink()
