@@ -134,7 +134,7 @@ class EtcdServer:
 
 
 def text(key: str | bytes) -> str:
-    """Return it as the gateway takes bytes."""
+    """Encode as base64, as the gateway expects."""
     return base64.b64encode(key if isinstance(key, bytes) else key.encode()).decode()
 
 
@@ -172,7 +172,7 @@ def running(
 
 
 class Peers:
-    """What members say to each other goes through here: each pair can be parted."""
+    """Proxies the traffic between members, so that any pair can be partitioned."""
 
     def __init__(self) -> None:
         self.ports: dict[str, int] = {}
@@ -254,7 +254,7 @@ class Peers:
 
 
 def _sender(head: bytes) -> int:
-    """Return the id of the member that says this to another; 0 in what does not say it."""
+    """Return the id of the member that sent this data; 0 if the data does not contain it."""
     for line in head.split(b"\r\n"):
         name, _, value = line.partition(b": ")
         if name.lower() == b"x-server-from":
@@ -296,7 +296,7 @@ def shared() -> EtcdServer:
 
 
 class LastingRelay(Relay):
-    """Does not tell the server when a client has gone: etcd drops what nobody waits for."""
+    """A proxy that hides a client's disconnect: etcd would drop the client's pending requests."""
 
     def __init__(self, target_port: int) -> None:
         super().__init__(target_port)
@@ -323,7 +323,7 @@ class LastingRelay(Relay):
 
 @asynccontextmanager
 async def relay_to(server: EtcdServer) -> AsyncGenerator[Relay]:
-    """A relay for clients of this member, where either direction can be held back."""
+    """A proxy for clients of this member, which can hold back either direction."""
     relay = LastingRelay(server.port)
     listener = await asyncio.start_server(relay.serve, "127.0.0.1", 0)
     relay.port = listener.sockets[0].getsockname()[1]

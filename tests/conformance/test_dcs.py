@@ -1,6 +1,6 @@
-"""The same scenarios for every DCS, then what only the memory and the local one can show.
+"""Scenarios that every DCS must pass, then tests specific to the memory and the local DCS.
 
-Another DCS joins by a context manager in STORES that yields a function making one more client.
+To add a DCS, put a context manager into STORES that yields a function which creates a client.
 """
 
 import asyncio
@@ -646,7 +646,7 @@ async def test_local_line_of_callers_is_bounded(local: LocalDcs, path: Path) -> 
             calls = [local.cas(f"/k{i}", 0, b"x") for i in range(10 * LINE_MAX)]
             results = await asyncio.gather(*calls, return_exceptions=True)
     assert all(isinstance(result, Unavailable) for result in results)
-    at_once = [result for result in results if "are waiting already" in str(result)]
+    at_once = [result for result in results if "are already in progress" in str(result)]
     assert len(at_once) >= 8 * LINE_MAX
     await cas_once_free(local, KEY, 0, b"z")
     assert set(await local.read("/")) == {KEY}
@@ -654,7 +654,7 @@ async def test_local_line_of_callers_is_bounded(local: LocalDcs, path: Path) -> 
 
 @contextmanager
 def everything_locked(path: Path) -> Generator[None]:
-    """Hold every lock of the log's index: not even reading works."""
+    """Hold every lock of SQLite's WAL index, so that even reads block."""
     code = (
         "import fcntl, sys; f = open(sys.argv[1], 'r+b');"
         "fcntl.lockf(f, fcntl.LOCK_EX, 8, 120); print('held', flush=True); sys.stdin.read()"

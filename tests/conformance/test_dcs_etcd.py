@@ -1,5 +1,5 @@
-"""What only a real etcd can show: lost replies, dead, frozen and parted members, amnesia,
-compaction, silent watches, TLS, passwords.
+"""Tests that need a real etcd: lost replies, dead, frozen and partitioned members, data loss,
+compaction, stalled watches, TLS, passwords.
 
 The scenarios that every DCS must pass run against it in test_dcs.py.
 """
@@ -109,7 +109,7 @@ async def until(condition: Callable[[], bool], timeout_s: float = 25.0) -> None:
 
 @asynccontextmanager
 async def bounded_without_blocking(seconds: float = CALL_BOUND_S) -> AsyncGenerator[None]:
-    """What happens within ends in time, and the event loop stays free meanwhile."""
+    """Assert that the block ends in time and does not block the event loop."""
     longest = 0.0
 
     async def beat() -> None:
@@ -152,7 +152,7 @@ def parted(leader: EtcdServer, others: list[EtcdServer], peers: Peers) -> Genera
     yield
 
 
-# --- away and back ---
+# --- unavailable servers ---
 
 
 async def test_open_without_a_server_then_it_comes(tmp_path: Path) -> None:
@@ -235,7 +235,7 @@ async def test_line_of_callers_is_bounded(server: EtcdServer) -> None:
                 calls = [dcs.cas(f"/k{i}", 0, b"x") for i in range(4 * CALLS_MAX)]
                 results = await asyncio.gather(*calls, return_exceptions=True)
         assert sum(isinstance(result, CasUnknown) for result in results) == CALLS_MAX
-        assert sum("are waiting already" in str(result) for result in results) == 3 * CALLS_MAX
+        assert sum("are already in progress" in str(result) for result in results) == 3 * CALLS_MAX
 
 
 async def test_another_member_is_used_when_one_does_not_answer(server: EtcdServer) -> None:
@@ -320,7 +320,7 @@ async def test_cas_that_is_refused_for_lack_of_space_is_unknown() -> None:
                 while isinstance(result, CasDone):
                     version, number = result.version, number + 1
                     result = await dcs.cas(KEY, version, b"%d " % number + bytes(8000))
-            # Sometimes the one that finds it is stored, and that is said in the same words.
+            # The write that hits the quota is sometimes stored, with the same error.
             assert isinstance(result, CasUnknown)
             assert "space exceeded" in result.reason
             found = (await dcs.read(PREFIX))[KEY]
@@ -331,7 +331,7 @@ async def test_cas_that_is_refused_for_lack_of_space_is_unknown() -> None:
             assert (await dcs.read(PREFIX))[KEY] == found
 
 
-# --- amnesia ---
+# --- data loss ---
 
 
 def fill_until(server: EtcdServer, last: int) -> None:
@@ -556,7 +556,7 @@ async def test_watch_gone_silent_is_noticed(
             await asyncio.to_thread(change)
             await next_of(changes, SILENCE_BOUND_S)
             deaf.clear()
-            # The stream that took its place tells at once.
+            # The replacement stream reports changes at once.
             await asyncio.sleep(PULSE_S)
         assert "missed a change" in caplog.text
         waiting = asyncio.ensure_future(next_of(changes, PULSE_S / 2))
@@ -566,7 +566,7 @@ async def test_watch_gone_silent_is_noticed(
 
 @asynccontextmanager
 async def deaf_proxy_to(server: EtcdServer) -> AsyncGenerator[tuple[str, asyncio.Event]]:
-    """A proxy that swallows what streams say that were begun before it was told to be deaf."""
+    """A proxy that, while the event is set, drops the responses of watches that began earlier."""
     deaf, tasks = asyncio.Event(), set[asyncio.Task[None]]()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -617,7 +617,7 @@ async def leader_of(servers: list[EtcdServer]) -> EtcdServer:
 
 
 class Writer:
-    """Appends words to one value, each once; remembers what it was told about each."""
+    """Appends unique words to one value, and records the reported outcome of each write."""
 
     def __init__(self, name: str, dcs: EtcdDcs) -> None:
         self.done: list[str] = []
@@ -794,7 +794,7 @@ def certify(folder: Path, name: str, extension: str, subject: str = "") -> None:
 
 @pytest.fixture
 def secure_server(tmp_path: Path) -> Iterator[EtcdServer]:
-    """Wants a client's certificate; agent.pem and nameless.pem are some."""
+    """A server that requires a client certificate, such as agent.pem or nameless.pem."""
     ca = "req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -days 2 -subj /CN=test-ca"
     openssl(tmp_path, *ca.split())
     certify(tmp_path, "etcd", "subjectAltName = IP:127.0.0.1\n")
@@ -938,7 +938,7 @@ async def test_user_writes_what_nobody_else_may(
         with pytest.raises(Unavailable, match="permission denied: agent needs readwrite"):
             await call
     async with client(server.host, name="stranger") as stranger:
-        with pytest.raises(Unavailable, match="it wants a user and password"):
+        with pytest.raises(Unavailable, match="authentication is required"):
             await stranger.read(PREFIX)
     # Tokens are lost with the process, so they have to be renewed.
     server.kill()
@@ -963,7 +963,7 @@ async def test_expired_token_is_renewed_and_no_cas_sent_twice() -> None:
                 link = dcs._link
                 assert link is not None
                 link._token = "expired"
-                with pytest.raises(Unavailable, match="the login had expired"):
+                with pytest.raises(Unavailable, match="the auth token had expired"):
                     await dcs.cas(KEY, version, b"y")
                 return link._token != "expired"
 
@@ -990,7 +990,7 @@ async def test_wrong_password_is_said_once(
     enable_users(server)
     async with client(server.host, username="agent", password=f"not-{PASSWORD}") as dcs:
         for _ in range(3):
-            with pytest.raises(Unavailable, match="user or password not accepted") as caught:
+            with pytest.raises(Unavailable, match="authentication failed: check etcd3") as caught:
                 await dcs.read(PREFIX)
             assert PASSWORD not in str(caught.value)
             await asyncio.sleep(1.0)
@@ -1021,7 +1021,7 @@ async def test_user_in_the_url(server: EtcdServer) -> None:
     await dcs.close()
 
 
-# --- what is refused ---
+# --- invalid servers and options ---
 
 
 async def test_what_is_no_etcd_is_named() -> None:
@@ -1032,7 +1032,7 @@ async def test_what_is_no_etcd_is_named() -> None:
     listener = await asyncio.start_server(serve, "127.0.0.1", 0)
     host = f"127.0.0.1:{listener.sockets[0].getsockname()[1]}"
     async with client(host) as dcs:
-        with pytest.raises(Unavailable, match="its answer is not etcd's"):
+        with pytest.raises(Unavailable, match="not an etcd response"):
             await dcs.read(PREFIX)
     listener.close()
 
@@ -1066,11 +1066,14 @@ async def test_server_without_the_gateway_is_named() -> None:
         ({"protocol": "tcp"}, "etcd3.protocol: found 'tcp'"),
         ({"username": "agent"}, "only one of username and password"),
         ({"password": PASSWORD}, "only one of username and password"),
-        ({"protocol": "https", "cacert": Path("/nowhere/ca.pem")}, "cacert: cannot read /nowhere"),
-        ({"protocol": "https", "cacert": Path(__file__)}, "cacert: .* of no use"),
+        (
+            {"protocol": "https", "cacert": Path("/nowhere/ca.pem")},
+            "cacert: could not read /nowhere",
+        ),
+        ({"protocol": "https", "cacert": Path(__file__)}, "cacert: could not load"),
         ({"protocol": "https", "key": Path(__file__)}, "key without cert"),
-        ({"protocol": "https", "cert": Path(__file__), "key": Path("/nowhere")}, "cannot read"),
-        ({"protocol": "https", "cert": Path(__file__), "key": Path(__file__)}, "of no use"),
+        ({"protocol": "https", "cert": Path(__file__), "key": Path("/nowhere")}, "could not read"),
+        ({"protocol": "https", "cert": Path(__file__), "key": Path(__file__)}, "could not load"),
     ],
 )
 async def test_bad_options_are_refused(change: dict[str, object], message: str) -> None:

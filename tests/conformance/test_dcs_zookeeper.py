@@ -1,4 +1,4 @@
-"""What only a real ZooKeeper can show: lost replies, dead and frozen servers, amnesia, TLS, ACLs.
+"""Tests that need a real ZooKeeper: lost replies, dead and frozen servers, data loss, TLS, ACLs.
 
 The scenarios that every DCS must pass run against it in test_dcs.py.
 """
@@ -84,7 +84,7 @@ async def until(condition: Callable[[], bool], timeout_s: float = 25.0) -> None:
 
 @asynccontextmanager
 async def bounded_without_blocking(seconds: float = CALL_BOUND_S) -> AsyncGenerator[None]:
-    """What happens within ends in time, and the event loop stays free meanwhile."""
+    """Assert that the block ends in time and does not block the event loop."""
     longest = 0.0
 
     async def beat() -> None:
@@ -103,7 +103,7 @@ async def bounded_without_blocking(seconds: float = CALL_BOUND_S) -> AsyncGenera
     assert longest < 0.3
 
 
-# --- away and back ---
+# --- unavailable servers ---
 
 
 async def test_open_without_a_server_then_it_comes(tmp_path: Path) -> None:
@@ -184,7 +184,7 @@ async def test_line_of_callers_is_bounded(server: ZookeeperServer) -> None:
                 calls = [dcs.cas(f"/k{i}", 0, b"x") for i in range(4 * CALLS_MAX)]
                 results = await asyncio.gather(*calls, return_exceptions=True)
         assert sum(isinstance(result, CasUnknown) for result in results) == CALLS_MAX
-        assert sum("are waiting already" in str(result) for result in results) == 3 * CALLS_MAX
+        assert sum("are already in progress" in str(result) for result in results) == 3 * CALLS_MAX
 
 
 async def test_another_server_is_used_when_one_does_not_answer(server: ZookeeperServer) -> None:
@@ -272,7 +272,7 @@ async def test_nothing_is_sent_on_a_later_connection(server: ZookeeperServer) ->
     connection = link._handler._connection
     assert connection is not None
     connection.shutdown(socket.SHUT_RDWR)
-    # A busy event loop hears of it late.
+    # A busy event loop notices the loss late.
     time.sleep(0.3)  # noqa: ASYNC251
     assert not link.ended.is_set()
     late = link.ask(lambda c: c.create_async("/late", b""))
@@ -285,7 +285,7 @@ async def test_nothing_is_sent_on_a_later_connection(server: ZookeeperServer) ->
         assert shell.get_children("/") == ["zookeeper"]
 
 
-# --- amnesia ---
+# --- data loss ---
 
 
 def fill(shell: KazooClient, transactions: int) -> int:
@@ -396,7 +396,7 @@ async def test_changes_of_another_client_are_seen_soon(server: ZookeeperServer) 
             await other.put(member, b"%d" % i)
             await waiting
             delays.append(time.monotonic() - before)
-        # A client that looked by itself would do so once a second.
+        # A polling client would take up to a second.
         assert sorted(delays)[-3] < 0.5, delays
 
 
@@ -589,7 +589,7 @@ def secure(tmp_path: Path) -> Iterator[tuple[ZookeeperServer, ZookeeperOptions]]
 
 @pytest.mark.needs("openssl")
 async def test_tls(secure: tuple[ZookeeperServer, ZookeeperOptions], tmp_path: Path) -> None:
-    """The client begins with a wrong authority, whose file is then renewed."""
+    """The client starts with the wrong CA file, which is then replaced."""
     server, options = secure
     authority = tmp_path / "renewed.pem"
     authority.write_bytes((tmp_path / "agent.pem").read_bytes())
@@ -608,7 +608,7 @@ async def test_tls(secure: tuple[ZookeeperServer, ZookeeperOptions], tmp_path: P
     await dcs.close()
     # Nobody else has a certificate with that name.
     async with client(server.host) as stranger:
-        with pytest.raises(Unavailable, match="no permission"):
+        with pytest.raises(Unavailable, match="permission denied"):
             await stranger.read(PREFIX)
 
 
@@ -654,7 +654,7 @@ async def test_nobody_writes_without_the_credentials(
             stranger.put(KEY, b"y"),
             stranger.put("/service/other/key", b"y"),
         ):
-            with pytest.raises(Unavailable, match="no permission"):
+            with pytest.raises(Unavailable, match="permission denied"):
                 await call
     assert await dcs.read("/") == found
     version = await must(dcs, KEY, version, b"z")
@@ -675,7 +675,7 @@ async def test_root_need_not_be_writable_where_the_namespace_is(server: Zookeepe
         shell.set_acls("/", [make_acl("world", "anyone", read=True)])
     async with client(server.host) as dcs:
         await must(dcs, KEY, 0, b"x")
-        with pytest.raises(Unavailable, match="no permission for /elsewhere"):
+        with pytest.raises(Unavailable, match="permission denied for /elsewhere"):
             await dcs.put("/elsewhere/key", b"x")
 
 
@@ -694,7 +694,7 @@ async def test_root_need_not_be_readable(
         version = await must(dcs, KEY, 0, b"x")
         assert await dcs.read(PREFIX) == {KEY: Versioned(b"x", version)}
         for prefix in ("/", "/secret"):
-            with pytest.raises(Unavailable, match=f"no permission for {prefix}:"):
+            with pytest.raises(Unavailable, match=f"permission denied for {prefix}:"):
                 await dcs.read(prefix)
 
 
@@ -760,7 +760,7 @@ async def test_sasl_user_writes_what_nobody_else_may(
             async with client(server.host, name="stranger", auth_data=auth_data) as stranger:
                 assert await stranger.read(PREFIX) == {KEY: Versioned(b"x", version)}
                 for call in (stranger.cas(KEY, version, b"y"), stranger.put(KEY, b"y")):
-                    with pytest.raises(Unavailable, match="no permission"):
+                    with pytest.raises(Unavailable, match="permission denied"):
                         await call
         version = await must(dcs, KEY, version, b"y")
         server.kill()
@@ -776,7 +776,7 @@ async def test_sasl_password_that_is_wrong_and_then_right(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     jaas = tmp_path / "jaas.conf"
-    # Each has its own way to say no.
+    # Each setting makes the server reject a login differently.
     ways = ((), *((f"-Dzookeeper.{way}=true",) for way in REFUSALS))
     async with AsyncExitStack() as stack:
         run = partial(zookeeper_servers.running_with_sasl, jaas, {"agent": "another"})
@@ -784,9 +784,9 @@ async def test_sasl_password_that_is_wrong_and_then_right(
         clients = [client(s.host, auth_data={"sasl": f"agent:{PASSWORD}"}) for s in servers]
         found = await asyncio.gather(*(stack.enter_async_context(c) for c in clients))
         for dcs in found:
-            with pytest.raises(Unavailable, match="SASL: user or password not accepted"):
+            with pytest.raises(Unavailable, match="SASL authentication failed: check the user"):
                 await dcs.read(PREFIX)
-        # Of all attempts by now one is told by each.
+        # Each client has logged only one of its attempts.
         assert len(caplog.records) == len(ways)
         zookeeper_servers.write_jaas(jaas, {"agent": PASSWORD})
         for server in servers:
@@ -800,7 +800,7 @@ async def test_sasl_password_that_is_wrong_and_then_right(
 async def test_sasl_where_the_server_has_none() -> None:
     host = zookeeper_servers.shared().host
     async with client(host, auth_data={"sasl": f"agent:{PASSWORD}"}) as dcs:
-        with pytest.raises(Unavailable, match="SASL: the server does not offer it"):
+        with pytest.raises(Unavailable, match="the server does not offer SASL"):
             await dcs.read(PREFIX)
 
 
@@ -812,7 +812,7 @@ async def test_sasl_is_refused_without_its_library(monkeypatch: pytest.MonkeyPat
     assert PASSWORD not in str(caught.value)
 
 
-# --- what is refused ---
+# --- invalid options ---
 
 
 @pytest.mark.parametrize(
@@ -824,13 +824,13 @@ async def test_sasl_is_refused_without_its_library(monkeypatch: pytest.MonkeyPat
         ({"hosts": ("zoo:2181/chroot",)}, "found 'zoo:2181/chroot'"),
         ({"hosts": (":2181",)}, "found ':2181'"),
         ({"hosts": ("a:1,b:2",)}, "found 'a:1,b:2'"),
-        ({"use_ssl": True, "cacert": Path("/nowhere/ca.pem")}, "cacert: cannot read /nowhere"),
-        ({"use_ssl": True, "cacert": Path(__file__)}, "cacert: .* is of no use"),
+        ({"use_ssl": True, "cacert": Path("/nowhere/ca.pem")}, "cacert: could not read /nowhere"),
+        ({"use_ssl": True, "cacert": Path(__file__)}, "cacert: could not load"),
         ({"use_ssl": True, "cert": Path(__file__)}, "only one of cert and key"),
-        ({"use_ssl": True, "cert": Path(__file__), "key": Path("/nowhere")}, "key: cannot read"),
-        ({"use_ssl": True, "cert": Path(__file__), "key": Path(__file__)}, "is of no use"),
+        ({"use_ssl": True, "cert": Path(__file__), "key": Path("/nowhere")}, "key: could not read"),
+        ({"use_ssl": True, "cert": Path(__file__), "key": Path(__file__)}, "could not load"),
         ({"set_acls": {"CN=a": ("FLY",)}}, "CN=a: found FLY, expected some of CREATE"),
-        ({"auth_data": {"sasl": PASSWORD}}, "the scheme sasl expected user:password"),
+        ({"auth_data": {"sasl": PASSWORD}}, "expected user:password for the scheme sasl"),
         ({"auth_data": {"sasl": f"m\u00fcller:{PASSWORD}"}}, "'m\u00fcller' .* expected ASCII"),
     ],
 )

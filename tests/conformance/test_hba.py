@@ -1,4 +1,4 @@
-"""pg_hba.conf: who gets in, and what is left of it while a server is closed to clients."""
+"""pg_hba.conf: which logins it accepts, normally and while the server is closed to clients."""
 
 from collections.abc import Iterator
 from pathlib import Path

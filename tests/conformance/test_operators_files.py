@@ -41,7 +41,7 @@ BACKUP = Restoration(ReplicaMethod("mine", ("true",)), {}, keep_existing=False)
 
 @pytest.fixture
 def config(tmp_path: Path) -> ServerConfig:
-    """Of a data directory that has no more than its version."""
+    """The configuration of a data directory that contains only PG_VERSION."""
     data = tmp_path / "data"
     data.mkdir(mode=0o700)
     (data / "PG_VERSION").write_text("15\n")

@@ -1,4 +1,4 @@
-"""Patroni's keys on real ZooKeeper and etcd: who holds one, who may replace it, when it goes."""
+"""Patroni's keys on real ZooKeeper and etcd: ownership, replacement and expiry."""
 
 import asyncio
 import time
@@ -50,7 +50,7 @@ async def there(keys: PatroniKeys, key: str = LEADER) -> Found:
 
 
 async def put(keys: PatroniKeys, key: str, value: bytes, *, ephemeral: bool = False) -> None:
-    """Put it; what leads there may have to be made first."""
+    """Write the key; the first attempt may only create its parents."""
     found = await one(keys, key)
     if not await keys.put(key, value, found, ephemeral=ephemeral):
         assert await keys.put(key, value, found, ephemeral=ephemeral)
@@ -113,7 +113,7 @@ async def test_the_old_holder_cannot_touch_the_new_ones_key(connect: Connect) ->
 async def test_only_while_the_register_is_the_one_that_was_read(connect: Connect) -> None:
     dcs, other = await connect(), await connect()
     keys = dcs.patroni_keys(TTL_S)
-    stored = await dcs.cas(REGISTER, 0, b"n1 is in office")
+    stored = await dcs.cas(REGISTER, 0, b"n1 is primary")
     assert isinstance(stored, CasDone)
     version = (await dcs.read(REGISTER))[REGISTER].version
     guard = Guard(REGISTER, version)

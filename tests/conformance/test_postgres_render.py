@@ -1,4 +1,4 @@
-"""Configuration files as text. That PostgreSQL reads them so is in test_postgres_sql.py."""
+"""Configuration files as text. test_postgres_sql.py checks that PostgreSQL reads them correctly."""
 
 import os
 from pathlib import Path
@@ -90,13 +90,13 @@ def test_write_file_is_private_and_leaves_nothing_behind(tmp_path: Path) -> None
 
 
 def test_write_file_refuses_in_words_and_keeps_the_old_one(tmp_path: Path) -> None:
-    with pytest.raises(Refused, match="cannot write"):
+    with pytest.raises(Refused, match="could not write"):
         write_file(tmp_path / "absent" / "f", "x")
     full = Path("/dev/full")
     if full.exists():
         with pytest.raises(OSError) as caught, full.open("wb", buffering=0) as file:
             file.write(b"x")
-        assert "disk is full" in str(refusal(caught.value, "cannot write x"))
+        assert "disk is full" in str(refusal(caught.value, "could not write x"))
 
 
 def test_keep_base_renames_once(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""PostgreSQL's own files, as a member's configuration has them."""
+"""How a member's configuration becomes PostgreSQL's files and connection options."""
 
 import os
 import pwd
@@ -58,7 +58,7 @@ async def run(server: LocalServer, command: LiteralString) -> None:
 
 
 async def test_pg_ident_says_who_may_be_whom(members: Members) -> None:
-    """A member's own lines take the place of all members'."""
+    """A member's own lines override the cluster-wide ones."""
     sockets = members.root / "s"
     sockets.mkdir()
     sockets.chmod(0o777)
@@ -124,8 +124,7 @@ TRIGGER_FILE = {"promote_trigger_file": "/tmp"}
 
 
 async def test_custom_conf_takes_the_place_of_the_original(members: Members) -> None:
-    """It wins over pgregent's defaults, the parameters over it, and what pgregent relies on over
-    everything."""
+    """Precedence, lowest first: pgregent's defaults, custom_conf, parameters, managed settings."""
     old = (members.template / "PG_VERSION").read_text().strip() < "16"
     hostile = {**HOSTILE, **(TRIGGER_FILE if old else {})}
     custom = members.root / "custom.conf"
@@ -178,7 +177,7 @@ async def test_a_changed_custom_conf_is_taken_once_the_parser_has_seen_it(member
         with pytest.raises(Refused, match=r"postgresql\.custom_conf: ") as caught:
             await check_files(changed)
         assert complaint in str(caught.value)
-    # A start, too, takes what was right last.
+    # A start also uses the last valid version.
     await server.stop(immediate=True)
     await server.start("", "", None, False, members.deadline)
     assert (await values(server))["work_mem"] == "7MB"
@@ -191,7 +190,7 @@ async def test_a_changed_custom_conf_is_taken_once_the_parser_has_seen_it(member
         return (await values(server))["work_mem"] == "8MB"
 
     await pg.eventually("it is taken", taken)
-    with pytest.raises(Refused, match=r"custom_conf: cannot read .*nothing: No such file"):
+    with pytest.raises(Refused, match=r"custom_conf: could not read .*nothing: No such file"):
         conf_format.custom_conf(members.root / "nothing")
 
 
@@ -324,7 +323,7 @@ async def test_use_unix_socket_is_how_the_agent_connects(members: Members) -> No
 
 
 async def clients(server: LocalServer) -> set[object]:
-    """Where it is connected to from by its agent."""
+    """Return the addresses from which the agent is connected."""
     rows = await shown(
         server,
         "SELECT host(client_addr) FROM pg_stat_activity"
@@ -334,7 +333,7 @@ async def clients(server: LocalServer) -> set[object]:
 
 
 async def test_basebackup_options_are_pg_basebackups(members: Members) -> None:
-    """A member's own take the place of all members'."""
+    """A member's own options override the cluster-wide ones."""
     common: dict[str, object] = {"label": "common", "max-rate": "100M"}
     dcs: dict[str, object] = {"dcs": {"postgresql": {"basebackup": common}}}
     n1 = await members.add("n1")
@@ -370,7 +369,7 @@ async def test_a_clean_stop_is_cut_short_after_pg_ctl_timeout(members: Members) 
 
 
 class Tls:
-    """Servers that nobody enters without TLS and a certificate."""
+    """Servers that require TLS and a client certificate."""
 
     def __init__(self, members: Members) -> None:
         self._members = members
@@ -456,7 +455,7 @@ async def test_what_a_connection_is_told_counts(members: Members) -> None:
 
 
 async def refusal(server: LocalServer, role: Mapping[str, str], dbname: str = "postgres") -> str:
-    """Why the superuser, told this, cannot connect."""
+    """Return why the superuser cannot connect with these options."""
     told = Credentials.model_validate(role).connection
     with pytest.raises(Unavailable) as caught:
         superuser = replace(server.config.superuser, options=told)
@@ -465,7 +464,7 @@ async def refusal(server: LocalServer, role: Mapping[str, str], dbname: str = "p
 
 
 async def test_a_reload_takes_what_is_right(members: Members) -> None:
-    """And says what only the agent's own start takes."""
+    """A reload also reports the changes that need an agent restart."""
     custom = members.root / "custom.conf"
     custom.write_text("work_mem = 7MB\n")
     section: dict[str, object] = {"custom_conf": str(custom), "parameters": {}}

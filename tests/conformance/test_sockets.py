@@ -1,4 +1,4 @@
-"""In which directories a server has its Unix sockets if the configuration does not say."""
+"""The default directories of a server's Unix sockets."""
 
 import os
 from pathlib import Path
@@ -29,7 +29,7 @@ def config(bin_dir: Path, tmp_path: Path) -> ServerConfig:
 def test_one_that_another_server_has_taken_is_left_out(
     config: ServerConfig, tmp_path: Path
 ) -> None:
-    """PostgreSQL would not start. What its own killed server has left is no obstacle."""
+    """PostgreSQL would not start. A stale lock file of the same data directory is no obstacle."""
     taken, free, base = tmp_path / "taken", tmp_path / "free", tmp_path / "base.conf"
     base.write_text(f"unix_socket_directories = '{taken}, {free}, {tmp_path / 'absent'}'\n")
     config.data_dir.mkdir()

@@ -1,4 +1,4 @@
-"""A server that no guard started: looked at, and taken over by a clean stop; and its files."""
+"""Inspecting and cleanly stopping a server that no guard started, and restoring its files."""
 
 import os
 import shutil
@@ -31,7 +31,7 @@ def servers(bin_dir: Path) -> Iterator[pg.Servers]:
 
 
 def configured(server: pg.Pg) -> ServerConfig:
-    """As the member's own agent would have it."""
+    """Return the configuration that the member's own agent would have."""
     config = ServerConfig(
         name=server.name,
         data_dir=server.data_dir,
@@ -107,7 +107,7 @@ async def test_one_that_is_reached_through_its_socket_only(servers: pg.Servers) 
         runs = foreign_postmaster(config.data_dir, config.state_dir) is not None
         return runs and (await unmanaged.look(config)).data.log_end > 0
 
-    await pg.eventually("it is looked at", seen)
+    await pg.eventually("the server is inspected", seen)
 
 
 async def test_killed_where_its_log_ends_is_not_told(servers: pg.Servers) -> None:
@@ -142,7 +142,7 @@ async def test_an_agent_stops_it_cleanly_and_not_one_of_its_own_guard(
 
 
 async def test_the_files_come_back(servers: pg.Servers) -> None:
-    """Whoever starts the server next finds nothing of ours, and who got in before gets in."""
+    """No file of pgregent remains, and the earlier pg_hba.conf applies again."""
     primary = await servers.primary("a")
     primary.stop()
     config = configured(primary)

@@ -1,5 +1,4 @@
-"""The order in which a ZooKeeper's answers and events are read, which no real server can be made to
-choose."""
+"""Orderings of ZooKeeper's replies and events that cannot be forced with a real server."""
 
 import asyncio
 from collections.abc import Callable
@@ -12,7 +11,7 @@ PREFIX, PATH = "/service/demo", "/service/demo/register"
 
 
 class Client:
-    """Tells what is asked, and leaves it open."""
+    """Returns a description of each request instead of sending it."""
 
     def exists_async(self, path: str, watch: object) -> tuple[str, str]:
         return ("exists", path)
@@ -22,7 +21,7 @@ class Client:
 
 
 class Link:
-    """What was asked and not answered yet."""
+    """Holds the pending requests, which the test answers."""
 
     def __init__(self) -> None:
         self.open: list[tuple[tuple[str, str], asyncio.Future[Any]]] = []
@@ -49,7 +48,7 @@ def event(kind: str, path: str) -> Any:
 
 
 async def test_an_answer_from_before_a_deletion_that_is_read_after_it() -> None:
-    """A znode made again after that is watched again."""
+    """A znode that is recreated afterwards is watched again."""
     link: Any = Link()
     watcher = Watcher(PREFIX)
     watcher.begin(link)

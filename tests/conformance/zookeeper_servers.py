@@ -163,7 +163,7 @@ def ensemble(count: int = 3) -> Iterator[list[ZookeeperServer]]:
 
 
 def write_jaas(file: Path, users: Mapping[str, str]) -> None:
-    """Say who may log in with SASL; a server reads it when it starts."""
+    """Write the SASL users; a server reads the file when it starts."""
     quoted = {user: pw.replace("\\", r"\\").replace('"', r"\"") for user, pw in users.items()}
     lines = "".join(f'  user_{user}="{password}"\n' for user, password in quoted.items())
     module = "org.apache.zookeeper.server.auth.DigestLoginModule"
@@ -184,7 +184,7 @@ def running_with_sasl(
 
 
 def shared() -> ZookeeperServer:
-    """One server as in the seed for all tests of a file, emptied."""
+    """One server for all tests of a file, emptied."""
     server = per_file.get(running)
     with operator(server.host) as client:
         for name in client.get_children("/"):
@@ -206,7 +206,7 @@ def operator(host: str) -> Iterator[KazooClient]:
 
 
 class Relay:
-    """A TCP relay before a server; either direction can be held back and released."""
+    """A TCP proxy in front of a server; either direction can be held back and released."""
 
     def __init__(self, target_port: int) -> None:
         self._target_port = target_port

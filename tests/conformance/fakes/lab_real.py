@@ -397,7 +397,7 @@ class RealLab(Lab):
 
         await self.eventually(f"{name} finds that it is past the fork", refused)
 
-    # Looking
+    # Observing
 
     async def is_primary(self, name: str) -> bool:
         return not (await self._pgs[name].status()).in_recovery

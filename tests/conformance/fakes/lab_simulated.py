@@ -49,7 +49,7 @@ class SimulatedLab(Lab):
         self.cluster = Cluster(seed, nodes=len(NAMES))
         self.world = self.cluster.world
         self.commits: dict[int, Server] = {}
-        # What PostgreSQL can do is what is asked here, also where an agent would be wrong to.
+        # These tests check what PostgreSQL can do, including what an agent must never ask of it.
         self.cluster.checker.broken = lambda what: None
         for node in self.cluster.nodes.values():
             node.guard = Guard(node)
@@ -226,7 +226,7 @@ class SimulatedLab(Lab):
     async def tries_in_vain(self, name: str, of: str) -> None:
         self.world.run(self.world.now + TRIES)
 
-    # Looking
+    # Observing
 
     async def is_primary(self, name: str) -> bool:
         return self._server(name).is_promoted
@@ -293,5 +293,5 @@ class SimulatedLab(Lab):
 
 @asynccontextmanager
 async def simulated_lab(seed: int) -> AsyncGenerator[Lab]:
-    """The simulator's servers under one tape of chance."""
+    """The simulator's servers under one random seed."""
     yield SimulatedLab(seed)

@@ -161,12 +161,12 @@ class MemoryDcs:
         return [self._store.apply(write) for write in in_flight]
 
     def set_unavailable(self, unavailable: bool = True) -> None:
-        """Refuse every call at once, and surely without effect, until told otherwise."""
+        """Make every call fail at once and without effect, or end that state."""
         self._unavailable = unavailable
         self._reachability_changed()
 
     def freeze(self) -> None:
-        """Answer nothing until `thaw`; writes that were given up in between land then."""
+        """Answer nothing until `thaw`; writes that timed out meanwhile are applied then."""
         self._frozen = True
         self._thawed.clear()
         self._reachability_changed()

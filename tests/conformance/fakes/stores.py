@@ -1,4 +1,4 @@
-"""What the scenarios ask of a DCS: the simulator's, or a real one, driven the same way."""
+"""The DCS operations that scenarios use, on the simulator's DCS and on real ones alike."""
 
 import asyncio
 import sqlite3
@@ -88,11 +88,11 @@ class Store(ABC):
 
     @abstractmethod
     def away(self) -> AbstractAsyncContextManager[None]:
-        """It answers nobody meanwhile."""
+        """Make the DCS unavailable during the block."""
 
     @abstractmethod
     async def empty(self) -> None:
-        """It comes back without anything; returns when it answers."""
+        """Wipe the DCS, and return when it answers again."""
 
 
 # The simulator's
@@ -140,7 +140,7 @@ class FakeStore(Store):
     def __init__(self, seed: int) -> None:
         self.cluster = Cluster(seed)
         self.world, self.dcs = self.cluster.world, self.cluster.dcs
-        # Nodes are not part of it: nothing is to be objected to what is written.
+        # No nodes take part, so any value may be written.
         self.cluster.checker.broken = lambda what: None
 
     async def do(self, work: Work) -> Any:
@@ -308,7 +308,7 @@ class LocalStores(RealStore):
 
 
 class ServerStores(RealStore):
-    """Each client comes through a relay of its own, where requests and replies can be held."""
+    """Each client connects through its own proxy, which can hold back requests and replies."""
 
     def __init__(self, server: ZookeeperServer | EtcdServer, relays: AsyncExitStack) -> None:
         super().__init__()
@@ -318,7 +318,7 @@ class ServerStores(RealStore):
 
     @abstractmethod
     def relay_to_server(self) -> AbstractAsyncContextManager[Relay]:
-        """One more relay."""
+        """Start one more proxy."""
 
     @abstractmethod
     async def open_at(self, host: str, name: str) -> Dcs:

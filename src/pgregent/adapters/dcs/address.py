@@ -28,5 +28,5 @@ def _address(key: str, found: str, port: int, example: str) -> str:
 
 
 def host_of(server: str) -> str:
-    """Return the host in a result of `address`, or in a URL that was made of one."""
+    """Return the host of a host:port, or of a URL."""
     return urlsplit(server if "//" in server else f"//{server}").hostname or ""

@@ -1,8 +1,8 @@
-"""The DCS of one machine: a SQLite file that all of its agents share.
+"""The DCS for a single machine: a SQLite file that all its agents share.
 
-SQLite blocks, and a locked file or a hung disk blocks for long, so nothing of it runs on the event
-loop: reads and writes have one thread with one connection each, and a third thread polls for
-changes while somebody watches. A call waits for its answer until a deadline of its own.
+SQLite blocks, for a long time on a locked file or a hung disk, so it never runs on the event loop.
+Reads and writes each have one thread with one connection, and a third thread polls for changes on
+behalf of watchers. Every call has its own deadline.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ from pgregent.ports.dcs import CasConflict, CasDone, CasResult, CasUnknown, Vers
 FORMAT = 1
 APPLICATION_ID = 0x70677267
 CALL_TIMEOUT_S = 1.2
-# A call that waits for a lock gives up this long before its deadline, surely without effect.
+# A call stops waiting for a lock this long before its deadline, so it is known to have no effect.
 LOCK_MARGIN_S = 0.2
 LINE_MAX = 32
 POLL_S = 0.035
@@ -35,7 +35,7 @@ WAL_MAX_BYTES = 4 << 20
 CHECKPOINT_LOCK_TIMEOUT_S = 0.1
 CHECKPOINT_RETRY_S = 1.0
 
-# AUTOINCREMENT never gives a number twice, so versions do not go back when a row is deleted.
+# AUTOINCREMENT never reuses a number, so versions do not go back when a row is deleted.
 SCHEMA = f"""
     PRAGMA journal_mode = MEMORY;
     PRAGMA synchronous = FULL;
@@ -57,15 +57,15 @@ T = TypeVar("T")
 
 
 class _Unsure(Exception):
-    """A job did not end in time, or its commit failed: the job may still take effect."""
+    """A job timed out or its commit failed, so it may still take effect."""
 
 
 class LocalDcs:
     """A DCS in one SQLite file. Create with `open`; end with `close`.
 
-    Every call ends within CALL_TIMEOUT_S (1.2 s), also while the file is locked, full or hung; at
-    most LINE_MAX (32) calls of a kind wait at a time, further ones are Unavailable at once.
-    A CAS that was answered survives a power cut; a put does once a later CAS was answered.
+    Every call ends within CALL_TIMEOUT_S, even if the file is locked or the disk is full or hung.
+    With QUEUE_MAX reads or writes queued, further ones raise Unavailable at once. An acknowledged
+    CAS survives a power cut; a put does once a later CAS is acknowledged.
     """
 
     def __init__(self, path: Path) -> None:
@@ -80,12 +80,12 @@ class LocalDcs:
 
     @classmethod
     async def open(cls, path: Path) -> "LocalDcs":
-        """Open the file, or create it (0600; root gives it to the directory's owner).
+        """Open the file, or create it with mode 0600 (as root: owned by the directory's owner).
 
-        Raises Refused (no directory, no permission, not a file of ours, of another format) and
-        Unavailable("dcs", …) (locked, disk full): worth trying again.
+        Raises Refused (no directory, no permission, not a DCS file, another format), and
+        Unavailable for conditions that are worth retrying (locked, disk full).
         """
-        # SQLite resolves links too, and keeps its log beside the file itself.
+        # SQLite resolves links too, and keeps its WAL next to the target.
         path = Path(os.path.realpath(path))
         dcs = cls(path)
         try:
@@ -189,7 +189,7 @@ class LocalDcs:
         file, known = _File(self._path), None
         try:
             while not self._closed:
-                # Not Event.wait: that costs more than the rest of the round together.
+                # Not Event.wait: that costs more than all the rest of an iteration.
                 time.sleep(POLL_S)
                 away, self._away = self._away, False
                 try:
@@ -241,7 +241,7 @@ def _news(
     connection: sqlite3.Connection,
     deadline: float,
 ) -> tuple[_Known, dict[_Watcher, tuple[int, int]]] | None:
-    """Return what each watcher sees now, or None when nothing has changed since `known`."""
+    """Return each watcher's current state, or None if nothing has changed since `known`."""
     data_version = connection.execute("PRAGMA data_version").fetchone()[0]
     now_known = _Known(watchers, connection, data_version)
     if now_known == known:
@@ -271,10 +271,10 @@ def _transact(
     value: bytes,
     deadline: float,
 ) -> CasResult:
-    """Store the value. Raises _Unsure if the commit fails; other exceptions mean no effect.
+    """Store the value. Raises _OutcomeUnknown if the commit fails; other errors mean no effect.
 
-    A put is not flushed (the next CAS, or a checkpoint, flushes the log with all before it): it
-    holds the write lock for less long, and nobody builds on a put that a power cut took back.
+    A put is not flushed until the next CAS or checkpoint. That shortens the write lock, and nothing
+    depends on a put that a power cut undoes.
     """
     connection.execute(f"PRAGMA synchronous = {'NORMAL' if expected_version is None else 'FULL'}")
     connection.execute("BEGIN IMMEDIATE")
@@ -287,19 +287,19 @@ def _transact(
     assert version is not None
     if time.monotonic() > deadline:
         connection.execute("ROLLBACK")
-        raise Unavailable("dcs", "took too long before the commit")
+        raise Unavailable("dcs", "the write timed out before its commit")
     try:
         connection.execute("COMMIT")
     except sqlite3.Error as error:
-        # The log may hold the whole transaction, and a recovery would then bring it back.
-        raise _Unsure(f"commit: {error}") from None
+        # SQLite's WAL may hold the complete transaction, which recovery would then apply.
+        raise _Unsure(f"could not commit: {error}") from None
     return CasDone(version)
 
 
 class _File:
     """One thread's connection; opened again after every error and when the file was replaced.
 
-    Otherwise some agents would go on with the deleted file while others use the new one.
+    Otherwise some agents would keep using the deleted file while others use the new one.
     """
 
     def __init__(self, path: Path) -> None:
@@ -332,12 +332,12 @@ class _File:
         return self._connection
 
     def checkpoint_if_large(self) -> None:
-        """Copy SQLite's log into the database once the log is large; try again later on a failure.
+        """Checkpoint SQLite's WAL once it is large; after a failure, try again later.
 
-        SQLite's automatic checkpoints are off: before 3.51.3 a checkpoint can race with a writer
-        that restarts the log, and transactions are lost. Here a transaction holds the write lock
-        during the checkpoint, so nobody writes. A passive checkpoint does not need that lock. The
-        next commit restarts the log and cuts it short.
+        Automatic checkpoints are off: before SQLite 3.51.3, a checkpoint can race with a writer
+        that restarts the WAL, and lose transactions. Here a transaction holds the write lock, which
+        a passive checkpoint does not need, so nothing writes meanwhile. The next commit restarts
+        and truncates the WAL.
         """
         now = time.monotonic()
         try:
@@ -352,7 +352,7 @@ class _File:
             _wait_for_locks(self._connection, self._wait_s)
             self._connection.execute("BEGIN IMMEDIATE")
             try:
-                # SQLite makes no checkpoint within a transaction, so another connection makes it.
+                # SQLite cannot checkpoint within a transaction, so use another connection.
                 with closing(_connect(self._path, 0)) as other:
                     other.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
             finally:
@@ -366,10 +366,10 @@ class _File:
 
 
 class _Lane:
-    """One thread that runs jobs in turn; the line is bounded, and so is every wait for an answer.
+    """A thread that runs jobs in order, with a bounded queue and a bounded wait for each result.
 
-    Not an executor's thread: the interpreter waits for those before it exits, so a hung disk would
-    keep the process from ending.
+    Not an executor: the interpreter joins those threads at exit, so a hung disk would keep the
+    process from ending.
     """
 
     def __init__(self, name: str, at_end: Callable[[], None]) -> None:
@@ -381,24 +381,24 @@ class _Lane:
     async def call(self, job: Callable[[float], T]) -> T:
         """Run job(deadline in time.monotonic() seconds).
 
-        Raises Unavailable if the job surely had no effect, _Unsure if it runs past the deadline,
+        Raises Unavailable if the job had no effect, _OutcomeUnknown if it runs past the deadline,
         and what the job raises (sqlite3.Error and OSError as Unavailable).
         """
         deadline = time.monotonic() + CALL_TIMEOUT_S
         future: Future[T] = Future()
         if self._closed:
-            raise Unavailable("dcs", "closed")
+            raise Unavailable("dcs", "the client is closed")
         try:
             self._line.put_nowait(lambda: _run(job, deadline, future))
         except queue.Full:
-            raise Unavailable("dcs", f"{LINE_MAX} calls are waiting already") from None
+            raise Unavailable("dcs", f"{LINE_MAX} requests are already in progress") from None
         answer = asyncio.wrap_future(future)
         try:
             await asyncio.wait([answer], timeout=CALL_TIMEOUT_S)
             if answer.done():
                 return answer.result()
             if future.cancel():
-                raise Unavailable("dcs", f"not begun within {CALL_TIMEOUT_S} s")
+                raise Unavailable("dcs", f"the request was still queued after {CALL_TIMEOUT_S} s")
             raise _Unsure(f"no answer within {CALL_TIMEOUT_S} s")
         except (sqlite3.Error, OSError) as error:
             raise Unavailable("dcs", str(error)) from None
@@ -406,7 +406,7 @@ class _Lane:
             answer.cancel()
 
     def close(self) -> "Future[None]":
-        """Take no more jobs; the future is done when the thread has ended."""
+        """Accept no more jobs; the future is done when the thread has ended."""
         self._closed = True
         with suppress(queue.Full):
             self._line.put_nowait(lambda: None)
@@ -452,7 +452,7 @@ def _connect(path: Path, wait_s: float) -> sqlite3.Connection:
         if isinstance(error, sqlite3.OperationalError):
             raise
         raise Refused(
-            f"{path} is not a DCS file of pgregent ({error}): move it away or name another file"
+            f"{path} is not a DCS file of pgregent ({error}): move it away or specify another file"
         ) from None
     if application_id == APPLICATION_ID and user_version == FORMAT:
         return connection
@@ -460,32 +460,32 @@ def _connect(path: Path, wait_s: float) -> sqlite3.Connection:
     if application_id == APPLICATION_ID:
         raise Refused(
             f"{path} has format {user_version}, this pgregent uses format {FORMAT}: "
-            "use the pgregent that made it, or name another file"
+            "use the version that created the file, or specify another file"
         )
     raise Refused(
         f"{path} is not a DCS file of pgregent (a SQLite file of another application, or empty): "
-        "move it away or name another file"
+        "move it away or specify another file"
     )
 
 
 def _create_if_absent(path: Path) -> None:
-    """Create the file complete: it appears under its name at once or not at all."""
+    """Create the file atomically, with its schema, unless it exists."""
     directory = path.parent
     if not directory.is_dir():
-        raise Refused(f"{directory}, the directory of the DCS file, is not there: create it")
+        raise Refused(f"directory {directory} for the DCS file does not exist: create it")
     if not os.access(directory, os.W_OK | os.X_OK):
-        raise Refused(f"no permission to write in {directory}, where SQLite keeps its log")
+        raise Refused(f"no permission to write in {directory}, where SQLite keeps its WAL")
     log_exists = os.path.exists(f"{path}-wal")
     if path.exists():
         if not path.is_file():
-            raise Refused(f"{path} is not a file: name another path for the DCS file")
+            raise Refused(f"{path} is not a file: specify another path for the DCS file")
         if not os.access(path, os.R_OK | os.W_OK):
             raise Refused(f"no permission to read and write {path}")
         return
     if log_exists:
         raise Refused(
-            f"{path}-wal is there without {path.name}: put {path.name} back, or move the log away "
-            "(a new file would take the old one's log for its own)"
+            f"{path}-wal exists without {path.name}: restore {path.name}, or move the -wal file "
+            "away, because SQLite would apply it to a new file"
         )
     descriptor, name = tempfile.mkstemp(prefix=f".{path.name}.", dir=directory)
     try:

@@ -72,7 +72,7 @@ class Watcher(ABC, Generic[L]):
 
     @abstractmethod
     def begin(self, link: L) -> None:
-        """Watch on `link`; then set `complete`, and `changed`: changes may have been missed."""
+        """Watch on `link`; then set `complete`, and `changed` for any missed changes."""
 
     @abstractmethod
     def stop(self) -> None:
@@ -90,7 +90,7 @@ class NetworkDcs(ABC, Generic[L, C]):
         """Connect, and reconnect until `close`. `client` is the agent's name, for the log."""
         self._client = client
         self._link: L | None = None
-        self._why = "no connection yet"
+        self._why = "not connected yet"
         self._connected = asyncio.Event()
         self._watchers: list[Watcher[L]] = []
         self._calls = 0
@@ -107,7 +107,8 @@ class NetworkDcs(ABC, Generic[L, C]):
 
     @abstractmethod
     async def _cas(self, call: C, key: str, expected_version: int, value: bytes) -> CasResult:
-        """Send the write at most once. Raises Unsure, or Unavailable if it cannot take effect."""
+        """Send the write at most once. Raises OutcomeUnknown, or Unavailable if nothing is
+        stored."""
 
     async def cas(self, key: str, expected_version: int, value: bytes) -> CasResult:
         with self._call() as call:
@@ -133,7 +134,7 @@ class NetworkDcs(ABC, Generic[L, C]):
 
     async def close(self) -> None:
         self._closed = True
-        self._why = "closed"
+        self._why = "the client is closed"
         self._connecting.cancel()
         for watcher in self._watchers:
             watcher.stop()
@@ -162,7 +163,7 @@ class NetworkDcs(ABC, Generic[L, C]):
             except Unavailable as error:
                 self._why = error.reason
                 if self._why not in logged:
-                    log.warning("%s: not connected to %s", self._client, self._why)
+                    log.warning("%s: could not connect to %s", self._client, self._why)
                     logged.add(self._why)
                 await link.close()
                 await asyncio.sleep(link.retry_s / len(servers))
@@ -180,19 +181,19 @@ class NetworkDcs(ABC, Generic[L, C]):
             self._link = None
             self._why = link.why
             logged.clear()
-            log.warning("%s: connection lost to %s", self._client, self._why)
+            log.warning("%s: lost the connection to %s", self._client, self._why)
             await link.close()
 
     @contextmanager
     def _call(self) -> Generator[C]:
         """Run one call on the current link, or raise Unavailable before anything is sent.
 
-        An Unsure that leaves the block becomes Unavailable: only `cas` tells the two apart.
+        OutcomeUnknown from the block becomes Unavailable: only `cas` distinguishes the two.
         """
         if self._link is None or self._link.ended.is_set():
             raise Unavailable("dcs", self._why if self._link is None else self._link.why)
         if self._calls >= CALLS_MAX:
-            raise Unavailable("dcs", f"{CALLS_MAX} calls are waiting already")
+            raise Unavailable("dcs", f"{CALLS_MAX} requests are already in progress")
         self._calls += 1
         try:
             yield self._new_call(self._link, time.monotonic() + CALL_TIMEOUT_S)

@@ -35,8 +35,8 @@ def client_context(
                 path.open("rb").close()
             except OSError as error:
                 raise Refused(
-                    f"{section}.{name}: cannot read {path} ({error.strerror}): name a PEM file "
-                    "that the agent's user may read"
+                    f"{section}.{name}: could not read {path}: {error.strerror}; specify a PEM "
+                    "file that the agent's user can read"
                 ) from None
         try:
             loader()
@@ -44,7 +44,7 @@ def client_context(
             reason = getattr(error, "reason", None) or type(error).__name__
             names, where = " and ".join(paths), " and ".join(map(str, paths.values()))
             raise Refused(
-                f"{section}.{names}: {where} is of no use ({reason}): expected {expected}"
+                f"{section}.{names}: could not load {where}: {reason}; expected {expected}"
             ) from None
 
     def make() -> ssl.SSLContext:

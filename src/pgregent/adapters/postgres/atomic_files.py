@@ -21,14 +21,14 @@ class Owner:
 
 
 def refusal(error: OSError, doing: str) -> Refused:
-    """What the operator can do about `error`, which happened while `doing` something."""
+    """Return a Refused that states the `failure`, its cause, and what the operator can do."""
     match error.errno:
         case errno.ENOSPC | errno.EDQUOT:
             hint = "the disk is full: free some space and try again"
         case errno.EACCES | errno.EPERM:
-            hint = f"user {_user_name(os.geteuid())} may not: check the owner and the mode"
+            hint = f"check that the owner and mode allow access for user {_user_name(os.geteuid())}"
         case errno.EROFS:
-            hint = "the file system is read-only: mount it writable"
+            hint = "the file system is read-only: remount it read-write"
         case _:
             hint = "check the path"
     return Refused(f"{doing}: {error.strerror or error}; {hint}")
@@ -67,10 +67,10 @@ def write_file(
     durably: bool = True,
     group_reads: bool = False,
 ) -> None:
-    """Replace `path` atomically, mode 0600, or 0640 if `group_reads`. Raises Refused, and then the
-    old file is unchanged.
+    """Replace `path` atomically, with mode 0600, or 0640 if `group_access`. Raises Refused, and
+    then the old file is unchanged.
 
-    `durably=False` is for files that are written at every start: a sync would only cost time.
+    `durably=False` skips fsync, for files that are rewritten at every start.
     """
     data = content.encode() if isinstance(content, str) else content
     temporary = path.with_name(f".{path.name}.pgregent")
@@ -93,12 +93,12 @@ def write_file(
     except OSError as error:
         with contextlib.suppress(OSError):
             temporary.unlink(missing_ok=True)
-        raise refusal(error, f"cannot write {path}") from error
+        raise refusal(error, f"could not write {path}") from error
 
 
 def overwrite(path: Path, text: str) -> bool:
-    """Put `text` into the blocks that a configuration file has, padded with empty lines. That needs
-    no free space. Returns whether it was done."""
+    """Overwrite a configuration file in place, padding `text` with empty lines. This needs no free
+    disk space. Return True on success."""
     data = text.encode()
     try:
         with open(os.open(path, os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC), "wb", 0) as file:
@@ -109,8 +109,8 @@ def overwrite(path: Path, text: str) -> bool:
 
 
 def group_reads(data_dir: Path) -> bool:
-    """Whether the data directory was made with initdb's option --allow-group-access: the group may
-    then read all files in it, for example to back them up."""
+    """True if the data directory was created with initdb --allow-group-access, which lets the group
+    read all its files, for example for backups."""
     return data_dir.stat().st_mode & 0o050 == 0o050
 
 
@@ -121,8 +121,8 @@ def set_owner(path: Path, owner: Owner | None) -> None:
 
 
 def remove_file(path: Path) -> None:
-    """Remove `path` durably; absent is fine. Raises Refused."""
-    with refusing("cannot remove", path):
+    """Remove `path` durably; a missing file is no error. Raises Refused."""
+    with refusing("could not remove", path):
         path.unlink(missing_ok=True)
         fsync_dir(path.parent)
 
@@ -132,6 +132,6 @@ T = TypeVar("T")
 
 
 class Files(Protocol):
-    """Does blocking work on files in the one thread that each server has for such work."""
+    """Runs blocking file operations in the server's one file thread."""
 
     async def __call__(self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T: ...

@@ -1,9 +1,9 @@
-"""Renders PostgreSQL's configuration files, and writes files atomically.
+"""Renders PostgreSQL's configuration files.
 
-pgregent writes `postgresql.conf`. This file holds pgregent's defaults, includes
-`postgresql.base.conf` (the original, renamed once) or a checked copy of the operator's
-`custom_conf`, then holds the static parameters, then includes `pgregent.role.conf`, which holds all
-that changes while the server runs.
+pgregent writes `postgresql.conf`. In order, it holds pgregent's defaults, an include of
+`postgresql.base.conf` (the original, renamed once) or of a checked copy of `custom_conf`, the
+static parameters, and an include of `pgregent.role.conf`, which holds everything that changes while
+the server runs.
 """
 
 import re
@@ -29,6 +29,7 @@ ROLE_CONF = "pgregent.role.conf"
 AUTO_CONF = "postgresql.auto.conf"
 HBA_CONF = "pg_hba.conf"
 IDENT_CONF = "pg_ident.conf"
+# Identifies the files that an agent wrote, also in 0.1.0: do not reword it.
 HEADER = "# Written by pgregent; edits are overwritten.\n"
 REMOVED = "# Taken out of postgresql.auto.conf (ALTER SYSTEM) by pgregent, the newest last.\n"
 NAME_BYTES_MAX = 63
@@ -47,10 +48,9 @@ CLUSTER_WIDE = frozenset(
     | {"max_replication_slots", "max_wal_senders", "max_worker_processes", "track_commit_timestamp"}
 )
 """The parameters that have to be the same on all members."""
-# The parameters that ALTER SYSTEM must not override: those that are the same on all members, and
-# those that decide whom this server follows, which standbys confirm its commits and what such a
-# confirmation is worth, what the server does after a crash or at the end of recovery, and where its
-# agent finds it.
+# The parameters that ALTER SYSTEM must not override: the cluster-wide ones, and those that set the
+# upstream, the synchronous standbys, the durability of commits, the behaviour after a crash or at
+# the end of recovery, and where the agent finds the server.
 OWNED_PARAMETERS = (
     ROLE_PARAMETERS
     | CLUSTER_WIDE
@@ -111,15 +111,14 @@ class PassEntry:
 
 @dataclass(frozen=True, slots=True)
 class Role:
-    """What `pgregent.role.conf` says. No `upstream`: streams from nobody (a primary, or sealed)."""
+    """The contents of pgregent.role.conf. A primary or a sealed standby has no `upstream`."""
 
     upstream: Upstream | None = None
     slot: str = ""
     restore_command: str = ""
     synchronous_standby_names: str = ""
     from_archive: bool = False
-    """Whether this standby waits for whole files. PostgreSQL logs each time that it looks for
-    one."""
+    """The standby waits for complete WAL files; PostgreSQL logs every attempt to fetch one."""
     at_once: bool = False
     """Replay without `recovery_min_apply_delay`, because the server is about to be promoted."""
     read_only: bool = False
@@ -162,13 +161,12 @@ def script_conninfo(options: Mapping[str, str | int]) -> str:
 
 
 def upstream_conninfo(upstream: Upstream) -> str:
-    """The connection string of primary_conninfo."""
+    """Render primary_conninfo."""
     return conninfo(upstream_options(upstream))
 
 
 def upstream_options(upstream: Upstream) -> Mapping[str, str | int]:
-    """libpq's options for `upstream`: no password, and timeouts that detect a dead peer within
-    seconds."""
+    """Return libpq's options: no password, and timeouts that detect a dead peer within seconds."""
     return {
         "host": upstream.host,
         "port": upstream.port,
@@ -188,7 +186,7 @@ def upstream_options(upstream: Upstream) -> Mapping[str, str | int]:
 
 
 def _member_name(name: str) -> str:
-    # PostgreSQL would cut or mangle the name silently, and it would then match nothing.
+    # PostgreSQL would truncate or mangle the name silently, and it would then match nothing.
     if not name or len(name.encode()) > NAME_BYTES_MAX or not name.isascii() or name == "*":
         raise Refused(
             f"member name {name!r}: expected 1 to {NAME_BYTES_MAX} ASCII characters and not '*', "
@@ -198,7 +196,7 @@ def _member_name(name: str) -> str:
 
 
 def quorum_names(k: int, names: Collection[str]) -> str:
-    """`synchronous_standby_names` for "any `k` (1..len) of `names`", in a stable order."""
+    """Render synchronous_standby_names as ANY `k` (1..len) of `names`, in a stable order."""
     if not 1 <= k <= len(set(names)):
         raise Bug(f"ANY {k} of {sorted(names)}")
     quoted = (_member_name(name).replace('"', '""') for name in sorted(set(names)))
@@ -211,7 +209,7 @@ def postgresql_conf(
     defaults: Mapping[str, Value] | None = None,
     include: str = BASE_CONF,
 ) -> str:
-    """The text of postgresql.conf: `defaults`, the file `include`, then static `parameters`."""
+    """Render postgresql.conf: `defaults`, the file `include`, then the static `parameters`."""
     changing = ROLE_PARAMETERS & {name.lower() for name in parameters}
     if changing:
         raise Bug(f"{sorted(changing)} belong to {ROLE_CONF}")
@@ -225,14 +223,14 @@ def postgresql_conf(
 
 
 def settings(parameters: Mapping[str, Value]) -> str:
-    """Lines of a configuration file."""
+    """Render parameters as lines of a configuration file."""
     return "".join(_setting(name, parameters[name]) for name in sorted(parameters))
 
 
 def custom_conf(path: Path) -> bytes:
-    """The content of the operator's file, for a copy elsewhere: absolute paths name what it
-    includes. Raises Refused when it cannot be read."""
-    with refusing("postgresql.custom_conf: cannot read", path):
+    """Read the operator's file, and make its include paths absolute so that a copy works elsewhere.
+    Raises Refused if it cannot be read."""
+    with refusing("postgresql.custom_conf: could not read", path):
         text = path.read_text(encoding="utf-8", errors="surrogateescape")
 
     def absolute(line: re.Match[str]) -> str:
@@ -247,8 +245,7 @@ def custom_conf(path: Path) -> bytes:
 
 
 def role_conf(role: Role) -> str:
-    """The text of pgregent.role.conf. It sets every role parameter, so that no value from another
-    file stays in force."""
+    """Render pgregent.role.conf. It sets every role parameter, to override all other files."""
     upstream = "" if role.upstream is None else upstream_conninfo(role.upstream)
     awaited = ",".join(role.awaited_slots)
     return HEADER + "".join(
@@ -273,16 +270,16 @@ def _setting(name: str, value: Value) -> str:
 
 
 def lines_conf(lines: Iterable[str]) -> str:
-    """The text of pg_hba.conf or pg_ident.conf with the given records."""
+    """Render pg_hba.conf or pg_ident.conf with the given records."""
     records = tuple(lines)
     for record in records:
         if "\n" in record or "\r" in record or "\0" in record:
-            raise Refused(f"one record per line expected, found {record!r}")
+            raise Refused(f"pg_hba or pg_ident entry {record!r} contains a line break or NUL byte")
     return HEADER + "".join(f"{record}\n" for record in records)
 
 
 def pass_file(entries: Iterable[PassEntry]) -> str:
-    """The text of a password file (any database)."""
+    """Render a password file; its entries match any database."""
     return "".join(
         ":".join((_pass_field(e.host), e.port, "*", _pass_field(e.user), _pass_field(e.password)))
         + "\n"
@@ -297,7 +294,7 @@ def _pass_field(value: str) -> str:
 
 
 def is_agents(file: Path) -> bool:
-    """Whether an agent has written this file. As the base, it would include itself."""
+    """True if an agent wrote this file. Used as the base file, it would include itself."""
     with file.open("rb") as opened:
         return opened.readline() == HEADER.encode()
 
@@ -317,12 +314,12 @@ def keep_base(conf_dir: Path, data_dir: Path, owner: Owner | None = None) -> Non
         original.rename(base)
         fsync_dir(conf_dir)
     except OSError as error:
-        raise refusal(error, f"cannot rename {original} to {base.name}") from error
+        raise refusal(error, f"could not rename {original} to {base.name}") from error
 
 
 def set_standby_signal(data_dir: Path, present: bool, owner: Owner | None = None) -> None:
-    """Make the next start a standby's (`present`) or a primary's. Raises Refused."""
-    # A recovery.signal left alone would promote the server to a timeline of its own choice.
+    """Make the server start as a standby (`present`) or as a primary. Raises Refused."""
+    # A recovery.signal left in place would promote the server to a timeline of its own choice.
     remove_file(data_dir / "recovery.signal")
     if present:
         group = group_reads(data_dir)

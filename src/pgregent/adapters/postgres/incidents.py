@@ -1,5 +1,5 @@
-"""Remembers damage that has happened, such as a gap in the archive, so that it is reported for a
-day, also across restarts of the agent."""
+"""Records past damage, such as a gap in the WAL archive, so that it is reported for a day, even
+across agent restarts."""
 
 import json
 import logging
@@ -12,7 +12,7 @@ from pgregent.core.errors import Refused
 from pgregent.core.types import Problem
 
 FILE = "incidents.json"
-"""In the state directory. Removing it ends the reports."""
+"""In the state directory. Removing the file clears the reports."""
 REPORTED_FOR = 86400.0
 MOST = 10
 
@@ -23,7 +23,7 @@ log = logging.getLogger("pgregent")
 
 
 def add(state_dir: Path, problem: Problem) -> None:
-    """Report `problem` from now on. Only the newest MOST are kept."""
+    """Report `problem` from now on. Only the newest INCIDENTS_MAX are kept."""
     with _ADDING:
         others = [entry for entry in _read(state_dir) if entry[0] != problem]
         entries = [*others, (problem, time.time())][-MOST:]
@@ -31,11 +31,11 @@ def add(state_dir: Path, problem: Problem) -> None:
         try:
             write_file(state_dir / FILE, json.dumps(stored, indent=1) + "\n")
         except Refused as error:
-            log.error("%s (%s)", problem.text, error)
+            log.error("%s (this incident was not recorded: %s)", problem.text, error)
 
 
 def current(state_dir: Path) -> tuple[Problem, ...]:
-    """The incidents of the last day, the oldest first."""
+    """Return the incidents of the last day, oldest first."""
     return tuple(problem for problem, _ in _read(state_dir))
 
 

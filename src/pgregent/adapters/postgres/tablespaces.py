@@ -1,8 +1,8 @@
 """Handles data directories with parts on other disks.
 
-The data directory itself, its pg_wal and its tablespaces may be symbolic links. A copy gets new
-directories on the same disks, and its own links to them. So one rename puts the whole copy in
-place, and a data directory that is set aside stays whole.
+The data directory, its pg_wal and its tablespaces may be symbolic links. A clone gets new
+directories on the same disks, and its own links to them. So one rename installs the entire clone,
+and the old data directory stays complete.
 """
 
 import asyncio
@@ -24,9 +24,9 @@ from pgregent.core.errors import Refused
 from pgregent.ports.postgres import Upstream
 
 MARK = "pgregent-copy-"
-"""A part of the name of each directory that this module makes."""
+"""Part of the name of each directory that this module creates."""
 PLACES = "copy.places"
-"""The file in the state directory that lists the newest copy's directories on other disks."""
+"""The file in the state directory that lists the newest clone's directories on other disks."""
 _WAL = re.compile(
     r"[0-9A-F]{24}(\.partial|\.[0-9A-F]{8}\.backup)?|[0-9A-F]{8}\.history|xlogtemp\.\d+"
     r"|archive_status|summaries"
@@ -36,36 +36,37 @@ _WAL = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """A tablespace that is in the directory `there` at the source, and in `here` in the copy."""
+    """A tablespace's directory on the upstream (`upstream_dir`) and in the clone (`local_dir`)."""
 
     there: str
     here: Path
 
 
 def now_as_name() -> str:
-    """The time as a part of a directory's name; names sort by time, to the microsecond."""
+    """Return the current time for use in a directory name; names sort by time, to the
+    microsecond."""
     return datetime.now().strftime("%Y%m%dT%H%M%S%f")
 
 
 def home(config: ServerConfig) -> Path:
-    """The real data directory, to which `data_dir` may be a symbolic link."""
+    """Return the real data directory, to which `data_dir` may be a symbolic link."""
     data = config.data_dir
     return data.resolve() if data.is_symlink() else data
 
 
 def irreplaceable(data_dir: Path) -> str:
-    """Why no copy can take the place of the data directory; empty if one can."""
+    """Return why a clone cannot replace the data directory; empty if it can."""
     if not os.path.ismount(os.path.realpath(data_dir)):
         return ""
     return (
-        f"postgresql.data_dir: {data_dir} is a mount point, so that the agent cannot replace it by "
-        f"a clone: use a directory below it, such as {data_dir}/data"
+        f"postgresql.data_dir: {data_dir} is a mount point, so the agent cannot replace it with "
+        f"a clone: use a subdirectory, such as {data_dir}/data"
     )
 
 
 async def options(config: ServerConfig, source: Upstream) -> tuple[str, ...]:
-    """Make the directories on other disks that a copy of `source` needs. Returns the options with
-    which pg_basebackup uses them. Raises Refused, Unavailable."""
+    """Create the directories that a clone of `upstream` needs on other disks, and return the
+    pg_basebackup options that use them. Raises Refused, Unavailable."""
     stamp = now_as_name()
     server = sql.Server(source.host, source.port)
     async with sql.session(server, config.visitor, timeout=5.0) as conn:
@@ -81,7 +82,7 @@ def _prepare(config: ServerConfig, moves: Sequence[Move], stamp: str) -> tuple[s
     if made:
         write_file(config.state_dir / PLACES, "".join(f"{place}\n" for place in made))
     for place in made:
-        with refusing("cannot make", place):
+        with refusing("could not create directory", place):
             place.mkdir(mode=0o700)
             set_owner(place, config.owner)
     mappings = (f"{_escaped(move.there)}={_escaped(str(move.here))}" for move in moves)
@@ -94,8 +95,8 @@ def _prepare(config: ServerConfig, moves: Sequence[Move], stamp: str) -> tuple[s
 async def _move(
     config: ServerConfig, source: Upstream, conn: sql.Connection, space: status_queries.Tablespace
 ) -> Move:
-    """Where the copy of a tablespace goes: below the place where this member has the tablespace
-    already, else below the path that it has at the source. Raises Refused, Unavailable."""
+    """Choose a tablespace's directory in the clone: below its current location on this member, or
+    else below its path on the upstream. Raises Refused, Unavailable."""
     there = _without_mark(Path(space.location))
     here, sign = await asyncio.to_thread(_signed, config, source, space)
     try:
@@ -106,7 +107,7 @@ async def _move(
         raise Refused(
             f"{source.name} has the tablespace {space.name} in {there}, and this member would "
             "write to the same directory: members on one machine cannot share a tablespace; give "
-            "each a machine or a mount of its own, or drop the tablespace"
+            "each member its own machine or mount, or drop the tablespace"
         )
     # The name is short because pg_basebackup fails on a location of over 99 characters.
     return Move(space.location, here / f"{MARK}{uuid.uuid4().hex[:8]}")
@@ -115,34 +116,34 @@ async def _move(
 def _signed(
     config: ServerConfig, source: Upstream, space: status_queries.Tablespace
 ) -> tuple[Path, Path]:
-    """The directory in which this member has, or is to have, the tablespace, and a new file in it.
-    If the source sees that file, both members use the same directory. Raises Refused."""
+    """Return the tablespace's location on this member, and a new probe file in it. If the upstream
+    sees that file, both members use the same directory. Raises Refused."""
     link = home(config) / "pg_tblspc" / str(space.oid)
     here = _without_mark(Path(os.readlink(link) if link.is_symlink() else space.location))
     if here.resolve().is_relative_to(home(config).resolve()):
         raise Refused(
-            f"the tablespace {space.name} is in {here}, inside the data directory that a copy "
+            f"the tablespace {space.name} is in {here}, inside the data directory that a clone "
             "replaces: move its tables to a tablespace elsewhere, and drop it"
         )
     if not here.is_dir():
         raise Refused(
             f"{source.name} has the tablespace {space.name} in {space.location}, and there is no "
-            f"directory {here} on this machine: make it, or mount its disk, and give it to "
-            "PostgreSQL's user"
+            f"directory {here} on this machine: create it or mount its disk, and make "
+            "PostgreSQL's user its owner"
         )
     sign = here / f".{MARK}{uuid.uuid4().hex}"
-    with refusing("cannot write to", here):
+    with refusing("could not write to", here):
         sign.touch()
     return here, sign
 
 
 def _without_mark(place: Path) -> Path:
-    """The location that the operator chose: a copy has its own directory below that one."""
+    """Return the location that the operator chose: a clone has its own directory below that."""
     return place.parent if place.name.startswith(MARK) else place
 
 
 def _beside(place: Path, stamp: str) -> Path:
-    """A new directory's path on the same disk: beside `place`, or in it if it is a mount point."""
+    """Return a new path on the same disk: next to `path`, or inside it if it is a mount point."""
     place = _without_mark(place)
     if os.path.ismount(place):
         return place / f"{MARK}{stamp}"
@@ -154,7 +155,7 @@ def _escaped(path: str) -> str:
 
 
 def remove_abandoned(config: ServerConfig) -> None:
-    """Remove the directories of the newest copy, unless that copy was put in place."""
+    """Remove the newest clone's directories, unless that clone was installed."""
     try:
         places = (config.state_dir / PLACES).read_text().splitlines()
     except FileNotFoundError:
@@ -167,14 +168,14 @@ def remove_abandoned(config: ServerConfig) -> None:
 
 
 def keep(config: ServerConfig) -> None:
-    """Keep the newest copy's directories: the copy has been put in place."""
+    """Keep the newest clone's directories, because the clone has been installed."""
     remove_file(config.state_dir / PLACES)
 
 
 def remove_whole(config: ServerConfig, aside: Path) -> None:
-    """Remove a data directory that was set aside, with its WAL and with the directories that this
-    module has made for its tablespaces. What a tablespace held before the first clone is directly
-    in its location, and stays: another server on this machine may use that directory."""
+    """Remove an old data directory, with its WAL and the tablespace directories that this module
+    created. A tablespace's data from before the first clone is directly in its location, and stays:
+    another server on this machine may use that directory."""
     outside = [Path(place) for place in _targets(aside)]
     wal = Path(os.path.realpath(aside / "pg_wal")) if (aside / "pg_wal").is_symlink() else None
     shutil.rmtree(aside, ignore_errors=True)
@@ -205,7 +206,7 @@ def _remove(path: Path) -> None:
 
 
 def _linked(config: ServerConfig) -> set[str]:
-    """The directories to which the data directory, and those that were set aside, have links."""
+    """Return the link targets of the data directory and of the old ones that were set aside."""
     data = home(config)
     return {p for d in (data, *data.parent.glob(f"{data.name}.aside-*")) for p in _targets(d)}
 

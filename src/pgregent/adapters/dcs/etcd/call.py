@@ -1,4 +1,4 @@
-"""One call on one link to etcd: its deadline, and what was known of the store before it."""
+"""The context of one call to etcd."""
 
 from dataclasses import dataclass
 
@@ -8,12 +8,12 @@ from pgregent.adapters.dcs.etcd.versions import Moment
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One call's link, its deadline in time.monotonic() seconds, and what was known before it."""
+    """A link, a deadline in time.monotonic() seconds, and etcd's position before the call."""
 
     link: Link
     deadline: float
     sent: Moment
 
     async def ask(self, path: str, message: Message, *, once: bool = False) -> Message:
-        """Return etcd's answer. Raises Unavailable, and Unsure if the outcome is unknown."""
+        """Return etcd's response. Raises Unavailable or OutcomeUnknown."""
         return await self.link.ask(path, message, self.deadline, once=once)

@@ -1,6 +1,6 @@
-"""One etcd member, asked through its v3 JSON gateway: used until it fails once, then left.
+"""A connection to one etcd member through its v3 JSON gateway, used until its first failure.
 
-Requests are POST, which aiohttp sends once: what is sent can reach this member, or nobody.
+All requests are POST, which aiohttp never retries: a request reaches this member or none.
 """
 
 import asyncio
@@ -28,19 +28,19 @@ from pgregent.adapters.dcs.network import (
 )
 from pgregent.core.errors import Unavailable
 
-# Checking a password costs the server a tenth of a second of work.
+# Checking a password takes the server a tenth of a second.
 LOGIN_RETRY_S = 2.0
 KEEPALIVE_S = 60.0
 MESSAGE_BYTES_MAX = 64 << 20
 LINE_CHARS_MAX = 200
 
 Message = Mapping[str, Any]
-"""What etcd says, in proto3's JSON: int64 as text, false, zero and empty left out."""
+"""An etcd message in proto3 JSON: int64 is a string; false, zero and empty fields are omitted."""
 
-# gRPC's codes for what etcd checks before it writes anything.
+# gRPC codes of the errors that etcd raises before it writes anything.
 _INVALID, _NOT_FOUND, _DENIED, _PRECONDITION, _UNAUTHENTICATED = 3, 5, 7, 9, 16
 _NOT_DONE = frozenset({_INVALID, _NOT_FOUND, _DENIED, _PRECONDITION, _UNAUTHENTICATED})
-# Not in _NOT_DONE: this code refuses the write that fills etcd's space, yet etcd stores it.
+# Not in _NO_EFFECT: etcd returns this code for the write that fills its quota, but stores it.
 _EXHAUSTED = 8
 _NO_TOKEN = (
     "etcdserver: invalid auth token",
@@ -53,7 +53,7 @@ _WRONG_PASSWORD = "etcdserver: authentication failed"
 
 
 class Declined(Unavailable):
-    """The member says that it surely did nothing: `said` are its own words, `advice` is ours."""
+    """etcd rejected a request without effect. `etcd_error` is its text, `advice` is for users."""
 
     def __init__(self, url: str, said: str, advice: str) -> None:
         super().__init__("dcs", f"etcd {url}: {advice}")
@@ -62,7 +62,7 @@ class Declined(Unavailable):
 
 
 class Link:
-    """A connection to one member, with a user's token. `ended` is set once it is of no more use."""
+    """A connection to one member, with the user's token. Implements network.Link."""
 
     def __init__(self, url: str, *, tls: ssl.SSLContext | None, login: Login | None) -> None:
         self.url = url
@@ -81,16 +81,16 @@ class Link:
 
     @property
     def why(self) -> str:
-        """Why the link could not be used, or ended."""
+        """The member's name, and why the connection failed or ended."""
         return f"{self.name}: {self._reason or 'no answer'}"
 
     async def connect(self) -> None:
-        """Authenticate, and see that the member is part of a majority.
+        """Authenticate, and check that the member is part of a majority.
 
-        Raises Unavailable, within CONNECT_TIMEOUT_S (2 s) once the member's address is known.
+        Raises Unavailable, within CONNECT_TIMEOUT_S once the member's address is known.
         """
         try:
-            # Other members may be reached meanwhile, and the look-up goes on.
+            # After this timeout the lookup continues, while other members are tried.
             await dns.addresses(host_of(self.url), first_s=QUIET_S)
         except OSError as error:
             self.end(error.strerror or str(error))
@@ -112,11 +112,11 @@ class Link:
     async def ask(
         self, path: str, message: Message, deadline: float, *, once: bool = False
     ) -> Message:
-        """Return the member's answer, linearizable; `deadline` in time.monotonic() seconds.
+        """Return the member's linearizable response; `deadline` is in time.monotonic() seconds.
 
-        A token that the member no longer accepts is renewed, and the request sent again, except
-        with `once`. Raises Unavailable and Declined if the request surely has no effect, and Unsure
-        if it may have one. A missing or unreadable answer ends the link.
+        An expired token is renewed and, unless `once`, the request is sent again. Raises
+        Unavailable (or its subclass Rejected) if the request has no effect, and OutcomeUnknown if
+        it may have one. A missing or unreadable response ends the link.
         """
         token = self._token
         try:
@@ -127,14 +127,14 @@ class Link:
             try:
                 await self._authenticate(token, deadline)
             except Unsure as error:
-                raise Unavailable("dcs", f"cannot log in again: {error}") from None
+                raise Unavailable("dcs", f"could not renew the auth token: {error}") from None
             if once:
                 raise
         return await self._post(path, message, deadline)
 
     @asynccontextmanager
     async def stream(self, path: str, body: bytes) -> AsyncGenerator[AsyncIterator[Message]]:
-        """Send a request that the member answers with a stream of messages. Raises Unsure."""
+        """Send a request whose response is a stream of messages. Raises OutcomeUnknown."""
         timeout = aiohttp.ClientTimeout(total=None, connect=QUIET_S)
         try:
             async with self._request(path, body, timeout) as response:
@@ -143,14 +143,14 @@ class Link:
             raise Unsure(_worded(error)) from None
 
     def end(self, why: str) -> None:
-        """Cut all connections; nothing more is sent."""
+        """Drop all connections; nothing more is sent."""
         if not self.ended.is_set():
             self._reason = why
             self.ended.set()
             self._closing = asyncio.create_task(self._session.close())
 
     async def close(self) -> None:
-        """End the link, within FAREWELL_S (0.3 s)."""
+        """End the link, within CLOSE_TIMEOUT_S."""
         self.end("closed")
         if self._closing is not None:
             await asyncio.wait([self._closing], timeout=FAREWELL_S)
@@ -171,7 +171,7 @@ class Link:
             ) as response:
                 yield response
         except asyncio.CancelledError:
-            # `end` closes the session under other requests, and aiohttp cancels what they wait for.
+            # `end` closes the session while requests are pending, and aiohttp cancels them.
             if (task := asyncio.current_task()) is None or task.cancelling():
                 raise
             raise aiohttp.ClientConnectionError("the connection was closed") from None
@@ -185,7 +185,7 @@ class Link:
             async with self._request(path, json.dumps(message).encode(), timeout) as response:
                 status, body = response.status, await response.read()
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
-            # Without a connection the request was surely not sent.
+            # Without a connection the request cannot have been sent.
             self.end(_worded(error))
             raise Unavailable("dcs", self.why) from None
         except TimeoutError:
@@ -197,13 +197,13 @@ class Link:
         return self._answer(status, body)
 
     def _answer(self, status: int, body: bytes) -> Message:
-        """Return the answer. Raises Declined and Unsure."""
+        """Parse a response. Raises Rejected or OutcomeUnknown."""
         try:
             answer: Any = json.loads(body)
         except ValueError:
             answer = None
         found: Message = cast(Message, answer) if isinstance(answer, dict) else {}
-        # An answer that is a stream has its first message, or an error, one level down.
+        # A streamed response nests its first message, or an error, one level down.
         for part in ("result", "error"):
             if isinstance(found.get(part), dict):
                 found = found[part]
@@ -222,22 +222,22 @@ class Link:
             raise Declined(self.url, said, self._advice(said))
         if code == _EXHAUSTED:
             raise Unsure(f"{self.name}: {said}")
-        self.end(said or f"its answer is not etcd's (HTTP status {status}{_first_line(body)})")
+        self.end(said or f"not an etcd response (HTTP status {status}{_first_line(body)})")
         raise Unsure(self.why)
 
     def _advice(self, said: str) -> str:
         if said.startswith(_WRONG_PASSWORD):
-            return "user or password not accepted, see etcd3.username and etcd3.password"
+            return "authentication failed: check etcd3.username and etcd3.password"
         if said.startswith(_NO_TOKEN) and self._login is None:
-            return "it wants a user and password, see etcd3.username and etcd3.password"
+            return "authentication is required: set etcd3.username and etcd3.password"
         if said.startswith(_NO_TOKEN):
-            return "the login had expired"
+            return "the auth token had expired"
         if said.startswith(_NO_PERMISSION) and self._login is not None:
             return f"permission denied: {self._login.username} needs readwrite on the namespace"
         return said
 
     async def _authenticate(self, refused: str, deadline: float) -> None:
-        """Get a token in place of `refused`. Raises what ask() does."""
+        """Get a new token to replace `rejected_token`. Raises the same errors as `request`."""
         assert self._login is not None
         async with self._authenticating:
             if self._token != refused:
@@ -247,7 +247,7 @@ class Link:
             try:
                 answer = await self._post("auth/authenticate", user, deadline)
             except Declined as declined:
-                # As Patroni does, go on without a token: etcd may get its authentication later.
+                # Like Patroni, continue without a token: authentication may be enabled later.
                 if declined.said.startswith(_NO_AUTH):
                     return
                 raise
@@ -255,13 +255,13 @@ class Link:
 
 
 def _first_line(body: bytes) -> str:
-    """The first line of a plain-text refusal, for instance of a client certificate; else empty."""
+    """Return the first line of a plain-text error (about a certificate, say) as a suffix."""
     line = body.decode(errors="replace").strip().partition("\n")[0]
     return f": {line[:LINE_CHARS_MAX]}" if line.isprintable() and line[:1].isalpha() else ""
 
 
 async def _messages(response: aiohttp.ClientResponse) -> AsyncIterator[Message]:
-    """Yield what the gateway sends, one JSON object a line. Raises ValueError."""
+    """Yield the gateway's messages, one JSON object per line. Raises ValueError."""
     buffer = bytearray()
     async for chunk in response.content.iter_any():
         buffer += chunk
@@ -271,21 +271,21 @@ async def _messages(response: aiohttp.ClientResponse) -> AsyncIterator[Message]:
             if line.strip():
                 yield cast(Message, json.loads(line))
         if len(buffer) > MESSAGE_BYTES_MAX:
-            raise ValueError("a message of more than 64 MB")
+            raise ValueError("a message is larger than 64 MB")
 
 
 def _worded(error: Exception) -> str:
     match error:
         case aiohttp.ClientConnectorCertificateError():
-            return f"its certificate is not accepted: {error.certificate_error}"
+            return f"could not verify the server certificate: {error.certificate_error}"
         case aiohttp.ClientConnectorError():
-            # asyncio's own texts name the address again.
+            # asyncio's own messages would repeat the address.
             number, text = error.os_error.errno, error.os_error.strerror
             return os.strerror(number) if number and number > 0 else text or str(error.os_error)
         case aiohttp.ConnectionTimeoutError():
             return f"no connection within {QUIET_S:g} s"
         case aiohttp.ServerDisconnectedError():
-            return "it closed the connection"
+            return "the server closed the connection"
         case _:
             return str(error) or type(error).__name__
 
@@ -297,5 +297,5 @@ def encoded(text: str | bytes) -> str:
 
 
 def decoded(text: Any) -> bytes:
-    """Return the bytes of the gateway's base64; b"" for a field that it left out."""
+    """Decode the gateway's base64; an omitted field is empty."""
     return base64.b64decode(text or "")

@@ -1,4 +1,4 @@
-"""The options for reaching etcd, checked as far as possible without a connection."""
+"""Options for connecting to etcd, validated as far as possible without a connection."""
 
 import ssl
 from dataclasses import dataclass, field
@@ -15,9 +15,9 @@ PORT = 2379
 class EtcdOptions:
     """Patroni's section `etcd3`.
 
-    hosts: "host:port", "host" (port 2379) or "[IPv6]:port", all members; others are not looked for.
-    protocol: "http" or "https". cacert: the system's if None; the servers' certificates and names
-    are always checked. username and password: both or neither.
+    hosts: every member, as "host:port", "host" (port 2379) or "[IPv6]:port"; there is no discovery.
+    protocol: "http" or "https". cacert: the system's CAs if None; server certificates and host
+    names are always verified. username and password: both or neither.
     """
 
     hosts: tuple[str, ...]
@@ -55,7 +55,7 @@ def login(options: EtcdOptions) -> Login | None:
 
 
 def tls(options: EtcdOptions) -> ssl.SSLContext | None:
-    """Return the TLS settings, None for plain http; they follow the files. Raises Refused."""
+    """Return a TLS context that reloads changed files; None for plain HTTP. Raises Refused."""
     if options.protocol != "https":
         return None
     return client_context("etcd3", options.cacert, options.cert, options.key)

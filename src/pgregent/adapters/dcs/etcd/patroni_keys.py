@@ -14,8 +14,8 @@ _NO_LEASE = "etcdserver: requested lease not found"
 class EtcdKeys:
     """Reads and writes Patroni's keys over the link of an EtcdDcs.
 
-    `call` begins a call on that link. `comparison` returns etcd's conditions for a key to be at a
-    version; None: the key is not. `ttl`: the lease's seconds; etcd may choose more.
+    `call` starts a call on that link. `comparison` returns etcd's conditions for a key to have a
+    version, or None if the version is outdated. `ttl`: the lease in seconds; etcd may raise it.
     """
 
     def __init__(
@@ -71,7 +71,7 @@ class EtcdKeys:
             message = {"compare": [_unchanged(key, found)], "success": [delete]}
             return bool((await self._ask(call, "kv/txn", message)).get("succeeded"))
 
-    # Each request is a call of its own: with a shared deadline, a slow link would be given up.
+    # Each request is a separate call: with a shared deadline, a slow link would be dropped.
 
     async def _grant(self) -> str:
         with self._call() as call:
@@ -89,7 +89,7 @@ class EtcdKeys:
             self._lease = ""
 
     async def _ask(self, call: Call, path: str, message: Message) -> Message:
-        """Return the answer; {}: the lease is gone, nothing was done. Raises Unavailable."""
+        """Return the response, or {} if the lease expired and nothing was written."""
         try:
             return await call.ask(path, message)
         except Declined as declined:

@@ -1,8 +1,7 @@
-"""The DCS in etcd 3.4 or newer, through its v3 JSON gateway: reads that a majority has agreed to,
-writes that nobody sends twice.
+"""The DCS in etcd 3.4 or newer. Reads are linearizable, and a CAS is never sent twice.
 
-A CAS is a transaction that compares the key's value and its mod_revision, which differs after the
-key was deleted and created again (see etcd_versions for the value).
+A CAS is a transaction that compares the key's mod_revision, which changes when the key is deleted
+and recreated, and its value (versions.py explains why).
 """
 
 from collections.abc import Mapping
@@ -47,7 +46,7 @@ class EtcdDcs(NetworkDcs[Link, Call]):
             answer = await call.ask("kv/txn", {"success": reads})
             shown = _shown(answer)
             if not self._versions.answered(call.sent, _revision(answer), shown):
-                raise Unavailable("dcs", "etcd came back with older data during the read")
+                raise Unavailable("dcs", "etcd was emptied or restored during the read")
             return self._found(prefix, shown, _revision(answer))
 
     async def _cas(self, call: Call, key: str, expected_version: int, value: bytes) -> CasResult:
@@ -61,7 +60,7 @@ class EtcdDcs(NetworkDcs[Link, Call]):
             return CasConflict()
         if is_comparable:
             return CasDone(self._versions.note(key, _revision(answer), value))
-        # The store may have been replaced meanwhile: return a version that no later read shows.
+        # etcd may have been restored meanwhile: return a version that matches no later read.
         return CasDone(version_number(call.sent.lives, _revision(answer)))
 
     async def put(self, key: str, value: bytes) -> None:
@@ -78,7 +77,7 @@ class EtcdDcs(NetworkDcs[Link, Call]):
         return EtcdKeys(self._call, self._comparison, ttl)
 
     def _comparison(self, key: str, expected_version: int) -> list[Message] | None:
-        """Return etcd's conditions for a CAS; None: this version was not the last one shown."""
+        """Return etcd's conditions for a CAS; None if this is not the last version seen."""
         if expected_version == 0:
             return [{"key": encoded(key), "target": "CREATE", "create_revision": "0"}]
         known = self._versions.known(key, expected_version)

@@ -8,7 +8,7 @@ from pgregent.adapters.dcs.network import version_number
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """A key as an answer last showed it, with its version."""
+    """The last seen state of a key, with its version."""
 
     version: int
     revision: int
@@ -17,7 +17,7 @@ class Known:
 
 @dataclass(frozen=True, slots=True)
 class Shown:
-    """A key as an answer shows it; `revision` is the one that wrote the value."""
+    """A key in a response; `revision` is the one that wrote the value."""
 
     revision: int
     value: bytes = field(repr=False)
@@ -25,24 +25,22 @@ class Shown:
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """What was known of the store when a request was sent."""
+    """The generation and the highest revision seen when a request was sent."""
 
     lives: int
     revision: int
 
 
 class Versions:
-    """Numbers the versions of keys, and knows which of them a CAS may build on.
+    """Assigns versions to keys, and remembers the version that a CAS may expect.
 
-    The version of a key is the revision that wrote it (mod_revision). A store that came back empty
-    counts its revisions from the start again, and one that came back older uses some a second time.
-    Both are a new life of the store. An answer shows a new life in two ways. Its revision is below
-    one that was seen before the request was sent. Or its revision is high enough, but it shows a
-    known key with an older revision, or with another value for the same one (a backup was restored
-    with --bump-revision, or much was written since). From then on a number above all revisions is
-    added to every version.
-    Until an answer shows the new life, only the values tell the keys of both lives apart, so a CAS
-    compares the value, too.
+    A key's version is its mod_revision. An emptied etcd restarts its revisions, and a restored one
+    reuses some. Either starts a new *generation*, whose versions are above all earlier ones.
+
+    A response reveals a new generation in two ways. Its revision is below one seen before the
+    request was sent. Or it has a known key with an older revision, or with another value for the
+    same revision (after a restore with --bump-revision, or many writes since). Until then only the
+    values distinguish the generations, so a CAS also compares the value.
     """
 
     def __init__(self) -> None:
@@ -51,15 +49,15 @@ class Versions:
         self._known: dict[str, Known] = {}
 
     def now(self) -> Moment:
-        """Return what is known now; call before sending a request, then pass it to `answered`."""
+        """Return the position; take it before a request, and pass it to `record_response`."""
         return Moment(self._lives, self._revision)
 
     def answered(
         self, sent: Moment, revision: int, shown: Mapping[str, Shown] | None = None
     ) -> bool:
-        """Note an answer's revision; False: the answer may be from an earlier life of the store.
+        """Record a response's revision. False if it may be from an earlier generation.
 
-        `shown`: the keys that the answer shows as they were at that revision.
+        `entries`: the keys in the response, as of that revision.
         """
         if sent.lives != self._lives:
             return False
@@ -81,12 +79,12 @@ class Versions:
         return False
 
     def known(self, key: str, version: int) -> Known | None:
-        """Return that version of the key, if it is the last one that was shown."""
+        """Return the key's state if `version` is the last one seen."""
         known = self._known.get(key)
         return known if known is not None and known.version == version else None
 
     def note(self, key: str, revision: int, value: bytes) -> int:
-        """Keep what the present life shows of a key; returns its version."""
+        """Record a key of the current generation, and return its version."""
         version, known = version_number(self._lives, revision), self._known.get(key)
         # Replies can overtake each other: an older one must not replace what is known.
         if known is None or known.revision < revision:
@@ -94,7 +92,7 @@ class Versions:
         return version
 
     def forget(self, is_gone: Callable[[str], bool], revision: int) -> None:
-        """Drop the keys that are not there at `revision`."""
+        """Forget the keys that do not exist at `revision`."""
         gone = [k for k, known in self._known.items() if known.revision <= revision and is_gone(k)]
         for key in gone:
             del self._known[key]

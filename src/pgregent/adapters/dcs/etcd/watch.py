@@ -1,8 +1,8 @@
-"""Watching a prefix of etcd, and noticing when the watch has gone silent.
+"""Watches a prefix in etcd, and detects a watch that has stalled.
 
-A frozen server, or a router that forgot the connection, leaves a watch open for ever without a
-word, and the gateway has no way to ask it for progress. So each watcher also reads the newest
-revision every PULSE_S: a change that the watch has not reported by the next read was missed.
+A frozen server, or a router that dropped the connection, leaves a watch open and silent, and the
+gateway cannot request progress notifications. So each watcher also polls the newest revision every
+POLL_S: a change that the watch has not reported by the next poll was missed.
 """
 
 import asyncio
@@ -19,13 +19,12 @@ from pgregent.core.errors import Unavailable
 
 PULSE_S = 1.0
 PAUSE_S = 0.2
-SILENT = "it missed a change"
 
 log = logging.getLogger("pgregent")
 
 
 def ranges(prefix: str) -> list[dict[str, Any]]:
-    """Return etcd's ranges for the key `prefix` and for all that is below it as a path."""
+    """Return etcd's ranges for the key `prefix` and for all keys below that path."""
     path = prefix.rstrip("/")
     # "0" comes after "/".
     below = {"key": encoded(f"{path}/"), "range_end": encoded(f"{path}0")}
@@ -35,9 +34,8 @@ def ranges(prefix: str) -> list[dict[str, Any]]:
 class Watcher(network.Watcher[Link]):
     """One `watch`, on one link after another.
 
-    `changed` is set when etcd tells of a change, and whenever the watch is complete on a new
-    stream, because what happened before that is unknown. It never asks for an old revision, so
-    none that it needs can be compacted.
+    `changed` is set when etcd reports a change, and whenever a new stream is established, because
+    changes may have been missed. No old revision is ever requested, so compaction does no harm.
     """
 
     def __init__(self, prefix: str) -> None:
@@ -68,14 +66,14 @@ class Watcher(network.Watcher[Link]):
                     task.cancel()
                 await asyncio.wait(tasks)
             ended = done.pop()
-            # An answer that is none of etcd's must not end the watch for ever.
+            # A malformed response must not end the watch permanently.
             why = repr(error) if (error := ended.exception()) else ended.result()
             if not link.ended.is_set():
-                log.warning("watch of %s at %s: %s, watching again", self._prefix, link.url, why)
+                log.warning("restarting the watch of %s on %s: %s", self._prefix, link.name, why)
                 await asyncio.sleep(PAUSE_S)
 
     async def _listen(self, link: Link) -> str:
-        """Listen to one stream; returns why it is of no use any more."""
+        """Read one stream until it ends or fails, and return the reason."""
         try:
             # Renews the token, which a stream cannot, and ends the link if the member is gone.
             await self._newest(link)
@@ -106,10 +104,10 @@ class Watcher(network.Watcher[Link]):
             link.end(f"no answer to a watch within {CALL_TIMEOUT_S:g} s")
         except Unsure as error:
             return str(error)
-        return "it was closed"
+        return "the stream was closed"
 
     async def _look(self, link: Link) -> str:
-        """Look by reading; returns why the stream, or the link, is of no use any more."""
+        """Poll until the stream misses a change or the link fails, and return the reason."""
         await self.complete.wait()
         before: tuple[int, int] | None = None
         heard_before, due = self._heard, None
@@ -120,7 +118,7 @@ class Watcher(network.Watcher[Link]):
             except (Unavailable, Unsure) as error:
                 return str(error)
             if due is not None and self._heard <= due:
-                return SILENT
+                return "the stream missed a change"
             has_changed = now[0] > self._since if before is None else now != before
             due = heard_before if has_changed else None
             before, heard_before = now, heard
@@ -140,7 +138,7 @@ class Watcher(network.Watcher[Link]):
 def _reason(message: Message) -> str:
     result: Message = message.get("result") or {}
     if int(result.get("compact_revision", 0)):
-        return "it was too slow, and what it missed is compacted"
+        return "the stream fell behind, and the missed revisions were compacted"
     error: Any = message.get("error") or message
     said = cast(Message, error).get("message") if isinstance(error, Mapping) else error
-    return str(result.get("cancel_reason") or said or "it was canceled")
+    return str(result.get("cancel_reason") or said or "etcd canceled the stream")

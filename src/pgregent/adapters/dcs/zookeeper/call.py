@@ -1,4 +1,4 @@
-"""One call on one connection to ZooKeeper: its deadline, and what the server's answers mean."""
+"""The context of one call to ZooKeeper, and the meaning of the server's errors."""
 
 import asyncio
 import posixpath
@@ -22,8 +22,8 @@ from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, Unsure
 from pgregent.adapters.dcs.zookeeper.connection import Answer, Link, Request
 from pgregent.core.errors import Unavailable
 
-# The server's errors after which it has surely changed nothing. Those in REFUSED do not depend on
-# what the keys hold.
+# Errors after which the server has changed nothing. Those in REJECTED do not depend on the contents
+# of the keys.
 REFUSED = (InvalidACLError, NoAuthError, QuotaExceededError, ThrottledOpError)
 NOT_DONE = (BadVersionError, NodeExistsError, NoNodeError, *REFUSED)
 
@@ -36,9 +36,9 @@ class Call:
     deadline: float
 
     async def answers(self, *requests: Request) -> list[Answer]:
-        """Send all, then return the answers: kazoo's results, or the server's refusals (NOT_DONE).
+        """Send all requests, and return for each kazoo's result or an error in NO_EFFECT.
 
-        Raises Unsure when any of them is missing, and ends a connection that is too slow.
+        Raises OutcomeUnknown if a reply is missing, and ends a connection that misses the deadline.
         """
         futures = [self.link.ask(request) for request in requests]
         if futures:
@@ -56,7 +56,7 @@ class Call:
 
 
 def parts(answer: Answer) -> list[Any]:
-    """Return a transaction's results without those that only say that another one failed."""
+    """Return a transaction's results; if it failed, only the errors that caused the failure."""
     if not isinstance(answer, list):
         return [answer]
     parts = cast(list[Any], answer)
@@ -66,18 +66,18 @@ def parts(answer: Answer) -> list[Any]:
 
 
 def done(answer: Answer, path: str) -> Any:
-    """Return the answer, or raise Unavailable for a refusal."""
+    """Return the answer, or raise Unavailable if it is an error."""
     match answer:
         case NoAuthError():
-            reason = f"no permission for {path}: see zookeeper.auth_data and the ACLs there"
+            reason = f"permission denied for {path}: check zookeeper.auth_data and the znode's ACL"
         case InvalidACLError():
-            reason = f"ZooKeeper does not accept zookeeper.set_acls (for {path})"
+            reason = f"ZooKeeper rejected the ACL for {path}: check zookeeper.set_acls"
         case QuotaExceededError():
             reason = f"{path} is over a hard quota in ZooKeeper: raise it with setquota"
         case ThrottledOpError():
-            reason = f"ZooKeeper is overloaded and turned the request for {path} away"
+            reason = f"ZooKeeper is overloaded and rejected the request for {path}"
         case Exception():
-            reason = f"{path}: {type(answer).__name__}"
+            reason = f"ZooKeeper request for {path} failed: {type(answer).__name__}"
         case _:
             return answer
     raise Unavailable("dcs", reason)

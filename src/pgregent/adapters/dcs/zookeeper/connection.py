@@ -1,8 +1,8 @@
-"""One connection to one ZooKeeper server, through kazoo: made once, lost once, never made again.
+"""One connection to one ZooKeeper server, through kazoo. It is never reestablished.
 
-By itself kazoo connects again and then sends what was queued meanwhile, even in a new session
-after the old one expired, perhaps to a server that came back empty. Here a lost connection takes
-its requests with it: what it carried can reach the server it was meant for, or nobody.
+By default kazoo reconnects and then sends the queued requests, even in a new session after the old
+one expired, and perhaps to a server that was emptied. Here the requests of a lost connection are
+dropped with it: each reaches the server it was sent to, or none.
 """
 
 import asyncio
@@ -33,14 +33,14 @@ from pgregent.adapters.dcs.network import CONNECT_TIMEOUT_S, FAREWELL_S, QUIET_S
 from pgregent.adapters.dcs.zookeeper.sasl import Login, NotAuthenticated, authenticate
 from pgregent.core.errors import Unavailable
 
-# kazoo comes without types.
+# kazoo has no type annotations.
 Client = Any
 Answer = Any
 Request = Callable[[Client], Any]
 
 
 class Link:
-    """A connection and its session. Methods run on the event loop unless they say otherwise."""
+    """A connection and its session. Implements network.Link; methods run on the event loop."""
 
     def __init__(
         self,
@@ -77,7 +77,7 @@ class Link:
         )
 
     async def connect(self) -> None:
-        """Connect and log in. Raises Unavailable, within CONNECT_TIMEOUT_S (2 s) once the server's
+        """Connect and authenticate. Raises Unavailable, within CONNECT_TIMEOUT_S once the server's
         address is known."""
         self._client.add_listener(self._on_state)
         try:
@@ -94,45 +94,45 @@ class Link:
         except NotAuthenticated as error:
             self._cut(str(error))
         except (OSError, RuntimeError) as error:
-            # The name has no address, or the process no file descriptors or threads left.
+            # The name does not resolve, or the process is out of file descriptors or threads.
             self.end(str(error))
         else:
-            # Newer servers answer `exists` only to those who may read "/". Nothing else here needs
-            # that permission, and such a refusal shows a working connection, too.
+            # Newer servers require read permission on "/" for `exists`. Nothing else here needs it,
+            # and the error also proves that the connection works.
             if isinstance(answer, Exception) and not isinstance(answer, NoAuthError):
                 self.end(type(answer).__name__)
         if self.ended.is_set():
             raise Unavailable("dcs", self.why)
 
     async def _look_up(self) -> None:
-        """Give kazoo addresses: it would ask the name service for each connection, and wait."""
+        """Resolve the hosts for kazoo, which would otherwise block on DNS for each connection."""
         found: list[tuple[str, int]] = []
         for host, port in self._client.hosts:
-            # Other servers may be reached meanwhile, and the look-up goes on.
+            # After this timeout the lookup continues, while other servers are tried.
             found += [(one, port) for one in await dns.addresses(host, first_s=QUIET_S)]
             self._handler.hostname = host
         self._client.hosts = found
 
     @property
     def why(self) -> str:
-        """Why the connection could not be made, or ended."""
+        """The server's name, and why the connection failed or ended."""
         return f"{self.name}: {self._reason or self._why.text or 'no answer'}"
 
     def ask(self, request: Request) -> "asyncio.Future[Answer]":
         """Send a request after all earlier ones; the future's result may be an exception.
 
-        It stays open when the connection ends without kazoo noticing, so wait with a timeout.
+        The future stays pending if kazoo misses the end of the connection: wait with a timeout.
         """
         answer: asyncio.Future[Answer] = self._loop.create_future()
         request(self._client).rawlink(partial(self._tell, _settle, answer))
         return answer
 
     def watcher(self, told: Callable[[Any], None]) -> Callable[[Any], None]:
-        """Return a callback for kazoo's thread; it passes events to `told` on the event loop."""
+        """Return a callback for kazoo's thread that calls `on_event` on the event loop."""
         return partial(self._tell, told)
 
     def end(self, why: str) -> None:
-        """Cut the connection; nothing more is sent."""
+        """Drop the connection; nothing more is sent."""
         if not self.ended.is_set():
             self._cut(self._why.text or why)
 
@@ -142,7 +142,7 @@ class Link:
         self._lost()
 
     async def close(self) -> None:
-        """End the session, waiting FAREWELL_S (0.3 s) at most for the server; then cut."""
+        """End the session, waiting at most CLOSE_TIMEOUT_S for the server; then disconnect."""
         if self.ended.is_set():
             return
         self.ended.set()
@@ -197,7 +197,7 @@ _select = cast(Callable[..., Any], selector_select)
 
 
 class _Why(logging.Handler):
-    """Keeps kazoo's last complaint. kazoo's log goes nowhere else: it can show passwords."""
+    """Keeps kazoo's last connection error. Its log is discarded: it can contain passwords."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -210,9 +210,9 @@ class _Why(logging.Handler):
 
 
 class _Handler(SequentialThreadingHandler):
-    """kazoo's surroundings: one thread, one TCP connection, bounded waits, no tracebacks.
+    """A kazoo handler with one thread, one TCP connection, bounded waits and no tracebacks.
 
-    Replies and events are passed on by the connection's own thread, so in the server's order.
+    The connection's own thread delivers replies and events, so they keep the server's order.
     """
 
     def __init__(self, tls: ssl.SSLContext | None, ended: Callable[[], None]) -> None:
@@ -241,7 +241,7 @@ class _Handler(SequentialThreadingHandler):
 
     def spawn(self, func: Callable[..., object], *args: Any, **kwargs: Any) -> threading.Thread:
         def run() -> None:
-            # What kazoo raises here it has logged.
+            # kazoo has already logged whatever it raises here.
             with suppress(Exception):
                 func(*args, **kwargs)
             self._ended()
@@ -258,7 +258,7 @@ class _Handler(SequentialThreadingHandler):
 
     def create_connection(self, address: tuple[str, int], **_: object) -> socket.socket:
         if self._over.is_set():
-            raise OSError("the connection is over")
+            raise OSError("the connection has ended")
         connection = socket.create_connection(address, QUIET_S)
         try:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -269,7 +269,7 @@ class _Handler(SequentialThreadingHandler):
             raise
         self._connection = connection
         if self._over.is_set():
-            # cut() may have come before there was anything to cut.
+            # disconnect() may have been called before the socket existed.
             self.cut()
         return connection
 

@@ -1,4 +1,4 @@
-"""The options for reaching ZooKeeper, checked as far as possible without a connection."""
+"""Options for connecting to ZooKeeper, validated as far as possible without a connection."""
 
 import importlib.util
 import ssl
@@ -23,12 +23,11 @@ PERMISSIONS = ("CREATE", "READ", "WRITE", "DELETE", "ADMIN", "ALL")
 class ZookeeperOptions:
     """Patroni's section `zookeeper`.
 
-    hosts: "host:port", "host" (port 2181) or "[IPv6]:port". cacert: the system's if None.
-    verify: the server's certificate and its host name. set_acls: principal -> permissions (CREATE,
-    READ, WRITE, DELETE, ADMIN, ALL) of what we create; a principal is x509's, as in Patroni, unless
-    its scheme stands before it ("digest:user:hash"). auth_data: scheme -> credential ("digest" or
-    "sasl", which means its DIGEST-MD5, -> "user:password"). session_timeout_s: the server adjusts
-    it to 2 to 20 of its ticks.
+    hosts: "host:port", "host" (port 2181) or "[IPv6]:port". cacert: the system's CAs if None.
+    verify: check the server's certificate and host name. set_acls: principal -> PERMISSIONS on new
+    znodes; as in Patroni the scheme is x509, unless the principal names one ("digest:user:hash").
+    auth_data: scheme -> credential ("user:password" for "digest", and for "sasl", which uses
+    DIGEST-MD5). session_timeout_s: the server limits it to between 2 and 20 ticks.
     """
 
     hosts: tuple[str, ...]
@@ -44,7 +43,7 @@ class ZookeeperOptions:
 
 
 def servers(options: ZookeeperOptions) -> tuple[str, ...]:
-    """Return every host as kazoo wants it. Raises Refused."""
+    """Return every server as host:port. Raises Refused."""
     return addresses("zookeeper.hosts", options.hosts, PORT, "zoo")
 
 
@@ -82,22 +81,22 @@ def login(options: ZookeeperOptions) -> Login | None:
         return None
     user, _, password = options.auth_data["sasl"].partition(":")
     if not user or not password:
-        raise Refused("zookeeper.auth_data: for the scheme sasl expected user:password")
+        raise Refused("zookeeper.auth_data: expected user:password for the scheme sasl")
     if not user.isascii():
         raise Refused(
             f"zookeeper.auth_data: found the user {user!r} for the scheme sasl, expected ASCII: "
-            "give the user another name in the server's JAAS file"
+            "rename the user in the server's JAAS file"
         )
     if importlib.util.find_spec("puresasl") is None:
         raise Refused(
-            "zookeeper.auth_data: found the scheme sasl, but the library for it is missing: "
+            "zookeeper.auth_data: the scheme sasl needs the package pure-sasl: run "
             "pip install pgregent[zookeeper]"
         )
     return Login(user, password)
 
 
 def tls(options: ZookeeperOptions) -> ssl.SSLContext | None:
-    """Return the TLS settings, None without TLS; they follow the files. Raises Refused."""
+    """Return a TLS context that reloads changed files; None without TLS. Raises Refused."""
     if not options.use_ssl:
         return None
     if (options.cert is None) != (options.key is None):

@@ -22,7 +22,7 @@ _CHANGED = BadVersionError | NodeExistsError | NoNodeError
 class ZookeeperKeys:
     """Reads and writes Patroni's keys over the connection of a ZookeeperDcs.
 
-    `call` begins a call on that connection, `versions` are those of the ZookeeperDcs.
+    `call` starts a call on that connection; `versions` belongs to the ZookeeperDcs.
     """
 
     def __init__(
@@ -75,7 +75,7 @@ class ZookeeperKeys:
             return await self._is_done(call, key, lambda c: c.delete_async(key, found.version))
 
     async def _is_done(self, call: Call, key: str, request: Request) -> bool:
-        """Whether the server did what was asked; False: a key had changed. Raises Unavailable."""
+        """Send a write. False if a key had changed, so nothing was written. Raises Unavailable."""
         (answer,) = await call.answers(request)
         for part in parts(answer):
             if isinstance(part, _CHANGED):

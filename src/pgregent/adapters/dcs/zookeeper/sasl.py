@@ -1,7 +1,7 @@
-"""SASL's DIGEST-MD5 on a new connection to ZooKeeper.
+"""Authenticates a new ZooKeeper connection with SASL DIGEST-MD5.
 
-Not through kazoo's sasl_options: a server without SASL, or one that keeps a connection whose login
-it refused (allowSaslFailedClients), has kazoo ask again for ever, as fast as both can.
+kazoo's sasl_options is not used: kazoo retries in a tight loop forever if the server has no SASL,
+or keeps the connection after a failed login (allowSaslFailedClients).
 """
 
 from collections.abc import Awaitable, Callable
@@ -14,7 +14,7 @@ from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
 )
 from kazoo.protocol.serialization import SASL  # pyright: ignore[reportMissingTypeStubs]
 
-REFUSED = "SASL: user or password not accepted, see zookeeper.auth_data"
+REFUSED = "SASL authentication failed: check the user and password in zookeeper.auth_data"
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,20 +26,20 @@ class Login:
 
 
 class NotAuthenticated(Exception):
-    """The server did not take the login; its text says why, without the login."""
+    """Authentication failed; the message gives the reason and contains no credentials."""
 
 
 async def authenticate(login: Login, ask: Callable[[Any], Awaitable[Any]]) -> None:
     """Log in, in two round trips; server and client both prove that they know the password.
 
-    `ask` sends a request and returns the answer, which may be an exception. Raises
+    `send` sends a request and returns the answer, which may be an exception. Raises
     NotAuthenticated, also when the connection is lost meanwhile.
     """
     digest = _digest(login)
     challenge = await _asked(ask, b"")
     if not challenge:
         raise NotAuthenticated(
-            "SASL: the server does not offer it: give it a JAAS file and authProvider.1="
+            "the server does not offer SASL: configure it with a JAAS file and authProvider.1="
             "org.apache.zookeeper.server.auth.SASLAuthenticationProvider, or remove sasl from "
             "zookeeper.auth_data"
         )
@@ -80,7 +80,7 @@ def _processed(digest: Any, token: bytes) -> bytes:
     except Exception as error:
         # pure-sasl raises anything from KeyError to SASLError for a token that it cannot read.
         raise NotAuthenticated(
-            f"SASL: the server does not speak DIGEST-MD5 as expected ({type(error).__name__})"
+            f"SASL authentication failed: invalid DIGEST-MD5 reply ({type(error).__name__})"
         ) from None
 
 
@@ -95,6 +95,6 @@ async def _asked(ask: Callable[[Any], Awaitable[Any]], token: bytes) -> bytes | 
         case AuthFailedError() | SessionClosedRequireSaslError():
             raise NotAuthenticated(REFUSED)
         case Exception() as error:
-            raise NotAuthenticated(f"SASL: {type(error).__name__}")
+            raise NotAuthenticated(f"SASL authentication failed: {type(error).__name__}")
         case answer:
             return answer[0]

@@ -1,10 +1,10 @@
-"""The DCS in ZooKeeper: reads that no lagging server can answer, writes that nobody sends twice.
+"""The DCS in ZooKeeper. Reads are linearizable, and a write is never sent twice.
 
-A key is a znode with data; a znode that only leads to keys has none (null, not empty). Each key has
-a child with a random name, its *birth mark*. ZooKeeper's data versions start again when a key is
-created again after its deletion, or in an emptied store. So a CAS also requires the birth mark, and
-cannot take the new key for the old one. A key that was created by hand gets a mark from its first
-CAS, which conflicts. Only put, not CAS, turns a znode that leads to keys into a key.
+A key is a znode with data; a znode that is only a parent of keys has none (null, not empty). Each
+key has a child with a random name, its *marker*. ZooKeeper's data versions restart when a key is
+deleted and recreated, or the ensemble is emptied. So a CAS also requires the marker, and cannot
+confuse the new key with the old one. A manually created key gets a marker from its first CAS, which
+conflicts. Only put, not CAS, turns a parent znode into a key.
 """
 
 import uuid
@@ -90,14 +90,14 @@ class ZookeeperDcs(NetworkDcs[Link, Call]):
                     return
                 if isinstance(await self._create(call, key, value), CasDone):
                     return
-            raise Unavailable("dcs", f"{key}: somebody keeps creating and deleting it")
+            raise Unavailable("dcs", f"another client keeps creating and deleting {key}")
 
     async def remove(self, key: str) -> None:
         with self._call() as call:
             (names,) = await call.answers(_children(key))
             if isinstance(names, NoNodeError):
                 return
-            # The key's children are its birth mark: ZooKeeper deletes no znode that has any.
+            # Delete the marker first: ZooKeeper cannot delete a znode that has children.
             paths = [*(join(key, name) for name in done(names, key)), key]
             (answer,) = await call.answers(_deletion(paths))
             for part in parts(answer):
@@ -110,11 +110,11 @@ class ZookeeperDcs(NetworkDcs[Link, Call]):
     # --- reading -------------------------------------------------------------------------------
 
     async def _read(self, call: Call, prefix: str) -> dict[str, Versioned]:
-        """Raises Unsure and Unavailable.
+        """Read all keys under `prefix`. Raises OutcomeUnknown or Unavailable.
 
-        The first request is a transaction that changes nothing. ZooKeeper treats it as a write, for
-        which a majority has to agree, even if it fails because nothing is under the prefix. So what
-        this server answers afterwards includes everything that was written before.
+        The first request is a transaction that changes nothing. ZooKeeper treats it as a write that
+        needs a majority, even if it fails because the prefix does not exist. So this server's later
+        replies include every earlier write.
         """
         level = [_path(prefix)]
         agreed, *answers = await call.answers(_agreement(level[0]), *_looks(level))
@@ -147,7 +147,8 @@ class ZookeeperDcs(NetworkDcs[Link, Call]):
     # --- writing -------------------------------------------------------------------------------
 
     async def _create(self, call: Call, key: str, value: bytes) -> CasResult:
-        """Create the key and its birth mark, after its parents if need be. Raises Unavailable."""
+        """Create the key, its marker and any missing parents. Raises OutcomeUnknown,
+        Unavailable."""
         mark = f"{MARK}{uuid.uuid4().hex}"
 
         def request(client: Client) -> Any:
@@ -170,10 +171,10 @@ class ZookeeperDcs(NetworkDcs[Link, Call]):
         for path, answer in zip(above, answers, strict=True):
             if not isinstance(answer, NodeExistsError):
                 done(answer, path)
-        raise Unavailable("dcs", f"{key}: somebody removes its parents")
+        raise Unavailable("dcs", f"another client keeps deleting the parents of {key}")
 
     async def _adopt(self, call: Call, key: str, known: Known) -> None:
-        """Give a birth mark to a key that was created by hand. Raises Unavailable."""
+        """Add a marker to a manually created key. Raises Unavailable."""
 
         def request(client: Client) -> Any:
             transaction = client.transaction()
@@ -187,11 +188,11 @@ class ZookeeperDcs(NetworkDcs[Link, Call]):
                 done(part, key)
 
     async def _prepare(self, call: Call, *requests: Request) -> list[Answer]:
-        """Send what has to precede a write. Raises Unavailable: the write itself was not sent."""
+        """Send requests that precede a write. Raises Unavailable: the write was not sent."""
         try:
             return await call.answers(*requests)
         except Unsure as error:
-            raise Unavailable("dcs", f"before a write: {error}") from None
+            raise Unavailable("dcs", f"could not prepare a write: {error}") from None
 
     async def _replace(
         self, call: Call, key: str, known: Known, mark: str, value: bytes
@@ -208,7 +209,7 @@ class ZookeeperDcs(NetworkDcs[Link, Call]):
     async def _transact(
         self, call: Call, key: str, mark: str, request: Request
     ) -> CasResult | NoNodeError:
-        """Send a transaction that ends with the key's new data. Raises Unavailable."""
+        """Send a transaction that ends by setting the key. Raises OutcomeUnknown, Unavailable."""
         generation = self._versions.lives
         (answer,) = await call.answers(request)
         for part in parts(answer):
@@ -227,7 +228,7 @@ class ZookeeperDcs(NetworkDcs[Link, Call]):
 
 
 def _agreement(path: str) -> Request:
-    """The request for a transaction that changes nothing; needs the permission to read `path`."""
+    """Return a transaction that changes nothing; it needs read permission on `path`."""
 
     def request(client: Client) -> Any:
         transaction = client.transaction()
@@ -240,10 +241,10 @@ def _agreement(path: str) -> Request:
 def _looks(paths: list[str]) -> list[Request]:
     """Return requests for the children and then the data of each path.
 
-    In this order, because a CAS with an old birth mark and a new version fails, as it must, and one
-    with a new mark and an old version could pass.
+    The order matters: a CAS with an old marker and a new version fails, as it must, but one with a
+    new marker and an old version could succeed.
     """
-    return [look for path in paths for look in (_children(path), data_request(path))]
+    return [read for path in paths for read in (_children(path), data_request(path))]
 
 
 def _children(path: str) -> Request:

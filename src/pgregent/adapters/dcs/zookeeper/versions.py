@@ -1,4 +1,4 @@
-"""Versions of ZooKeeper's keys that stay comparable after the store was emptied or restored."""
+"""Versions of ZooKeeper's keys that stay comparable after the ensemble was emptied or restored."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -9,7 +9,7 @@ from pgregent.adapters.dcs.zookeeper.connection import Link
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """A key as the server last showed it."""
+    """The last seen state of a key. `written` is its (mzxid, czxid, mtime)."""
 
     link: Link
     written: tuple[int, int, int]
@@ -18,12 +18,12 @@ class Known:
 
 
 class Versions:
-    """Numbers the versions of keys, and knows which of them a CAS may build on.
+    """Assigns versions to keys, and remembers the version that a CAS may expect.
 
-    A version is the id of the transaction that wrote it. Ids start again in a store that came back
-    empty or older; when a key shows that, a number above all ids is added to every later version.
-    Data versions, which ZooKeeper compares, are only used on the connection that they came from: no
-    connection outlives a server's restart, nor a change of leader.
+    A key's version is the id of the transaction that wrote it. An emptied or restored ensemble
+    reuses ids; a key that reveals this starts a new generation, with versions above all earlier
+    ones. Data versions, which ZooKeeper compares, are used only on the connection that returned
+    them: no connection survives a server restart or a leader change.
     """
 
     def __init__(self) -> None:

@@ -1,4 +1,4 @@
-"""Watching a prefix of ZooKeeper with its one-shot watches."""
+"""Watches a prefix in ZooKeeper, using its one-shot watches."""
 
 import asyncio
 from collections.abc import Callable
@@ -80,8 +80,8 @@ class Watcher(network.Watcher[Link]):
         if not isinstance(answer, Exception):
             take(link, path, answer)
         elif not isinstance(answer, NoNodeError | NoAuthError):
-            # Changes would be missed. (Without permission, reads fail, too, and say why.)
-            link.end(f"cannot watch {path}: {type(answer).__name__}")
+            # Changes would be missed. (Without permission, reads fail too and report that.)
+            link.end(f"could not watch {path}: {type(answer).__name__}")
             return
         if self._asked == 0 and not self.complete.is_set():
             self.complete.set()

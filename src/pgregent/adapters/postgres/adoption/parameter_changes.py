@@ -1,4 +1,4 @@
-"""Tells with which parameters a server runs otherwise once it has an agent's configuration."""
+"""Finds the parameters whose values would change under an agent's configuration."""
 
 import re
 from collections.abc import Mapping
@@ -24,7 +24,8 @@ _PARAMETERS = (
 
 
 async def changes(config: ServerConfig) -> Mapping[str, tuple[str, str]]:
-    """Each parameter that changes, with its value now and then. Raises Refused, Unavailable."""
+    """Return each changing parameter with its current and new value. Raises Refused,
+    Unavailable."""
     async with unmanaged.session(config) as conn:
         rows = await sql.fetch(conn, _PARAMETERS, timeout=5.0)
     running = {str(row["name"]): str(row["setting"]) for row in rows}
@@ -40,7 +41,7 @@ async def changes(config: ServerConfig) -> Mapping[str, tuple[str, str]]:
 
 
 def _readable(value: str, unit: str) -> str:
-    """The value as people write it: 16384 blocks of 8kB are 128MB."""
+    """Format a value with its unit: 16384 blocks of 8kB are 128MB."""
     if value in ("0", "-1") or not unit:
         return value
     blocks = _BLOCKS.fullmatch(unit)

@@ -1,4 +1,4 @@
-"""Keeps the configuration files that Patroni wrote in a data directory, and gives them back."""
+"""Backs up the configuration files that Patroni wrote, and restores them."""
 
 from pathlib import Path
 
@@ -9,23 +9,23 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.timelines import remove_late_stubs
 
 KEPT = "patroni"
-"""The directory in the state directory that has the copies of Patroni's files."""
+"""The subdirectory of the state directory that holds the backups."""
 ACCESS = (conf_format.HBA_CONF, conf_format.IDENT_CONF)
 RECORDED = "# Written when pgregent gave this data directory back to Patroni.\n"
 
 
 def keep(config: ServerConfig) -> Path:
-    """Copy the files that pgregent will write over, each once; returns the directory of the copies.
-    Raises Refused."""
+    """Back up, once, each file that pgregent will overwrite. Return the backup directory. Raises
+    Refused."""
     to = config.state_dir / KEPT
-    with refusing("cannot create", to):
+    with refusing("could not create", to):
         to.mkdir(mode=0o700, exist_ok=True)
     found = [config.conf_dir / name for name in (conf_format.POSTGRESQL_CONF, *ACCESS)]
     for file in (*found, config.data_dir / conf_format.AUTO_CONF):
         copy = to / file.name
         if copy.exists() or not file.exists():
             continue
-        with refusing("cannot read", file):
+        with refusing("could not read", file):
             content = file.read_bytes()
         if not _is_ours(content):
             write_file(copy, content)
@@ -33,20 +33,20 @@ def keep(config: ServerConfig) -> Path:
 
 
 def records(file: Path) -> list[str]:
-    """The lines of a pg_hba.conf or pg_ident.conf, without comments. Raises Refused."""
-    with refusing("cannot read", file):
+    """Return the lines of a pg_hba.conf or pg_ident.conf, without comments. Raises Refused."""
+    with refusing("could not read", file):
         text = file.read_text("utf-8", "replace") if file.exists() else ""
     lines = (line.strip() for line in text.splitlines())
     return [line for line in lines if line and not line.startswith("#")]
 
 
 def give_back(config: ServerConfig, custom_conf: Path | None) -> None:
-    """Replace pgregent's configuration files, so that Patroni or anybody else can start the server.
-    Does nothing if pgregent's are not `in_force`; if they are, no server may run.
+    """Replace pgregent's configuration files, so that Patroni or pg_ctl can start the server. Does
+    nothing unless `is_managed`; if so, the server must be stopped.
 
     Patroni writes postgresql.conf at every start. If the configuration has lines for pg_hba.conf or
-    pg_ident.conf, the file gets back what it had before pgregent, or, if pgregent made the
-    directory, those lines. Raises Refused.
+    pg_ident.conf, the file is restored from its backup or, if pgregent created the data directory,
+    gets those lines. Raises Refused.
     """
     if not in_force(config):
         return
@@ -61,7 +61,7 @@ def give_back(config: ServerConfig, custom_conf: Path | None) -> None:
         own = RECORDED + conf_format.lines_conf(lines[name]).removeprefix(conf_format.HEADER)
         content = copy.read_bytes() if copy.exists() else own
         write_file(folder / name, content, owner)
-    # With a stub above its newest real timeline a standby would not start.
+    # A standby does not start with a stub history file above its newest real timeline.
     remove_late_stubs(config.data_dir)
     include = custom_conf if custom_conf is not None else conf_format.BASE_CONF
     text = f"{RECORDED}include {conf_format.conf_value(str(include))}\n"
@@ -71,12 +71,12 @@ def give_back(config: ServerConfig, custom_conf: Path | None) -> None:
 
 
 def in_force(config: ServerConfig) -> bool:
-    """Whether pgregent wrote the server's configuration files. Raises Refused."""
+    """True if pgregent wrote the server's configuration files. Raises Refused."""
     return _ours_is_at(config.conf_file)
 
 
 def _ours_is_at(file: Path) -> bool:
-    with refusing("cannot read", file):
+    with refusing("could not read", file):
         return file.exists() and _is_ours(file.read_bytes())
 
 

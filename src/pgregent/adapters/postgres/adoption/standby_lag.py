@@ -9,12 +9,12 @@ _LEAST = (
     " WHERE NOT pg_is_in_recovery() AND replay_lsn IS NOT NULL AND NOT EXISTS"
     " (SELECT FROM pg_replication_slots WHERE active_pid = s.pid AND slot_type = 'logical')"
 )
-"""pg_receivewal replays nothing, and logical consumers cannot take over."""
+"""Excludes pg_receivewal, which replays nothing, and logical consumers: neither can be promoted."""
 
 
 async def least(config: ServerConfig) -> int | None:
-    """The bytes of WAL that the most advanced standby has not received. None if no primary runs
-    here, or no standby is connected. Raises Refused, Unavailable."""
+    """Return the lag of the most advanced standby, in bytes of WAL. None if no primary runs here,
+    or no standby is connected. Raises Refused, Unavailable."""
     if unmanaged.foreign_postmaster(config.data_dir, config.state_dir) is None:
         return None
     async with unmanaged.session(config) as conn:

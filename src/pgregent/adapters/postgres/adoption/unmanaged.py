@@ -1,4 +1,4 @@
-"""Examines and ends a server in the data directory that no guard started, for example Patroni's."""
+"""Inspects and shuts down a server that no guard started, such as Patroni's."""
 
 import asyncio
 import contextlib
@@ -34,7 +34,7 @@ from pgregent.core.migration.adoption import DataDir, Ended
 _STANDBYS = (
     "SELECT pid FROM pg_stat_replication WHERE state = 'streaming' AND replay_lsn IS NOT NULL"
 )
-"""pg_receivewal replays nothing."""
+"""Excludes pg_receivewal, which replays nothing."""
 POLL_S = 0.01
 ARCHIVER_PATIENCE_S = 0.5
 CHECKPOINT_S = 3600.0
@@ -45,16 +45,15 @@ log = logging.getLogger("pgregent")
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """A data directory, and the standbys that stream from its server through slots which pgregent
-    would keep for them."""
+    """A data directory, and the standbys that stream through slots which pgregent would keep."""
 
     data: DataDir
     standbys: tuple[str, ...] = ()
 
 
 async def look(config: ServerConfig) -> Look:
-    """What the data directory holds: asked from its server if one runs, else read from the files.
-    Raises Refused, and Unavailable for a server that the agent could not log in to."""
+    """Inspect the data directory: query its server if one runs, else read its files. Raises
+    Refused, and Unavailable if the agent could not log in to the server."""
     if foreign_postmaster(config.data_dir, config.state_dir) is None:
         return Look(_from_disk(config))
     async with session(config) as conn:
@@ -75,13 +74,13 @@ async def look(config: ServerConfig) -> Look:
 def session(
     config: ServerConfig, timeout: float = 5.0
 ) -> contextlib.AbstractAsyncContextManager[sql.Connection]:
-    """Log in as the agent will. Raises Unavailable."""
+    """Connect the way the agent will. Raises Unavailable."""
     return sql.session(_address(config), config.superuser, timeout=timeout)
 
 
 async def streams_as(config: ServerConfig) -> str:
-    """The application_name with which this standby streams: Patroni uses the member's name. Empty
-    if its configuration does not tell."""
+    """Return the application_name in this standby's primary_conninfo, or an empty string. Patroni
+    sets it to the member's name."""
     arguments = ("-C", "primary_conninfo", *config.places)
     code, said = await tools.run_postgres(
         config.bin_dir, arguments, config.owner, timeout=POSTGRES_S
@@ -92,8 +91,8 @@ async def streams_as(config: ServerConfig) -> str:
 
 
 def _address(config: ServerConfig) -> sql.Server:
-    """Where the server can be reached. If the agent uses Unix sockets, postmaster.pid tells the
-    directory: this server has no socket in the agent's own directory yet."""
+    """Return the server's address. With use_unix_socket, take the directory from postmaster.pid:
+    this server has no socket in the agent's own directory yet."""
     if config.use_unix_socket:
         with contextlib.suppress(OSError, IndexError):
             lines = (config.data_dir / "postmaster.pid").read_text().splitlines()
@@ -122,13 +121,13 @@ def _lineage(config: ServerConfig, timeline: int) -> tuple[Ended, ...]:
 
 
 async def end(config: ServerConfig) -> None:
-    """Shut down a server that no guard started, so that the guard can start it. A checkpoint comes
-    first, because clients have to wait for the one of the shutdown. A shutdown that makes no
-    progress is killed before the guard starts. Raises Unavailable."""
+    """Shut down a server that no guard started, so that the guard can start it. Checkpoint first,
+    to shorten the shutdown checkpoint, which clients wait for. A shutdown that makes no progress is
+    killed before the guard starts. Raises Unavailable."""
     postmaster = foreign_postmaster(config.data_dir, config.state_dir)
     if postmaster is None:
         return
-    log.info("PostgreSQL (process %d) runs without a guard: it is shut down first", postmaster)
+    log.info("shutting down PostgreSQL (process %d), which runs without a guard", postmaster)
     with contextlib.suppress(Unavailable, Refused):
         async with session(config, timeout=2.0) as conn:
             await promotion_queries.checkpoint(conn, timeout=CHECKPOINT_S)
@@ -136,23 +135,23 @@ async def end(config: ServerConfig) -> None:
 
 
 async def end_beside_guard(config: ServerConfig) -> int | None:
-    """Shut down a server that somebody has started by hand, not through the running guard. Returns
-    the pid of its postmaster; None if there was no such server.
+    """Shut down a server that was started manually while the guard runs. Return the pid of its
+    postmaster, or None if there is no such server.
 
-    This does not wait, not even for the clients of a primary: no guard would stop that primary when
-    its authority runs out, and the standbys may follow another one by now. Raises Unavailable.
+    The shutdown starts at once, even on a primary with clients: no guard would stop that primary
+    when its lease expires, and the standbys may already follow another one. Raises Unavailable.
     """
     postmaster = await asyncio.to_thread(postmaster_of, config.data_dir)
     if postmaster is None:
         return None
-    log.warning("somebody has started PostgreSQL (process %d): shutting it down", postmaster)
+    log.warning("shutting down PostgreSQL (process %d), which the agent did not start", postmaster)
     await _shut_down(config, postmaster)
     await empty_data_directory(config.data_dir)
     return postmaster
 
 
 async def _shut_down(config: ServerConfig, postmaster: int) -> None:
-    """Do a fast shutdown, and wait for its end while it makes progress."""
+    """Request a fast shutdown, and wait for it as long as it makes progress."""
     began, progress = time.monotonic(), Progress(postmaster)
     with contextlib.suppress(ProcessLookupError):
         os.kill(postmaster, signal.SIGINT)
@@ -166,8 +165,8 @@ async def _shut_down(config: ServerConfig, postmaster: int) -> None:
 
 
 def foreign_postmaster(data_dir: Path, state_dir: Path) -> int | None:
-    """The postmaster that works in `data_dir` and that no guard of `state_dir` has started; None
-    where there is none, or a guard is there. Raises Unavailable."""
+    """Return the pid of a postmaster in `data_dir` that no guard of `state_dir` started. None if
+    there is none, or if a guard is running. Raises Unavailable."""
     if guard_runs(state_dir) or (pid := postmaster_of(data_dir)) is None:
         return None
     try:

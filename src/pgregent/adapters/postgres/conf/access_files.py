@@ -1,9 +1,9 @@
-"""Writes pg_hba.conf and pg_ident.conf. A file for which the configuration has no lines is the
-operator's: only a new cluster gets one, and it is never written anew.
+"""Writes pg_hba.conf and pg_ident.conf. If the configuration has no lines for a file, the operator
+manages it: it is generated for a new cluster only, and never regenerated.
 
-A server is closed to clients by a marked block of records in front of the file's own. So a single
-rename closes or opens the file, whoever finds it closed can open it (the next agent, a clone, a
-rewound member), and edits behind the block survive.
+A marked block of records at the top of pg_hba.conf closes a server to clients. So one rename closes
+or opens the file, any later reader can open it (the next agent, a clone, a rewound member), and
+edits below the block survive.
 """
 
 import itertools
@@ -23,6 +23,7 @@ from pgregent.adapters.postgres.server_config import DEFAULT_HBA, ServerConfig
 
 log = logging.getLogger("pgregent")
 
+# Existing files contain these markers: do not reword them.
 _BEGIN = "# pgregent: closed to clients until this primary serves. Edit only behind this block.\n"
 _LINK = "# pgregent: this file is a link to "
 _END = "# pgregent: end of the block.\n"
@@ -33,8 +34,8 @@ _BLOCK = re.compile(
 
 
 def write_hba(config: ServerConfig, *, open_to_clients: bool) -> None:
-    """Open pg_hba.conf to clients, or close it; it gets the configuration's lines, if there are
-    any. Raises Refused."""
+    """Open or close pg_hba.conf to clients, and write the configured lines, if any. Raises
+    Refused."""
     file = config.conf_dir / HBA_CONF
     if config.pg_hba:
         block = "" if open_to_clients else _block(config, config.pg_hba, "")
@@ -42,14 +43,14 @@ def write_hba(config: ServerConfig, *, open_to_clients: bool) -> None:
         _keep_operators(config, file)
         _write(config, file, text, durably=False)
         return
-    with refusing("cannot read or write", file):
+    with refusing("could not read or write", file):
         _write_operators(config, file, open_to_clients)
 
 
 def _keep_operators(config: ServerConfig, file: Path) -> None:
-    """Copy a file that no agent wrote to *.base.conf, or *.base.2.conf and so on, if it has any
-    records. Raises Refused."""
-    with refusing("cannot read"):
+    """Back up a file that has records and that no agent wrote, as *.base.conf, *.base.2.conf and so
+    on. Raises Refused."""
+    with refusing("could not read"):
         if not file.exists() or conf_format.is_agents(file):
             return
         text = _opened(config, _read(file))
@@ -60,7 +61,7 @@ def _keep_operators(config: ServerConfig, file: Path) -> None:
             p for p in map(file.with_suffix, suffixes) if not p.exists() or _read(p) == text
         )
     _write(config, kept, text)
-    log.warning("%s gets the configuration's lines; its content is kept in %s", file, kept.name)
+    log.warning("replacing %s with the configured lines; the old file is %s", file, kept.name)
 
 
 def _write_operators(config: ServerConfig, file: Path, open_to_clients: bool) -> None:
@@ -92,17 +93,16 @@ def _roles(config: ServerConfig) -> tuple[str, str]:
 
 
 def _opened(config: ServerConfig, text: str) -> str:
-    """The file's own content: without the block, and without the header that says that edits are
-    overwritten."""
+    """Return the text without the closing block and without pgregent's header."""
     own = _BLOCK.sub("", text)
     if own.startswith(HEADER) and hba.is_closed_whole(own.splitlines(), _roles(config)):
-        return _text(config.bootstrap_hba or DEFAULT_HBA)  # What that release would have written.
+        return _text(config.bootstrap_hba or DEFAULT_HBA)  # What 0.1.0 would have written.
     return own.removeprefix(HEADER)
 
 
 def _link(file: Path, text: str) -> str:
-    """What the file is a symbolic link to, or was before it was closed; empty if there is no such
-    file on this host. That file is never written: it may be shared, or read-only."""
+    """Return the target of the symbolic link that the file is, or was before it was closed; empty
+    if there is none on this host. The target is never written: it may be shared or read-only."""
     if file.is_symlink():
         return os.readlink(file)
     link = block[1] if (block := _BLOCK.search(text)) else None
@@ -110,11 +110,11 @@ def _link(file: Path, text: str) -> str:
 
 
 def _in_place_of_missing(config: ServerConfig) -> str:
-    """The content for a pg_hba.conf that is not there: a new config_dir is empty, and some backups
-    leave the file out."""
+    """Return the content for a missing pg_hba.conf: a new config_dir is empty, and some backups
+    omit the file."""
     if (found := _inherited(config, HBA_CONF)) is not None:
         return _opened(config, found)
-    log.warning("there is no %s in %s: it gets a new cluster's lines", HBA_CONF, config.conf_dir)
+    log.warning("%s is missing: creating it as for a new cluster", config.conf_dir / HBA_CONF)
     if config.superuser.password and config.initdb_hba:
         # The operator may have removed initdb's `trust` long ago.
         asking = [re.sub(" trust$", " scram-sha-256", line) for line in config.initdb_hba]
@@ -123,13 +123,13 @@ def _in_place_of_missing(config: ServerConfig) -> str:
 
 
 def write_ident(config: ServerConfig) -> None:
-    """Write the configuration's lines into pg_ident.conf, if there are any. Raises Refused."""
+    """Write the configured lines, if any, to pg_ident.conf. Raises Refused."""
     file = config.conf_dir / IDENT_CONF
     if config.pg_ident:
         _keep_operators(config, file)
         _write(config, file, conf_format.lines_conf(config.pg_ident))
         return
-    with refusing("cannot read or write", file):
+    with refusing("could not read or write", file):
         if not file.exists():
             _write(config, file, _inherited(config, IDENT_CONF) or "")
         if (found := _read(file)).startswith(HEADER):
@@ -139,29 +139,31 @@ def write_ident(config: ServerConfig) -> None:
 
 def begin(config: ServerConfig, fresh: Path) -> None:
     """Write the first pg_hba.conf of a new cluster, whose data directory is still at `fresh`. As in
-    Patroni, the file of a backup stays, and gets the lines of bootstrap.pg_hba. Raises Refused."""
+    Patroni, a backup's file is kept, with bootstrap.pg_hba appended. Raises Refused."""
     own = fresh / HBA_CONF
     if config.pg_hba:
         if config.restoration is None:
             _write(config, own, conf_format.lines_conf(config.pg_hba), fresh)
         return
-    with refusing("cannot read or write"):
+    with refusing("could not read or write"):
         if config.restoration is None or not own.exists():
             _write(config, own, _text(config.first_hba), fresh)
         elif _lets_agent_in(config, _opened(config, _read(own))):
             _append(config, own)
         else:
             kept = own.rename(own.with_suffix(".base.conf"))
-            log.warning("the backup's %s keeps the agent out: renamed to %s", HBA_CONF, kept.name)
+            log.warning(
+                "the backup's %s would reject the agent: renamed it to %s", HBA_CONF, kept.name
+            )
             _write(config, own, _text(config.first_hba), fresh)
 
 
 def join(config: ServerConfig) -> None:
-    """Add the lines of bootstrap.pg_hba to the file in config_dir of a member whose server has
-    never started. Raises Refused."""
+    """Append bootstrap.pg_hba to the file in config_dir, if this member's server has never started.
+    Raises Refused."""
     if config.pg_hba or config.config_dir is None:
         return
-    with refusing("cannot read or write"):
+    with refusing("could not read or write"):
         has_run = (config.config_dir / conf_format.BASE_CONF).exists()
         if not has_run and (file := config.config_dir / HBA_CONF).exists():
             _append(config, file)
@@ -184,8 +186,8 @@ def _append(config: ServerConfig, file: Path) -> None:
 
 
 def _copy_for_clones(config: ServerConfig, file: Path, text: str, *, linked: bool) -> None:
-    """Keep a copy in the data directory of an operator's file that pg_basebackup would not copy:
-    one in config_dir, or a link."""
+    """Keep a copy in the data directory of a file that pg_basebackup would skip: one in config_dir,
+    or a symbolic link."""
     copy = _copy_of(config, file.name)
     if config.config_dir is None and not linked:
         copy.unlink(missing_ok=True)
@@ -198,7 +200,7 @@ def _copy_of(config: ServerConfig, name: str) -> Path:
 
 
 def _inherited(config: ServerConfig, name: str) -> str | None:
-    """What the data directory has in place of a file that is missing."""
+    """Return the data directory's copy of a missing file, if it has one."""
     files = (_copy_of(config, name), config.data_dir / name)
     return next((_read(file) for file in files if file.exists()), None)
 
@@ -225,7 +227,7 @@ def _write(
 
 
 def _replace(file: Path, text: str) -> None:
-    """Replace the operator's file atomically and durably; its mode and owner stay."""
+    """Replace the operator's file atomically and durably, keeping its mode and owner."""
     found, temporary = file.stat(), _temporary(file)
     fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     with open(fd, "wb") as new:

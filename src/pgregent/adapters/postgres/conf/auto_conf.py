@@ -14,27 +14,27 @@ _VALUE = re.compile(r"'((?:[^']|'')*)'|([^\s#]+)")
 def in_auto_conf(
     data_dir: Path, owned: Collection[str] = OWNED_PARAMETERS
 ) -> tuple[tuple[str, str], ...]:
-    """The `owned` parameters that ALTER SYSTEM has set: (name, raw value) of each. Raises Refused
-    when postgresql.auto.conf cannot be read."""
+    """Return (name, raw value) for each `owned` parameter that ALTER SYSTEM has set. Raises Refused
+    if postgresql.auto.conf cannot be read."""
     return tuple(found for _, found in _auto_conf(data_dir) if found and found[0] in owned)
 
 
 def values_in(text: str) -> dict[str, str]:
-    """What the text of a configuration file sets, without the files that it includes."""
+    """Return the settings in a configuration file's text, ignoring included files."""
     found = (_SETTING.fullmatch(line) for line in text.splitlines())
     values = ((f[1].lower(), _VALUE.match(f[2])) for f in found if f)
     return {name: (v[2] or v[1]).replace("''", "'") for name, v in values if v}
 
 
 def _auto_conf(data_dir: Path) -> list[tuple[str, tuple[str, str] | None]]:
-    """The lines of postgresql.auto.conf, each with the name and raw value that it sets, if any."""
+    """Return each line of postgresql.auto.conf with the name and raw value that it sets, if any."""
     path = data_dir / AUTO_CONF
     try:
         lines = path.read_text(encoding="utf-8", errors="surrogateescape").splitlines(keepends=True)
     except FileNotFoundError:
         return []
     except OSError as error:
-        raise refusal(error, f"cannot read {path}") from error
+        raise refusal(error, f"could not read {path}") from error
     found = ((line, _SETTING.fullmatch(line.rstrip("\r\n"))) for line in lines)
     return [(line, (f[1].lower(), f[2].strip()) if f else None) for line, f in found]
 
@@ -45,10 +45,10 @@ def strip_auto_conf(
     kept_in: Path | None = None,
     also: Collection[str] = (),
 ) -> tuple[tuple[str, str], ...]:
-    """Remove OWNED_PARAMETERS, and `also` these, from postgresql.auto.conf; returns (name, raw
-    value) of each. Their lines are added to the file `kept_in`, where an operator finds them.
+    """Remove OWNED_PARAMETERS and `also` from postgresql.auto.conf, and return (name, raw value)
+    for each. The lines are appended to the file `backup`, for the operator.
 
-    Raises Refused when one of the files cannot be read or written.
+    Raises Refused if one of the files cannot be read or written.
     """
     stripped = in_auto_conf(data_dir, OWNED_PARAMETERS.union(also))
     if not stripped:

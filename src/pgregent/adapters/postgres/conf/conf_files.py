@@ -42,7 +42,7 @@ from pgregent.ports.postgres import Upstream
 log = logging.getLogger("pgregent")
 
 REMOVED_CONF = "alter-system.removed.conf"
-"""The file in the state directory that keeps what was taken out of postgresql.auto.conf."""
+"""The file in the state directory that keeps the lines removed from postgresql.auto.conf."""
 NO_TRIGGER_FILE = 16
 """The first major version of PostgreSQL without the parameter promote_trigger_file."""
 _NOT_FROM_ENVIRONMENT = {
@@ -51,8 +51,8 @@ _NOT_FROM_ENVIRONMENT = {
     "options": "",
     "target_session_attrs": "any",
 }
-"""The server inherits the agent's environment. These keep variables such as PGPASSWORD from its
-walreceiver, which must not get in without its password file."""
+"""The server inherits the agent's environment. These options override variables such as PGPASSWORD,
+because the walreceiver must not be able to log in without its password file."""
 
 
 def prepare_start(
@@ -64,8 +64,8 @@ def prepare_start(
     *,
     standbys: tuple[str, ...] = (),
 ) -> bool:
-    """Make the data directory ready for a start, as a standby or as a primary that is closed to
-    clients. Returns whether a standby's parameters were raised to those of its primary."""
+    """Prepare the data directory for a start, as a standby or as a primary that is closed to
+    clients. Return True if a standby's parameters were raised to its primary's values."""
     owner, data = config.owner, config.data_dir
     post_bootstrap.refuse_begun(data)
     remove_stale_pid_file(data, config.state_dir)
@@ -73,7 +73,7 @@ def prepare_start(
     _make_socket_dir(config)
     if not config.conf_dir.exists():
         # The operator's restore command could have created it, but has not.
-        with refusing("cannot create config_dir", config.conf_dir):
+        with refusing("could not create config_dir", config.conf_dir):
             config.conf_dir.mkdir(mode=0o700)
             set_owner(config.conf_dir, owner)
     conf_format.keep_base(config.conf_dir, data, owner)
@@ -99,14 +99,17 @@ def prepare_start(
 def write_static(
     config: ServerConfig, control: ControlData | None = None, *, segment_size: int = 0
 ) -> bool:
-    """Write the files that depend on the configuration alone, not on the member's role. `control`
-    is given for a standby that is to start: its parameters are raised to its primary's where they
-    have to be. Returns whether any was raised. `segment_size`: in place of the data directory's."""
+    """Write the files that depend only on the configuration, not on the member's role.
+
+    Pass `control` for a standby that is about to start: its parameters are raised to the primary's
+    values where required, and the result is True if any was. `segment_size` overrides the data
+    directory's.
+    """
     include = _included(config)
     if config.custom_conf is not None:
-        # The server includes a copy of the operator's file, which PostgreSQL's parser has accepted.
-        # A mistake that somebody makes in the original later would keep the server from reloading
-        # whom it streams from and who confirms its commits.
+        # Include a copy of the operator's file that PostgreSQL's parser has accepted. A later error
+        # in the original would keep the server from reloading its upstream and synchronous
+        # standbys.
         _write(config, include, config.custom_conf)
     parameters = config.all_parameters(config.name)
     raised = control is not None and raise_to_primarys(parameters, control)
@@ -120,9 +123,9 @@ def write_static(
     ):
         parameters |= DECODING_PARAMETERS
         if config.major >= FAILOVER_SINCE:
-            parameters["sync_replication_slots"] = "off"  # It fails at the agent's copies.
+            parameters["sync_replication_slots"] = "off"  # It fails on the agent's slot copies.
     elif there:
-        # PostgreSQL does not start with a logical slot, and less than this.
+        # With a logical slot, PostgreSQL does not start at a lower wal_level.
         parameters["wal_level"] = "logical"
     if config.config_dir is not None:
         # pg_rewind starts a server to finish recovery, which finds its data by this parameter.
@@ -155,14 +158,14 @@ def _socket_directories(config: ServerConfig) -> str:
 
 
 def strip_auto_conf(config: ServerConfig, *also: str) -> None:
-    """Undo what ALTER SYSTEM has set of the agent's own parameters, and of these."""
+    """Undo ALTER SYSTEM for the parameters that the agent manages, and for `also`."""
     kept_in = config.state_dir / REMOVED_CONF
     stripped = auto_conf.strip_auto_conf(config.data_dir, config.owner, kept_in, also)
     if stripped:
         names = ", ".join(dict.fromkeys(name for name, _ in stripped))
         log.warning(
-            "ALTER SYSTEM cannot set %s here: the lines were moved from %s to %s; parameters that "
-            "are the same on all members are set in the dynamic configuration",
+            "ALTER SYSTEM cannot set %s under pgregent: moved the lines from %s to %s; set "
+            "cluster-wide parameters in the dynamic configuration",
             *(names, conf_format.AUTO_CONF, kept_in),
         )
 
@@ -171,8 +174,8 @@ def _make_socket_dir(config: ServerConfig) -> None:
     directory = config.socket_dir
     if config.own_sockets in config.socket_directories:
         directory.mkdir(mode=0o755, exist_ok=True)
-        # No server runs, so a killed one has left these files. If the pid in a lock file is another
-        # process's by now, PostgreSQL refuses to start.
+        # No server runs, so these files are stale. If another process has reused the pid in a lock
+        # file, PostgreSQL does not start.
         for left in directory.glob(".s.PGSQL.*"):
             remove_file(left)
         set_owner(directory, config.owner)
@@ -189,15 +192,17 @@ def write_role(
     read_only: bool = False,
     standbys: tuple[str, ...] = (),
 ) -> None:
-    """Write the settings that change while the server runs: which member it streams from, with or
-    without a `slot` of its own there, and which standbys confirm its commits. `at_once`: replay
-    without the delay that the user may have set. See render.Role for `read_only`. `standbys`: the
-    members that have to have a commit before logical consumers get it."""
+    """Write the settings that change while the server runs: its upstream and synchronous standbys.
+
+    `label` is the application_name, `names` is synchronous_standby_names. `slot`: stream through
+    this member's slot. `standbys`: the members that must have a commit before logical consumers get
+    it. See conf_format.Role for `no_apply_delay` and `read_only`.
+    """
     strip_auto_conf(config, *(["recovery_min_apply_delay"] if at_once else []))
     if upstream is None or config.nostream or not upstream.host:
         config.passfile.unlink(missing_ok=True)
-        # PostgreSQL itself runs restore_command for another cluster's WAL, since no commit here
-        # depends on that.
+        # PostgreSQL itself runs restore_command for the upstream cluster's WAL, since no commit
+        # here depends on that.
         restore = config.restore_command if upstream is not None and not upstream.host else ""
         role = conf_format.Role(
             restore_command=restore,
@@ -235,12 +240,12 @@ def write_role(
 
 
 def _among_hosts(upstream: Upstream) -> Mapping[str, str]:
-    """libpq's options that choose among the upstream's hosts."""
+    """Return the libpq options that choose among the upstream's hosts."""
     return {} if upstream.any_host else sql.Server(upstream.host, upstream.port).options
 
 
 def _awaited_slots(config: ServerConfig, standbys: tuple[str, ...]) -> tuple[str, ...]:
-    """The value of synchronized_standby_slots, unless the operator sets that."""
+    """Return the value for synchronized_standby_slots; empty if the operator sets it."""
     if not (standbys and config.decodes and config.use_slots) or config.major < FAILOVER_SINCE:
         return ()
     own = "synchronized_standby_slots" in config.parameters

@@ -1,9 +1,9 @@
-"""Tries a member's configuration: starts a postmaster with it in a throw-away data directory.
+"""Tests a member's configuration by starting a postmaster in a temporary data directory.
 
-`postgres -C` would not do: it ends before PostgreSQL compares parameters with each other, loads
-libraries and certificates, and reads pg_hba.conf. A postmaster does all of that before it begins
-the startup process. That process ends by itself here, because there is a recovery.signal and no
-restore_command. Nobody can connect meanwhile.
+`postgres -C` is not enough: it exits before PostgreSQL cross-checks parameters, loads libraries and
+certificates, and reads pg_hba.conf. A postmaster does all that before it launches the startup
+process. Here that process exits by itself, because there is a recovery.signal but no
+restore_command. No client can connect meanwhile.
 """
 
 import asyncio
@@ -28,9 +28,9 @@ from pgregent.core.errors import Refused, Unavailable
 
 TIMEOUT_S = 10.0
 LEFT_AFTER_S = 600.0
-"""Seconds after which the directory of a trial counts as left behind by a killed process."""
+"""The age at which a trial's directory counts as left behind by a killed process."""
 KNOWS_ITS_MEMORY = 15
-"""The first major version that can say how much shared memory it would take."""
+"""The first major version that reports shared_memory_size."""
 
 _DIRECTORIES = (
     *("base", "base/1", "global", "pg_commit_ts", "pg_dynshmem", "pg_logical"),
@@ -61,11 +61,11 @@ _FILE_LINE = re.compile(r'line (\d+) of configuration file "[^"]*/(pg_hba|pg_ide
 
 
 async def complaint(config: ServerConfig, *, nothing_runs: bool = False) -> str:
-    """What keeps PostgreSQL from starting with this configuration, whatever its data; empty if
-    nothing does, or if it cannot be tried here.
+    """Return why PostgreSQL would not start with this configuration, whatever its data. Empty if it
+    would start, or if no trial is possible here.
 
-    `nothing_runs`: the member's own server is stopped, so the trial may take as much memory. Else
-    the trial is started with little, and the size is only compared with what the machine has.
+    `server_stopped`: the member's server is down, so the trial may allocate the full shared memory.
+    Otherwise it uses little, and the configured size is only compared with the machine's memory.
     """
     try:
         return await _tried(config, nothing_runs)
@@ -74,8 +74,8 @@ async def complaint(config: ServerConfig, *, nothing_runs: bool = False) -> str:
 
 
 async def values(config: ServerConfig, names: Iterable[str]) -> Mapping[str, str]:
-    """The values with which PostgreSQL would start, as pg_settings shows them, without those that
-    it computes only then. Raises Refused, Unavailable."""
+    """Return the values that PostgreSQL would start with, as in pg_settings, except those that it
+    computes at startup. Raises Refused, Unavailable."""
     found: dict[str, str] = {}
     async with _throw_away(config) as folder:
         trial = await asyncio.to_thread(_configure, folder, config)
@@ -93,7 +93,7 @@ async def _tried(config: ServerConfig, nothing_runs: bool) -> str:
     async with _throw_away(config) as folder:
         major = (await asyncio.to_thread(installation.postgres_version, config.bin_dir)).major
         size = await asyncio.to_thread(wal_sizes.segment_size, config)
-        # Each trial writes a segment, which must not have 1 GB.
+        # Each trial writes a segment, so keep it small: the real size can be 1 GB.
         await _boot(folder, config, major, min(size, wal_sizes.INITDB_DEFAULT))
         trial = await asyncio.to_thread(_configure, folder, config)
         found = await _start(trial, major, nothing_runs)
@@ -104,9 +104,8 @@ async def _tried(config: ServerConfig, nothing_runs: bool) -> str:
 
 @contextlib.asynccontextmanager
 async def _throw_away(config: ServerConfig) -> AsyncGenerator[Path]:
-    """A data directory for trials, still without a control file."""
-    # The trial's directory is beside the data directory, so that relative paths in the
-    # configuration lead to the same files.
+    """Create a temporary data directory, still without a control file."""
+    # A sibling of the data directory, so that relative paths lead to the same files.
     data = config.data_dir
     prefix = f".{data.name}.trial-"
     await asyncio.to_thread(_remove_left, data.parent, prefix)
@@ -137,8 +136,8 @@ def _make(folder: Path, owner: Owner | None, major: int) -> None:
 
 
 async def _boot(folder: Path, config: ServerConfig, major: int, size: int) -> None:
-    """Have PostgreSQL write a control file, as initdb does. Raises Unavailable if that fails, which
-    says nothing of the member's configuration: the disk may be full."""
+    """Have PostgreSQL write a control file, as initdb does. Raises Unavailable on failure, which
+    does not mean that the configuration is wrong: the disk may be full."""
     first = ("--boot", *(("-x1",) if major < KNOWS_ITS_MEMORY else ()), "-X", str(size), "-F")
     options = ("-c", "shared_buffers=1MB", "-D", str(folder))
     arguments = (*first, *options)
@@ -184,7 +183,7 @@ def _link_files(folder: Path, source: Path) -> None:
 
 
 def _base(config: ServerConfig) -> bytes:
-    """The content of the file that postgresql.conf includes before the parameters."""
+    """Return the content of the file that postgresql.conf includes before the parameters."""
     if config.custom_conf is not None:
         return config.custom_conf
     for name in (conf_format.BASE_CONF, conf_format.POSTGRESQL_CONF):
@@ -211,8 +210,7 @@ async def _start(trial: ServerConfig, major: int, nothing_runs: bool) -> str:
 
 
 def _shown(said: tuple[str, ...], folder: Path) -> str:
-    """PostgreSQL's messages about the trial in `folder` in one line, without those that only follow
-    from others."""
+    """Join PostgreSQL's messages about the trial into one line, omitting follow-on messages."""
 
     def place(found: re.Match[str]) -> str:
         if (file := folder / f"{found[2]}.conf").is_symlink():
@@ -225,14 +223,14 @@ def _shown(said: tuple[str, ...], folder: Path) -> str:
 
 
 def _too_much(needed: int, parameters: Mapping[str, str]) -> str:
-    """Why the kernel would refuse `needed` MB of shared memory; empty if it would not."""
+    """Return why the kernel would deny `needed_mb` of shared memory; empty if it would not."""
     lines = (line.split() for line in Path("/proc/meminfo").read_text().splitlines())
     have = {line[0].rstrip(":"): int(line[1]) for line in lines}
     mode = Path("/proc/sys/vm/overcommit_memory").read_text().strip()
     if parameters.get("huge_pages", "").lower() in ("on", "true", "yes", "1"):
         limit, what = have["HugePages_Total"] * have["Hugepagesize"], "in huge pages"
     elif mode == "0":
-        limit, what = have["MemTotal"] + have["SwapTotal"], "with its swap"
+        limit, what = have["MemTotal"] + have["SwapTotal"], "including swap"
     elif mode == "2":
         limit, what = have["CommitLimit"], "for all programs (CommitLimit)"
     else:
@@ -240,6 +238,6 @@ def _too_much(needed: int, parameters: Mapping[str, str]) -> str:
     if needed <= limit >> 10:
         return ""
     return (
-        f"it would need {needed} MB of shared memory, and this machine has {limit >> 10} MB {what}"
-        ": lower shared_buffers"
+        f"the server needs {needed} MB of shared memory, and this machine has {limit >> 10} MB "
+        f"{what}: lower shared_buffers"
     )

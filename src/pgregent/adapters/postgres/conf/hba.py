@@ -1,4 +1,4 @@
-"""Reads pg_hba.conf as PostgreSQL does: tells whom its records let in, and closes it to clients."""
+"""Parses pg_hba.conf as PostgreSQL does, checks logins against it, and closes it to clients."""
 
 import ipaddress
 import re
@@ -10,7 +10,7 @@ from pathlib import Path
 from pgregent.adapters.dns import is_address
 
 KNOWS_PATTERNS = 16
-"""The first major version that knows regular expressions as names, and included files."""
+"""The first major version that supports regular expressions as names, and included files."""
 FILES_DEPTH = 10
 PASSWORD_METHODS = ("scram-sha-256", "md5", "password")
 
@@ -28,11 +28,12 @@ class Token:
     quoted: bool = False
 
     def is_keyword(self, *words: str) -> bool:
-        """Whether the token is one of these keywords."""
+        """True if the token is one of these keywords."""
         return not self.quoted and self.text in words
 
     def begins(self, sign: str) -> str:
-        """The name of the group (`sign` "+") or file ("@") that the token stands for, or ""."""
+        """Return the group (`sign` "+") or file ("@") that the token names; else an empty
+        string."""
         return self.text[1:] if self.text.startswith(sign) and not self.quoted else ""
 
     def __str__(self) -> str:
@@ -46,12 +47,12 @@ Record = tuple[Field, ...]
 
 
 def name(text: str) -> str:
-    """A database or role name in quotes, so that PostgreSQL never takes it for a keyword."""
+    """Quote a database or role name, so that PostgreSQL never reads it as a keyword."""
     return '"' + text.replace('"', '""') + '"'
 
 
 def record(line: str) -> Record:
-    """The fields of a line. Names separated by a comma, with or without blanks, are one field."""
+    """Split a line into fields. Comma-separated names, with or without blanks, are one field."""
     fields: list[Field] = []
     goes_on = False
     for found in _tokens(line):
@@ -84,7 +85,7 @@ def _written(fields: Record) -> str:
 
 
 def _joined(lines: Iterable[str]) -> Iterator[str]:
-    """Each record as one line: a backslash at the end of a line joins the next one to it."""
+    """Yield each record as one line: a trailing backslash continues it on the next line."""
     before = ""
     for line in lines:
         if line.endswith("\\"):
@@ -96,7 +97,7 @@ def _joined(lines: Iterable[str]) -> Iterator[str]:
         yield before
 
 
-# --- who gets in -------------------------------------------------------------------------------
+# --- login checks ------------------------------------------------------------------------------
 
 
 class Match(Enum):
@@ -119,14 +120,14 @@ class Login:
 
 
 def may_log_in(lines: Iterable[str], login: Login) -> bool:
-    """False if PostgreSQL surely refuses this login, whatever its password, if it has one."""
+    """False if PostgreSQL is certain to reject this login, even with the right password."""
     refusing = {"reject"} if login.has_password else {"reject", *PASSWORD_METHODS}
     for line in _joined(lines):
         fields = record(line)
         if fields and fields[0][0].text.startswith("include"):
             return True
         if fields and len(fields) < (4 if fields[0][0].text == "local" else 5):
-            return True  # PostgreSQL refuses the whole file, and says which line is wrong.
+            return True  # PostgreSQL rejects the entire file, and reports the line.
         found = _match(fields, login) if fields else Match.NO
         rejects = _method(fields) in refusing
         if found is not Match.NO and not rejects:
@@ -137,8 +138,7 @@ def may_log_in(lines: Iterable[str], login: Login) -> bool:
 
 
 def _method(fields: Record) -> str:
-    """The record's authentication method: the word after the address and, if there is one, the
-    mask."""
+    """Return the authentication method: the word after the address and the optional mask."""
     at = 3 if fields and fields[0][0].text == "local" else 4
     if at == 4 and len(fields) > 5 and is_address(fields[4][0].text):
         at = 5
@@ -184,7 +184,7 @@ def _maybe(possible: bool) -> Match:
 
 
 def _only_server_knows(token: Token) -> bool:
-    """Whether the token is a group, a file of names or a pattern."""
+    """True if the token is a group, a file of names or a pattern."""
     return bool(token.begins("+") or token.begins("@")) or token.text.startswith("/")
 
 
@@ -197,7 +197,7 @@ def _match_address(token: Token, after: str, address: str | None) -> Match:
     try:
         network = ipaddress.ip_network(text, strict=False)
     except ValueError:
-        return Match.MAYBE  # A host name, samenet, or a mistake, which PostgreSQL will report.
+        return Match.MAYBE  # A host name, samenet, or an error, which PostgreSQL will report.
     if address is None:
         return Match.YES if network.prefixlen == 0 else Match.MAYBE
     return Match.YES if ipaddress.ip_address(address) in network else Match.NO
@@ -207,9 +207,9 @@ def _match_address(token: Token, after: str, address: str | None) -> Match:
 
 
 def closing(lines: Sequence[str], roles: Sequence[str], *, major: int, folder: Path) -> list[str]:
-    """The records that, put in front of `lines`, let only replication and `roles` in: PostgreSQL
-    goes by the first record that matches, and the database `all` does not match replication.
-    `folder` has pg_hba.conf and the files that it names."""
+    """Return records that, placed before `lines`, accept only replication and `roles`: PostgreSQL
+    uses the first matching record, and the database `all` does not match replication. `folder`
+    contains pg_hba.conf and the files that it names."""
     roles = list(dict.fromkeys(roles))
     if major >= KNOWS_PATTERNS:
         ours = "|".join(re.sub(r"(\W)", r"\\\1", role, flags=re.ASCII) for role in roles)
@@ -222,8 +222,7 @@ def closing(lines: Sequence[str], roles: Sequence[str], *, major: int, folder: P
 
 
 def is_closed_whole(lines: Sequence[str], roles: Sequence[str]) -> bool:
-    """Whether these are the lines with which earlier releases closed a server: they replaced the
-    whole file."""
+    """True if these lines are how 0.1.0 closed a server: by replacing the entire file."""
     records = [fields for fields in map(record, lines) if len(fields) >= 4]
     if records and records[0][2][0].text.startswith(_ALL_BUT):
         return True
@@ -232,8 +231,8 @@ def is_closed_whole(lines: Sequence[str], roles: Sequence[str]) -> bool:
 
 
 def _narrowed(fields: Record, roles: Sequence[str], records: Sequence[Record]) -> Record:
-    """The record without replication, and only for those of `roles` that it applies to; () if
-    nothing is left."""
+    """Restrict the record to the `roles` that it applies to, without replication; () if nothing is
+    left."""
     if len(fields) < 4:
         return ()
     kind, databases, _, *rest = fields
@@ -243,8 +242,8 @@ def _narrowed(fields: Record, roles: Sequence[str], records: Sequence[Record]) -
 
 
 def _is_about(fields: Record, role: str, records: Sequence[Record]) -> bool:
-    """Whether the record applies to the role. Who is in a group is not known here: the role counts
-    as a member only if no other record would let it in."""
+    """True if the record applies to the role. Group membership is unknown here, so the role counts
+    as a member only if no other record would accept it."""
     found = _match_user(fields[2], role)
     return found is Match.YES or (
         found is Match.MAYBE
@@ -260,7 +259,7 @@ def _is_about(fields: Record, role: str, records: Sequence[Record]) -> bool:
 
 
 def _resolved(fields: Record, folder: Path) -> Record:
-    """The record with the names from files (`@file`) in the place of the files."""
+    """Return the record with each `@file` replaced by the names in that file."""
     if len(fields) < 4:
         return fields
     databases, users = (tuple(_names(field, folder, FILES_DEPTH)) for field in fields[1:3])

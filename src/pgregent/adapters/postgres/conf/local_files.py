@@ -1,4 +1,4 @@
-"""Keeps a member's own files in its data directory through a rewind or a clone."""
+"""Preserves a member's TLS certificate and key through a rewind or a clone."""
 
 import contextlib
 import stat
@@ -9,9 +9,9 @@ from pgregent.adapters.postgres.atomic_files import remove_file, write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
 
 KEPT = "own-files"
-"""The directory in the state directory that holds them until they are back in place."""
+"""The subdirectory of the state directory that holds the files until they are restored."""
 _TLS_FILES = {"ssl_cert_file": "server.crt", "ssl_key_file": "server.key"}
-"""PostgreSQL's defaults. A certificate names its host, so another member's is of no use here."""
+"""PostgreSQL's defaults. A certificate names its host, so another member's does not work here."""
 
 
 def _own(config: ServerConfig) -> dict[str, Path]:
@@ -21,7 +21,7 @@ def _own(config: ServerConfig) -> dict[str, Path]:
 
 
 def save(config: ServerConfig) -> None:
-    """Copy them aside, unless an interrupted replacement has done so. Raises Refused."""
+    """Back up the files, unless an interrupted rewind or clone has done so. Raises Refused."""
     kept = config.state_dir / KEPT
     for name, path in _own(config).items():
         if path.is_file() and not path.is_symlink() and not (kept / name).exists():
@@ -30,7 +30,7 @@ def save(config: ServerConfig) -> None:
 
 
 def put_back(config: ServerConfig) -> None:
-    """Put what `save` has kept in the place of the source's files. Raises Refused."""
+    """Restore the saved files over those that came from the upstream. Raises Refused."""
     for name, path in _own(config).items():
         if (kept := config.state_dir / KEPT / name).exists():
             write_file(path, kept.read_bytes(), config.owner)
@@ -39,7 +39,7 @@ def put_back(config: ServerConfig) -> None:
 
 @contextlib.contextmanager
 def writable(data_dir: Path) -> Generator[None]:
-    """Let the owner write to the read-only files at the top: pg_rewind fails at the first one."""
+    """Make read-only files at the top level temporarily writable: pg_rewind fails on them."""
     modes = {path: path.lstat().st_mode for path in data_dir.iterdir()}
     locked = {path: m for path, m in modes.items() if stat.S_ISREG(m) and not m & stat.S_IWUSR}
     try:

@@ -1,4 +1,4 @@
-"""The log files that PostgreSQL's logging collector writes."""
+"""Checks that PostgreSQL's logging collector can write its log files."""
 
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.conf.auto_conf import values_in
@@ -9,8 +9,8 @@ _OFF = ("off", "false", "no", "0")
 
 
 def unusable(config: ServerConfig) -> str:
-    """Why the logging collector that the settings ask for has to stay off; empty if it may run.
-    PostgreSQL does not start if it can neither write to log_directory nor create it."""
+    """Return why the configured logging collector must stay off; empty if it can run. PostgreSQL
+    does not start if it can neither write to log_directory nor create it."""
     values = {**values_in(_base(config)), **config.parameters}
     if values.get("logging_collector", "off").lower() in _OFF:
         return ""
@@ -22,13 +22,13 @@ def unusable(config: ServerConfig) -> str:
     except OSError:
         pass
     return (
-        f"postgresql.parameters.log_directory: PostgreSQL cannot write to {directory}, so its log "
-        f"is {config.log_file}: create the directory for PostgreSQL's user, and restart PostgreSQL"
+        f"postgresql.parameters.log_directory: PostgreSQL cannot write to {directory}, so it logs "
+        f"to {config.log_file}: create the directory for PostgreSQL's user, and restart PostgreSQL"
     )
 
 
 def _base(config: ServerConfig) -> str:
-    """The file that postgresql.conf includes before the parameters."""
+    """Return the text of the file that postgresql.conf includes before the parameters."""
     try:
         content = config.custom_conf or (config.conf_dir / conf_format.BASE_CONF).read_bytes()
     except OSError:

@@ -1,6 +1,6 @@
-"""Keeps the replication password in the operator's file postgresql.pgpass, for the operator's
-programs. The file may have other passwords. The walreceiver does not read it: it has a file of its
-own, which a seal removes."""
+"""Keeps the replication password in the file named by postgresql.pgpass, for the operator's
+programs. The file may hold other passwords. The walreceiver does not read it: it has its own file,
+which sealing removes."""
 
 import logging
 import os
@@ -18,8 +18,8 @@ _OURS = re.compile(rf"^{re.escape(_MARK)}.*\n?", re.MULTILINE)
 
 
 def update(config: ServerConfig, entries: str) -> None:
-    """Put these lines in place of the agent's earlier ones, and first: libpq takes the first that
-    matches. A failure is only logged, since the server does not depend on this file."""
+    """Replace the agent's entries, and put them first: libpq uses the first match. A failure is
+    only logged, since the server does not depend on this file."""
     if (file := config.pgpass) is None:
         return
     ours = "".join(f"{_MARK}{line}\n" for line in entries.removesuffix("\n").split("\n"))
@@ -30,14 +30,14 @@ def update(config: ServerConfig, entries: str) -> None:
             content = (ours + others).encode("utf-8", "surrogateescape")
             write_file(file, content, config.owner, durably=bool(others))
     except OSError as error:
-        log.warning("postgresql.pgpass: %s", refusal(error, f"cannot read {file}"))
+        log.warning("postgresql.pgpass: %s", refusal(error, f"could not read {file}"))
     except Refused as error:
         log.warning("postgresql.pgpass: %s", error)
 
 
 def _read(config: ServerConfig, file: Path) -> str:
-    """Raises Refused for a file of another user, whose passwords PostgreSQL's user must not get,
-    and OSError, also for a link."""
+    """Read the file. Raises Refused if another user owns it, whose passwords PostgreSQL's user must
+    not get, and OSError, also for a symbolic link."""
     try:
         fd = os.open(file, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
     except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""The password files with which PostgreSQL's programs log in at another member."""
+"""Writes the password files that PostgreSQL's programs use to connect to another member."""
 
 from pathlib import Path
 
@@ -11,7 +11,7 @@ from pgregent.ports.postgres import Upstream
 def tools_upstream(
     config: ServerConfig, source: Upstream, role: sql.Credentials, passfile: Path
 ) -> conf_format.Upstream:
-    """How PostgreSQL's programs log in at `source` as `role`; writes their `passfile`."""
+    """Write `passfile`, and return the settings for connecting to `upstream` as `role`."""
     write_file(passfile, conf_format.pass_file(pass_entries(source, role)), config.owner)
     options = {**role.options, **sql.Server(source.host, source.port).options}
     return conf_format.Upstream(
@@ -20,7 +20,7 @@ def tools_upstream(
 
 
 def pass_entries(source: Upstream, role: sql.Credentials) -> list[conf_format.PassEntry]:
-    """The lines of a password file for `role` at `source`: libpq looks for each host."""
+    """Return the password file entries for `role`: one per host, as libpq requires."""
     ports = "*" if isinstance(source.port, str) else str(source.port)
     return [
         conf_format.PassEntry(host, ports, role.user, role.password)

@@ -1,8 +1,7 @@
 """Runs bootstrap.post_bootstrap, the operator's command that completes a new cluster, once.
 
-One file in the new data directory shows that the command has yet to succeed, another that it was
-started. The cluster is not created before the command succeeds, so a server whose command failed is
-never started again.
+One file in the new data directory marks the command as due, another as started. The cluster is
+created only after the command succeeds, so a server whose command failed is never restarted.
 """
 
 from pathlib import Path
@@ -30,9 +29,9 @@ def refuse_begun(data_dir: Path) -> None:
 
 
 async def run_if_due(config: ServerConfig) -> None:
-    """Run post_bootstrap, unless it has succeeded, against the server that runs now. The command
-    gets a connection string as its last argument, and the password through PGPASSFILE. It may take
-    an hour at most. Raises Refused, Unavailable."""
+    """Run post_bootstrap against the running server, unless it has already succeeded. The command
+    gets a connection string as its last argument and the password through PGPASSFILE, and may take
+    up to an hour. Raises Refused, Unavailable."""
     due, begun = config.data_dir / _DUE, config.data_dir / _BEGUN
     if not due.exists():
         return

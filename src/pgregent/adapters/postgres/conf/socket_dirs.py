@@ -1,5 +1,5 @@
-"""The directories of a server's Unix sockets: PostgreSQL's own one, where clients on the host look,
-and what a killed server has left there."""
+"""Chooses and prepares the directories for a server's Unix sockets, including PostgreSQL's default
+one, which local clients use."""
 
 import contextlib
 import os
@@ -17,8 +17,8 @@ _ASK_S = 5.0
 
 
 def default(config: ServerConfig, base: Path) -> str:
-    """PostgreSQL's own directories: as it was built, or as the configuration file `base` says.
-    Those in which this server could not make its socket are left out, or it would not start."""
+    """Return unix_socket_directories as compiled in or as set in the file `base`, without the
+    directories where this server could not create its socket and so would not start."""
     try:
         written = base.stat().st_mtime_ns
     except OSError:
@@ -30,7 +30,7 @@ def default(config: ServerConfig, base: Path) -> str:
 
 @lru_cache(maxsize=8)
 def _said(bin_dir: Path, data_dir: Path, owner: Owner | None, base: Path, _written: int) -> str:
-    """What PostgreSQL's parser says of the parameter; empty if it does not accept the file."""
+    """Ask PostgreSQL's parser for the parameter; empty if it rejects the file."""
     argv = [str(bin_dir / "postgres"), "-C", "unix_socket_directories"]
     argv += ["-D", str(data_dir.absolute()), f"--config-file={base.absolute()}"]
     try:
@@ -56,14 +56,14 @@ def _is_usable(directory: Path, config: ServerConfig) -> bool:
 
 
 def prepare(config: ServerConfig, directories: str) -> None:
-    """Make the directories that are missing, as Patroni does, and remove what a killed server of
-    this data directory has left there: if its pid is another process's by now, PostgreSQL would
-    refuse to start. Call this only while no server runs."""
+    """Create missing directories, as Patroni does, and remove the stale socket files of this data
+    directory: if another process has reused their pid, PostgreSQL does not start. Call this only
+    while no server runs."""
     for name in directories.split(","):
         directory = Path(name.strip())
         if not directory.is_absolute():
             continue
-        with contextlib.suppress(OSError, ValueError):  # PostgreSQL says what is wrong there.
+        with contextlib.suppress(OSError, ValueError):  # PostgreSQL will report the problem.
             if not directory.exists():
                 directory.mkdir(parents=True)
                 set_owner(directory, config.owner)
@@ -77,11 +77,11 @@ def _lock(directory: Path, config: ServerConfig) -> Path:
 
 
 def _runs(lock: Path) -> bool:
-    """Whether the process that the lock file names is there; else PostgreSQL removes the file."""
+    """True if the process in the lock file exists; otherwise PostgreSQL removes the file."""
     return Path(f"/proc/{int(lock.read_text().splitlines()[0])}").exists()
 
 
 def _is_ours(lock: Path, config: ServerConfig) -> bool:
-    """Whether a server of this data directory wrote the lock file."""
+    """True if a server of this data directory wrote the lock file."""
     lines = lock.read_text().splitlines()
     return os.path.realpath(lines[1]) == os.path.realpath(config.data_dir) if lines[1:] else False

@@ -15,7 +15,7 @@ _OPTION = re.compile(r"--wal-[a-z]*=(\d+)")
 
 
 def segment_size(config: ServerConfig) -> int:
-    """The segment size of the data directory or, if that does not tell, of a new cluster."""
+    """Return the data directory's segment size or, if that is unknown, a new cluster's."""
     try:
         return segments.segment_size(config.data_dir)
     except Refused:
@@ -24,13 +24,13 @@ def segment_size(config: ServerConfig) -> int:
 
 
 def defaults(size: int) -> dict[str, str]:
-    """Values in place of those of PostgreSQL's defaults that are too small for such segments."""
+    """Return replacements for PostgreSQL's defaults that are too small for this segment size."""
     least = 2 * size >> 20
     return {name: f"{least}MB" for name, default in BUILT_IN_MB.items() if default < least}
 
 
 def too_small(megabytes: Mapping[str, str], size: int) -> str:
-    """Why PostgreSQL would not start with these values of the parameters; empty if it would."""
+    """Return why PostgreSQL would not start with these values; empty if it would."""
     least = 2 * size >> 20
     return "; ".join(
         f"{name} is {value}MB, and must be at least twice wal_segment_size: set {least}MB or more"
