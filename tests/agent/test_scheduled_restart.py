@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from pgregent.agent.scheduled_restart import is_due, keep_restart_schedule
 from pgregent.api.node import Node
+from pgregent.api.restart import RestartService, pop_due_restart
 from pgregent.api.schedule import STALE_S, ScheduledRestart
 from pgregent.core.events import Event, Restart
 from tests.api.members import PRIMARY, node, primary
@@ -30,7 +30,7 @@ def member(in_s: float, **asked: Any) -> Node:
 async def test_it_begins_at_its_time() -> None:
     posted: asyncio.Queue[Event] = asyncio.Queue()
     subject, began = member(0.5), time.monotonic()
-    running = asyncio.create_task(keep_restart_schedule(subject, posted.put_nowait))
+    running = asyncio.create_task(RestartService(subject, posted.put_nowait).run())
     async with asyncio.timeout(10):
         assert await posted.get() == Restart()
     assert time.monotonic() - began >= 0.45
@@ -51,23 +51,23 @@ def test_it_is_dropped(
 ) -> None:
     subject = member(in_s, **asked)
     with caplog.at_level(logging.INFO):
-        assert not is_due(subject)
+        assert not pop_due_restart(subject)
     assert subject.scheduled_restart is None
     assert said in caplog.text
 
 
 def test_another_restart_cancels_it() -> None:
     subject = member(3600)
-    assert not is_due(subject)
+    assert not pop_due_restart(subject)
     assert subject.scheduled_restart is not None
     subject.state.postgres = replace(PRIMARY, started_at=STARTED_AT + 1)
-    assert not is_due(subject)
+    assert not pop_due_restart(subject)
     assert subject.scheduled_restart is None
 
 
 def test_it_waits_for_the_end_of_a_pause() -> None:
     subject = member(0)
     subject.state.settings = replace(subject.state.settings, paused=True)
-    assert not is_due(subject)
+    assert not pop_due_restart(subject)
     subject.state.settings = replace(subject.state.settings, paused=False)
-    assert is_due(subject)
+    assert pop_due_restart(subject)

@@ -8,9 +8,8 @@ from typing import Any
 
 from aiohttp import web
 
-from pgregent.api import server
+from pgregent.api import cluster, server
 from pgregent.api.access import Access
-from pgregent.api.cluster import Cluster
 from pgregent.api.node import Node
 from pgregent.core.state import Peer, State
 from pgregent.core.types import (
@@ -136,7 +135,7 @@ async def served(
     tls: ssl.SSLContext | None = None,
 ) -> AsyncIterator[int]:
     """The port on which the real server answers for it."""
-    routes = [*more, *server.routes(subject), *Cluster(subject, None).routes()]
+    routes = [*more, *server.routes(subject), *cluster.routes(subject, None)]
     ready = server.runner(server.application(routes, access))
     await ready.setup()
     try:

@@ -13,11 +13,13 @@ from typing import Any
 import aiohttp
 import pytest
 
-from pgregent.api import switchover
+from pgregent.api import configuration, switchover
 from pgregent.api.forward import Forward
+from pgregent.api.node import Node
+from pgregent.api.restart import RestartService
 from pgregent.api.schedule import ScheduledSwitchover
-from pgregent.api.signed.operations import Operate
-from pgregent.api.switchover import Actions
+from pgregent.api.signed.operations import SignedOperations
+from pgregent.api.switchover import SwitchoverService
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Switchover
 from pgregent.core.running import SwitchingOver
@@ -64,6 +66,14 @@ class Later:
             raise self.fails
         withdrawn, self.asked = self.asked is not None, None
         return withdrawn
+
+
+def operations(
+    subject: Node, post: Callable[[Event], None], later: Later | None = None
+) -> SignedOperations:
+    """Return the signed routes of `subject`, with the real services behind them."""
+    switchovers = SwitchoverService(subject.state, post, nobody, later or Later())
+    return SignedOperations(subject, KEY, post, RestartService(subject, post), switchovers)
 
 
 class Agent:
@@ -121,9 +131,9 @@ async def agent(
     state: State, react: Told = nothing, ask: switchover.AskPrimary = nobody
 ) -> AsyncIterator[Agent]:
     made = Agent(state, react)
-    async with served(
-        node(state), Actions(state, made.post, ask, made.reload, made.later).routes()
-    ) as made.port:
+    routes = SwitchoverService(state, made.post, ask, made.later).routes()
+    routes += configuration.reload_routes(made.reload)
+    async with served(node(state), routes) as made.port:
         yield made
 
 
@@ -271,7 +281,7 @@ async def test_one_after_which_the_old_primary_serves_again() -> None:
 async def test_a_standby_has_the_primary_begin_it() -> None:
     leader = able()
     told: list[Event] = []
-    async with served(node(leader), Operate(leader, KEY, told.append).routes()) as port:
+    async with served(node(leader), operations(node(leader), told.append).routes()) as port:
         state = standby()
         peer = state.peers["n1"]
         assert peer.record
@@ -316,7 +326,7 @@ async def test_an_agent_that_is_not_there_and_one_with_another_key() -> None:
         with pytest.raises(Unavailable, match="no answer"):
             await Forward(KEY, None).switchover(url, Switchover(3))
     leader = able()
-    async with served(node(leader), Operate(leader, KEY, lambda _: None).routes()) as port:
+    async with served(node(leader), operations(node(leader), lambda _: None).routes()) as port:
         url = f"http://{LOOPBACK}:{port}/patroni"
         with pytest.raises(Unavailable, match="401"):
             await Forward(b"another", None).switchover(url, Switchover(3))

@@ -10,7 +10,7 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from pgregent.api.cluster import Cluster
+from pgregent.api import cluster
 from pgregent.api.node import Node
 from pgregent.api.tls import client_context, server_context
 from pgregent.config.sections.rest import Ctl, RestSecurity
@@ -37,7 +37,7 @@ def reached_at(made: State, name: str, port: int, scheme: str = "http") -> None:
 async def told(subject: Node, tls: ssl.SSLContext | None = None) -> list[dict[str, Any]]:
     """What its agent answers of n1, n2 and n3."""
     async with (
-        served(subject, Cluster(subject, tls).routes()) as port,
+        served(subject, cluster.routes(subject, tls)) as port,
         aiohttp.ClientSession() as session,
         session.get(f"http://{LOOPBACK}:{port}/cluster") as answer,
     ):

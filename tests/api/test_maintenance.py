@@ -10,7 +10,7 @@ import aiohttp
 import pytest
 
 from pgregent.api import restart
-from pgregent.api.restart import Maintenance
+from pgregent.api.restart import RestartService
 from pgregent.core.effects import Clone
 from pgregent.core.events import Event, Reinitialize, Restart
 from pgregent.core.running import Reinitializing, Restarting
@@ -52,7 +52,7 @@ async def agent(
     ours = node(state)
     for key, value in of_node.items():
         setattr(ours, key, value)
-    async with served(ours, Maintenance(ours, made.post).routes()) as port:
+    async with served(ours, RestartService(ours, made.post).routes()) as port:
         made.port = port
         yield made
 

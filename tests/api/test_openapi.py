@@ -8,20 +8,13 @@ import pytest
 import yaml
 
 from pgregent.api import app
-from pgregent.api.cluster import Cluster
 from pgregent.api.events import Events
 from pgregent.api.forward import Forward
-from pgregent.api.restart import Maintenance
 from pgregent.api.signed.config import SignedConfig
-from pgregent.api.signed.drill import Drill
-from pgregent.api.signed.operations import Operate
-from pgregent.api.signed.schedule import SignedSchedule
-from pgregent.api.signed.wal import WalParts
-from pgregent.api.switchover import Actions
 from pgregent.api.ui.site import Site
 from pgregent.ports.dcs import CasDone, CasResult
 from tests.api.members import node, primary
-from tests.api.test_actions import Later
+from tests.api.test_actions import operations as signed_operations
 
 FILE = Path(__file__).parents[2] / "docs" / "openapi.yaml"
 TOLD_ONCE = {"OPTIONS", "HEAD"}
@@ -50,8 +43,8 @@ async def reload() -> list[str]:
     return []
 
 
-async def ask(api_url: str, asked: object) -> None:
-    pass
+async def read_wal(number: int, start: int, end: int) -> tuple[int, bytes]:
+    return 1, b""
 
 
 @pytest.fixture(scope="module")
@@ -68,22 +61,15 @@ def operations(document: Any) -> dict[tuple[str, str], Any]:
 
 
 def test_its_operations_are_those_of_the_agent(document: Any) -> None:
-    state = primary()
-    actions = Actions(state, lambda _: None, ask, lambda: None, Later())
-    maintenance = Maintenance(node(state), lambda _: None)
+    subject = node(primary())
     routes = app.routes(
-        node(state),
-        dict,
-        Nothing(),
-        actions,
-        Operate(state, b"key", lambda _: None),
-        drill=Drill(node(state), b"key", dict),
-        maintenance=maintenance,
-        signed_config=SignedConfig(b"key", Nothing(), reload),
-        signed_schedule=SignedSchedule(node(state), b"key", actions, maintenance),
-        cluster=Cluster(node(state), None),
-        wal=WalParts(b"key", Nothing()),
-        site=Site(node(state), Events(node(state), tuple, None), Forward(b"key", None)),
+        signed_operations(subject, lambda _: None),
+        SignedConfig(b"key", Nothing(), reload),
+        Site(subject, Events(subject, tuple, None), Forward(b"key", None)),
+        tls=None,
+        processes=dict,
+        reload=lambda: None,
+        read_wal=read_wal,
     )
     found = {(route.method, route.path.rstrip("/") or "/") for route in routes}
     assert {entry for entry in found if entry[0] not in TOLD_ONCE} == operations(document).keys()

@@ -11,7 +11,6 @@ import aiohttp
 import pytest
 
 from pgregent.api import body
-from pgregent.api.signed.operations import Operate
 from pgregent.api.signing import (
     ACCEPT_LOSS,
     HEADER,
@@ -34,6 +33,7 @@ from pgregent.core.events import (
 )
 from pgregent.core.state import State
 from tests.api.members import LOOPBACK, N2, node, primary, served, standby
+from tests.api.test_actions import operations
 
 KEY = b"the cluster's key"
 ANOTHER = b"another one's key"
@@ -66,7 +66,7 @@ class Agent:
 @contextlib.asynccontextmanager
 async def agent(state: State) -> AsyncIterator[Agent]:
     made = Agent()
-    async with served(node(state), Operate(state, KEY, made.events.append).routes()) as port:
+    async with served(node(state), operations(node(state), made.events.append).routes()) as port:
         made.port = port
         yield made
 

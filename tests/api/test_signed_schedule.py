@@ -5,25 +5,18 @@ from typing import Any
 
 import aiohttp
 
-from pgregent.api.forward import Forward
-from pgregent.api.restart import Maintenance
 from pgregent.api.schedule import ScheduledSwitchover, parse_time
-from pgregent.api.signed.schedule import SignedSchedule
 from pgregent.api.signing import HEADER, SCHEDULE, sign
 from pgregent.api.status import status
-from pgregent.api.switchover import Actions
 from tests.api.members import LOOPBACK, node, primary, served
-from tests.api.test_actions import LATER, PAST, Later
+from tests.api.test_actions import LATER, PAST, Later, operations
 
 KEY = b"the cluster's key"
 
 
 async def test_each_request_counts_once() -> None:
     subject, later = node(primary()), Later()
-    forward = Forward(KEY, None).switchover
-    actions = Actions(subject.state, lambda _: None, forward, lambda: None, later)
-    maintenance = Maintenance(subject, lambda _: None)
-    endpoint = SignedSchedule(subject, KEY, actions, maintenance)
+    endpoint = operations(subject, lambda _: None, later)
     async with served(subject, endpoint.routes()) as port, aiohttp.ClientSession() as session:
 
         async def ask(body: bytes, key: bytes = KEY) -> tuple[int, str]:

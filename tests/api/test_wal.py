@@ -5,7 +5,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from pgregent.api.signed.wal import FetchWal, WalParts
+from pgregent.api.signed import wal
+from pgregent.api.signed.wal import FetchWal
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.keyring import Key
 from tests.api.members import LOOPBACK, node, primary, served
@@ -22,7 +23,7 @@ async def read(number: int, start: int, end: int) -> tuple[int, bytes]:
 
 @contextlib.asynccontextmanager
 async def asked(key: Key) -> AsyncIterator[tuple[FetchWal, str]]:
-    async with served(node(primary()), WalParts(KEY, read).routes()) as port:
+    async with served(node(primary()), wal.routes(KEY, read)) as port:
         yield FetchWal(key, None), f"http://{LOOPBACK}:{port}/patroni"
 
 

@@ -30,7 +30,6 @@ from pgregent.agent.open_dcs import keys
 from pgregent.agent.patroni_keys.failover_key import FailoverKey
 from pgregent.agent.patroni_keys.writer import patroni_keeper
 from pgregent.agent.reload import Hooks, Reload
-from pgregent.agent.scheduled_restart import keep_restart_schedule
 from pgregent.agent.settings import (
     custom_conf_of,
     server_of,
@@ -40,17 +39,14 @@ from pgregent.agent.start_checks import drop_unknown_parameters
 from pgregent.agent.state_file import Store
 from pgregent.api import app
 from pgregent.api import server as rest
-from pgregent.api.cluster import Cluster
 from pgregent.api.events import Events
 from pgregent.api.forward import Forward
 from pgregent.api.node import Node
-from pgregent.api.restart import Maintenance
+from pgregent.api.restart import RestartService
 from pgregent.api.signed.config import SignedConfig
-from pgregent.api.signed.drill import Drill
-from pgregent.api.signed.operations import Operate
-from pgregent.api.signed.schedule import SignedSchedule
-from pgregent.api.signed.wal import FetchWal, WalParts
-from pgregent.api.switchover import Actions
+from pgregent.api.signed.operations import SignedOperations
+from pgregent.api.signed.wal import FetchWal
+from pgregent.api.switchover import SwitchoverService
 from pgregent.api.tls import client_context, server_context
 from pgregent.api.ui.site import Site
 from pgregent.config.dynamic import Dcs
@@ -131,23 +127,18 @@ async def serve(
         announce=told.announce,
     )
     forward = Forward(key, tls)
-    actions = Actions(state, agent.post, forward.switchover, reload.ask, failover)
+    restarts = RestartService(node, agent.post)
+    switchovers = SwitchoverService(state, agent.post, forward.switchover, failover)
     keeper = patroni_keeper(dcs, keys(config), node)
-    maintenance = Maintenance(node, agent.post)
     site = Site(node, Events(node, told.newest, tls), forward)
     routes = app.routes(
-        node,
-        processes,
-        changes,
-        actions,
-        Operate(state, key, agent.post),
-        maintenance=maintenance,
-        signed_config=SignedConfig(key, changes, reload.file, reload.pending_with),
-        signed_schedule=SignedSchedule(node, key, actions, maintenance),
-        cluster=Cluster(node, tls),
-        wal=WalParts(key, server.read_wal),
-        site=site,
-        drill=Drill(node, key, processes),
+        SignedOperations(node, key, agent.post, restarts, switchovers),
+        SignedConfig(key, changes, reload.file, reload.pending_with),
+        site,
+        tls=tls,
+        processes=processes,
+        reload=reload.ask,
+        read_wal=server.read_wal,
     )
     runner = rest.runner(rest.application([*channel.routes(), *routes], access))
     await runner.setup()
@@ -161,7 +152,7 @@ async def serve(
             changes.watch(reload.change),
             reload.run(),
             callbacks.run(),
-            keep_restart_schedule(node, agent.post),
+            restarts.run(),
             failover.watch(),
             failover.run(),
             site.run(),

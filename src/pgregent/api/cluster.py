@@ -3,7 +3,6 @@ restart, and for when one is scheduled, so this agent asks the others."""
 
 import ssl
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from aiohttp import web
@@ -16,24 +15,15 @@ from pgregent.api.server import reads
 _KEYS = ("tags", "pending_restart", "pending_restart_reason", "scheduled_restart")
 
 
-@dataclass(frozen=True, slots=True)
-class Cluster:
-    """The endpoint. `tls` is the context for connections to agents whose ports use TLS."""
+def routes(node: Node, tls: ssl.SSLContext | None) -> list[web.RouteDef]:
+    """Return the route. `tls` is the client context for agents that use TLS."""
 
-    node: Node
-    tls: ssl.SSLContext | None
+    async def get(request: web.Request) -> web.Response:
+        documents = await ask_others(node, tls)
+        reported = {name: _known(document) for name, document in documents.items()}
+        return web.json_response(patroni_documents.cluster(node, reported))
 
-    def routes(self) -> list[web.RouteDef]:
-        """The endpoint."""
-        return reads("/cluster", self._answer)
-
-    async def _answer(self, request: web.Request) -> web.Response:
-        return web.json_response(patroni_documents.cluster(self.node, await self._told()))
-
-    async def _told(self) -> dict[str, Mapping[str, Any]]:
-        """The _KEYS of the other members by name, from their agents; takes at most a second."""
-        answers = await ask_others(self.node, self.tls)
-        return {name: _known(document) for name, document in answers.items()}
+    return reads("/cluster", get)
 
 
 def _known(document: Mapping[str, Any]) -> Mapping[str, Any]:

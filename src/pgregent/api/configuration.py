@@ -1,16 +1,17 @@
 """The dynamic configuration: GET, PATCH and PUT /config, as Patroni has them."""
 
-from collections.abc import Awaitable, Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
 from aiohttp import web
 
 from pgregent.api.body import read_object
-from pgregent.api.server import reads
-from pgregent.core.errors import Refused, Unavailable
-from pgregent.ports.dcs import CasConflict, CasDone, CasResult, CasUnknown
+from pgregent.api.server import error_response, json_errors, reads, text_response, with_slash
+from pgregent.core.errors import Unavailable
+from pgregent.ports.dcs import CasConflict, CasResult, CasUnknown
 
 PATH = "/config"
+_UNKNOWN = "not known whether this was stored ({}): look again"
 
 
 class Stored(Protocol):
@@ -42,50 +43,40 @@ def routes(stored: Stored) -> list[web.RouteDef]:
     """The endpoints of /config. They store only valid configurations, of which the agents learn by
     their watch of the DCS."""
 
-    def show(request: web.Request) -> web.Response:
-        return web.json_response(stored.document)
-
     async def patch(request: web.Request) -> web.Response:
-        changes = await read_object(request)
-        failed = await failure(stored.patch(changes))
+        failed = failure(await stored.patch(await read_object(request)))
         return web.json_response(stored.document) if failed is None else failed
 
     async def put(request: web.Request) -> web.Response:
         document = await read_object(request)
         try:
             await stored.replace(document)
-        except Refused as refused:
-            return error(422, str(refused))
         except Unavailable as unavailable:
-            return error(502, f"not known whether this was stored ({unavailable}): look again")
+            return error_response(502, _UNKNOWN.format(unavailable))
         return web.json_response(document)
 
     return [
-        *reads(PATH, show),
-        *(web.patch(path, patch) for path in (PATH, f"{PATH}/")),
-        *(web.put(path, put) for path in (PATH, f"{PATH}/")),
+        *reads(PATH, lambda _: web.json_response(stored.document)),
+        *with_slash(web.patch(PATH, json_errors(patch, 422)), web.put(PATH, json_errors(put, 422))),
     ]
 
 
-async def failure(storing: Awaitable[CasResult]) -> web.Response | None:
-    """Await `storing`; returns the answer for a failure, or None if the configuration is stored."""
-    try:
-        result = await storing
-    except Refused as refused:
-        return error(422, str(refused))
-    except Unavailable as unavailable:
-        return error(503, str(unavailable))
-    match result:
-        case CasDone():
-            return None
-        case CasConflict():
-            return error(
-                409, "somebody else has changed the configuration meanwhile: look, and try again"
-            )
-        case CasUnknown(reason):
-            return error(503, f"not known whether this was stored ({reason}): look again")
+def reload_routes(reload: Callable[[], None]) -> list[web.RouteDef]:
+    """Return Patroni's POST /reload, which calls `reload` and does not wait for the result."""
+
+    async def post(request: web.Request) -> web.Response:
+        await read_object(request, optional=True)
+        reload()
+        return text_response(202, "reload scheduled")
+
+    return with_slash(web.post("/reload", post))
 
 
-def error(status: int, text: str) -> web.Response:
-    """An answer in JSON; each line of `text` is the sentence for one mistake."""
-    return web.json_response({"error": "; ".join(text.splitlines())}, status=status)
+def failure(result: CasResult) -> web.Response | None:
+    """Return the response for a failed write, or None if the configuration was stored."""
+    if isinstance(result, CasConflict):
+        why = "somebody else has changed the configuration meanwhile: look, and try again"
+        return error_response(409, why)
+    if isinstance(result, CasUnknown):
+        return error_response(503, _UNKNOWN.format(result.reason))
+    return None

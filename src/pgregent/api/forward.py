@@ -3,8 +3,9 @@
 import json
 import ssl
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, cast
+from typing import NamedTuple
 
 import aiohttp
 from yarl import URL
@@ -16,6 +17,18 @@ from pgregent.core.events import Switchover
 from pgregent.ports.keyring import Key, accepted
 
 TIMEOUT_S = 5.0
+
+
+class Reply(NamedTuple):
+    """An agent's response to a request that was signed with `key`."""
+
+    status: int
+    headers: Mapping[str, str]
+    body: bytes
+    key: bytes
+
+    def __str__(self) -> str:
+        return f"{self.status}: {self.body[:500].decode(errors='replace')}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,25 +47,28 @@ class Forward:
     async def ask(self, api_url: str, path: str, fields: Mapping[str, object]) -> None:
         """Send a signed request to `path` of the agent at `api_url`, which then begins the work.
         Raises Refused with the agent's reason, and Unavailable."""
-        body = json.dumps(fields).encode()
-        url = URL(api_url).with_path(path)
-        status, document = 0, cast(Any, None)
-        for key in accepted(self.key):
-            status, document = await self._post(url, body, {HEADER: sign(key, path, body)})
-            if status != 401:
-                break  # After a 401 try the earlier key: that agent may not have the new one yet.
-        if status == 409:
-            raise Refused(str(document.get("error")))
-        if status != 202:
-            raise Unavailable("peer", f"{url} answers {status}: {document}")
+        reply = await self.post(api_url, path, fields)
+        if reply.status == 409:
+            with suppress(ValueError):
+                raise Refused(str(json.loads(reply.body).get("error")))
+        if reply.status != 202:
+            raise Unavailable("peer", f"{URL(api_url).with_path(path)} answers {reply}")
 
-    async def _post(self, url: URL, body: bytes, headers: Mapping[str, str]) -> tuple[int, Any]:
+    async def post(self, api_url: str, path: str, fields: Mapping[str, object]) -> Reply:
+        """Send a signed request and return the response. Raises Unavailable."""
+        body, url = json.dumps(fields).encode(), URL(api_url).with_path(path)
         await dns.learn([url.raw_host or ""])
-        try:
-            async with (
-                http.session(self.tls, TIMEOUT_S) as session,
-                session.post(url, data=body, headers=headers, allow_redirects=False) as answer,
-            ):
-                return answer.status, await answer.json()
-        except (aiohttp.ClientError, OSError, ValueError) as error:
-            raise Unavailable("peer", f"no answer from {url}: {error!r}") from None
+        reply = Reply(401, {}, b"", b"")
+        for key in accepted(self.key):
+            headers = {HEADER: sign(key, path, body)}
+            try:
+                async with (
+                    http.session(self.tls, TIMEOUT_S) as session,
+                    session.post(url, data=body, headers=headers, allow_redirects=False) as answer,
+                ):
+                    reply = Reply(answer.status, answer.headers, await answer.read(), key)
+            except (aiohttp.ClientError, OSError, ValueError) as error:
+                raise Unavailable("peer", f"no answer from {url}: {error!r}") from None
+            if reply.status != 401:
+                break  # After a 401 try the earlier key: that agent may not have the new one yet.
+        return reply

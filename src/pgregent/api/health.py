@@ -44,11 +44,6 @@ def healthy(node: Node, path: str, parameters: Mapping[str, str]) -> bool:
     return _is_replica(node, query) and _is_of_kind(node, path)
 
 
-def live(node: Node) -> bool:
-    """Whether the agent does its work."""
-    return node.alive
-
-
 def ready(node: Node, parameters: Mapping[str, str]) -> bool:
     """Whether this member serves writes, or streams and is not too far behind. Raises Refused."""
     limit = _lag(parameters)

@@ -1,6 +1,10 @@
-"""/restart and /reinitialize, with Patroni's codes and texts."""
+"""Restart, scheduled restart and reinitialize: the service, and Patroni's routes for it.
+
+As in Patroni, a scheduled restart is lost when the agent exits, and any other restart cancels it.
+"""
 
 import asyncio
+import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -10,44 +14,40 @@ from aiohttp import web
 from pgregent.api.body import is_set, read_object
 from pgregent.api.node import Node
 from pgregent.api.restart_conditions import conditions
-from pgregent.api.schedule import ScheduledRestart, due_time
+from pgregent.api.schedule import STALE_S, ScheduledRestart, due_time, seconds_since
+from pgregent.api.server import text_response, with_slash
 from pgregent.core.effects import Clone
+from pgregent.core.errors import Refused
 from pgregent.core.events import Event, Reinitialize, Restart
 from pgregent.core.operations.reinitialize import reinitialize_refusal
 from pgregent.core.operations.restart import restart_refusal
 
-RESTART = "/restart"
-REINITIALIZE = "/reinitialize"
+log = logging.getLogger("pgregent")
+
+_SCHEDULE_POLL_S = 0.1
 _POLL_S = 0.05
 _BEGIN_S = 10.0
 """Seconds to wait until a reinitialization has begun its copy, or was given up."""
 
 
 @dataclass(frozen=True, slots=True)
-class Maintenance:
-    """The endpoints. `post` gives this member's core an event."""
+class RestartService:
+    """Checks, starts and schedules the operations. `post` sends an event to this member's core."""
 
     node: Node
     post: Callable[[Event], None]
 
-    def routes(self) -> list[web.RouteDef]:
-        """What the agent's web application mounts."""
-        return [
-            route
-            for path, handler in ((RESTART, self._restart), (REINITIALIZE, self._reinitialize))
-            for route in (web.post(path, handler), web.post(f"{path}/", handler))
-        ] + [web.delete(spelt, self._withdraw) for spelt in (RESTART, f"{RESTART}/")]
-
-    async def _restart(self, request: web.Request) -> web.Response:
-        asked = await read_object(request, optional=True)
-        if "schedule" in asked:
-            return self.schedule(asked)
-        wanted = conditions(asked)
-        if not wanted.hold(self.node):
-            return _answer(503, "restart conditions are not satisfied")
+    def restart(self) -> None:
+        """Start a restart of PostgreSQL. Raises Refused."""
         if refusal := restart_refusal(self.node.state):
-            return _answer(503, f"restart failed: {refusal}")
-        return await self._restarted(wanted.timeout)
+            raise Refused(refusal)
+        self.post(Restart())
+
+    def reinitialize(self, body: dict[str, Any]) -> None:
+        """Start a reinitialization with the options in a request's body. Raises Refused."""
+        if refusal := reinitialize_refusal(self.node.state):
+            raise Refused(refusal)
+        self.post(Reinitialize(is_set(body, "from_leader")))
 
     def schedule(self, asked: Mapping[str, Any], *, replace: bool = False) -> web.Response:
         """Note a restart for the time `schedule` in the request `asked`; with `replace`, in the
@@ -55,43 +55,94 @@ class Maintenance:
         conditions(asked)
         node = self.node
         if node.state.settings.paused:
-            return _answer(500, "Can't schedule restart in the paused state")
+            return text_response(500, "Can't schedule restart in the paused state")
         at = due_time(asked.get("schedule"), "restart")
         if isinstance(at, web.Response):
             return at
         if node.scheduled_restart is not None and not replace:
-            return _answer(409, "Another restart is already scheduled")
+            return text_response(409, "Another restart is already scheduled")
         node.scheduled_restart = ScheduledRestart(at, asked, node.state.postgres.started_at)
-        return _answer(202, "Restart scheduled")
+        return text_response(202, "Restart scheduled")
+
+    async def run(self) -> None:
+        """Start each scheduled restart when it is due, until cancelled."""
+        while True:
+            if pop_due_restart(self.node):
+                self.post(Restart())  # The core announces the reason if it rejects the restart.
+            await asyncio.sleep(_SCHEDULE_POLL_S)
+
+    def routes(self) -> list[web.RouteDef]:
+        """Return Patroni's routes, which use its status codes and texts."""
+        return with_slash(
+            web.post("/restart", self._restart),
+            web.delete("/restart", self._withdraw),
+            web.post("/reinitialize", self._reinitialize),
+        )
 
     async def _withdraw(self, request: web.Request) -> web.Response:
         if self.node.scheduled_restart is None:
-            return _answer(404, "no restarts are scheduled")
+            return text_response(404, "no restarts are scheduled")
         self.node.scheduled_restart = None
-        return _answer(200, "scheduled restart deleted")
+        return text_response(200, "scheduled restart deleted")
 
-    async def _restarted(self, timeout: float | None) -> web.Response:
-        state = self.node.state
-        began, limit = state.server_started_at, timeout or state.settings.primary_start_timeout
-        self.post(Restart())
+    async def _restart(self, request: web.Request) -> web.Response:
+        body, state = await read_object(request, optional=True), self.node.state
+        if "schedule" in body:
+            return self.schedule(body)
+        wanted = conditions(body)
+        if not wanted.hold(self.node):
+            return text_response(503, "restart conditions are not satisfied")
+        began, limit = (
+            state.server_started_at,
+            wanted.timeout or state.settings.primary_start_timeout,
+        )
+        try:
+            self.restart()
+        except Refused as refused:
+            return text_response(503, f"restart failed: {refused}")
         if not await _until(lambda: state.restarting is None, limit):
-            return _answer(503, f"postgres is still starting: {state.why}")
+            return text_response(503, f"postgres is still starting: {state.why}")
         if state.server_started_at == began:
-            return _answer(503, f"restart failed: {state.why}")
+            return text_response(503, f"restart failed: {state.why}")
         if not await _until(lambda: state.server.opened or not state.is_primary, limit):
-            return _answer(503, f"postgres is still starting: {state.why}")
-        return _answer(200, "restarted successfully")
+            return text_response(503, f"postgres is still starting: {state.why}")
+        return text_response(200, "restarted successfully")
 
     async def _reinitialize(self, request: web.Request) -> web.Response:
         asked = await read_object(request, optional=True)
         state = self.node.state
-        if refusal := reinitialize_refusal(state):
-            return _answer(503, refusal)
-        self.post(Reinitialize(is_set(asked, "from_leader")))
+        try:
+            self.reinitialize(asked)
+        except Refused as refused:
+            return text_response(503, str(refused))
         await _until(lambda: not state.reinitializing or state.copy is not None, _BEGIN_S)
         if state.reinitializing or isinstance(state.pg, Clone):
-            return _answer(200, "reinitialize started")
-        return _answer(503, f"reinitialize failed: {state.why}")
+            return text_response(200, "reinitialize started")
+        return text_response(503, f"reinitialize failed: {state.why}")
+
+
+def pop_due_restart(node: Node) -> bool:
+    """True if the scheduled restart must start now. Removes it once it is due or obsolete."""
+    scheduled, started_at = node.scheduled_restart, node.state.postgres.started_at
+    if scheduled is None:
+        return False
+    at = scheduled.at.isoformat()
+    if started_at and scheduled.server_started_at not in (0.0, started_at):
+        node.scheduled_restart = None
+        log.info("the restart scheduled for %s is cancelled: PostgreSQL was started since", at)
+        return False
+    late = seconds_since(scheduled.at)
+    if late < 0 or node.state.settings.paused:
+        return False
+    node.scheduled_restart = None
+    if late > STALE_S:
+        log.warning("the restart scheduled for %s is dropped: it is %.0f s late", at, late)
+    elif not conditions(scheduled.asked).hold(node):
+        log.info("the restart scheduled for %s is dropped: its conditions do not hold", at)
+    else:
+        log.info("the restart scheduled for %s begins", at)
+        return True
+    return False
 
 
 async def _until(done: Callable[[], bool], seconds: float) -> bool:
@@ -104,7 +155,3 @@ async def _until(done: Callable[[], bool], seconds: float) -> bool:
         if done():
             return True
     return False
-
-
-def _answer(status: int, text: str) -> web.Response:
-    return web.Response(status=status, text=text)

@@ -3,8 +3,7 @@
 import asyncio
 import contextlib
 import ssl
-from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Any
+from collections.abc import Awaitable, Callable, Iterable
 
 from aiohttp import web
 
@@ -12,7 +11,7 @@ from pgregent.api import health, metrics, patroni_documents
 from pgregent.api.access import Access
 from pgregent.api.node import Node
 from pgregent.config.bounded_json import BYTES_MAX
-from pgregent.core.errors import Refused
+from pgregent.core.errors import Refused, Unavailable
 
 IDLE_S = 10.0
 """Seconds after which a connection without a whole request head is closed. WebSockets stay open."""
@@ -101,33 +100,31 @@ def routes(node: Node) -> list[web.RouteDef]:
 
     def check(path: str) -> Answer:
         def answer(request: web.Request) -> web.Response:
-            passed = health.healthy(node, path, _parameters(request))
-            return _json(patroni_documents.member(node), 200 if passed else 503)
+            passed = health.healthy(node, path, dict(request.query))
+            return web.json_response(patroni_documents.member(node), status=200 if passed else 503)
 
         return answer
 
-    def document(make: Callable[[Node], Any]) -> Answer:
-        return lambda _: _json(make(node))
-
     def liveness(request: web.Request) -> web.Response:
-        return web.Response(status=200 if health.live(node) else 503)
+        return web.Response(status=200 if node.alive else 503)
 
     def readiness(request: web.Request) -> web.Response:
-        passed = health.ready(node, _parameters(request))
+        passed = health.ready(node, dict(request.query))
         return web.Response(status=200 if passed else 503)
 
     def measure(request: web.Request) -> web.Response:
         return web.Response(text=metrics.text(node), headers={"Content-Type": METRICS_TYPE})
 
     def own(request: web.Request) -> web.Response:
-        return _json(patroni_documents.told_to(request.headers.get("User-Agent", ""), node))
+        client = request.headers.get("User-Agent", "")
+        return web.json_response(patroni_documents.told_to(client, node))
 
     answers: dict[str, Answer] = {path: check(path) for path in sorted(health.PATHS)} | {
         "/liveness": liveness,
         "/readiness": readiness,
         "/patroni": own,
-        "/history": document(patroni_documents.history),
-        "/failsafe": document(patroni_documents.failsafe),
+        "/history": lambda _: web.json_response(patroni_documents.history(node)),
+        "/failsafe": lambda _: web.json_response(patroni_documents.failsafe(node)),
         "/metrics": measure,
     }
     return [route for path, answer in answers.items() for route in reads(path, answer)]
@@ -142,22 +139,46 @@ def reads(path: str, answer: Answer) -> list[web.RouteDef]:
             found = answer(request)
             response = found if isinstance(found, web.Response) else await found
         except Refused as refused:
-            response = _json({"error": str(refused)}, 400)
+            response = error_response(400, str(refused))
         return web.Response(status=response.status) if request.method == "OPTIONS" else response
 
+    return with_slash(web.get(path, handle), web.options(path, handle))
+
+
+def with_slash(*routes: web.RouteDef) -> list[web.RouteDef]:
+    """Return each route with and without a trailing slash, as Patroni accepts both."""
     return [
-        route
-        for spelt in sorted({path, path.rstrip("/") + "/"})
-        for route in (web.get(spelt, handle), web.options(spelt, handle))
+        web.route(route.method, path, route.handler)
+        for route in routes
+        for path in sorted({route.path, route.path.rstrip("/") + "/"})
     ]
 
 
-def _json(document: Any, status: int = 200) -> web.Response:
-    return web.json_response(document, status=status)
+def json_errors(handler: Handler, refused: int = 409) -> Handler:
+    """Wrap `handler`: Refused becomes a JSON error with the code `refused`, Unavailable a 503."""
+
+    async def handle(request: web.Request) -> web.StreamResponse:
+        try:
+            return await handler(request)
+        except (Refused, Unavailable) as error:
+            return error_response(refused if isinstance(error, Refused) else 503, str(error))
+
+    return handle
 
 
-def _parameters(request: web.Request) -> Mapping[str, str]:
-    return {key: request.query[key] for key in request.query}
+def error_response(status: int, text: str) -> web.Response:
+    """Return a JSON error. `text` has one line for each error."""
+    return web.json_response({"error": "; ".join(text.splitlines())}, status=status)
+
+
+def text_response(status: int, text: str) -> web.Response:
+    """Return a plain text response, as Patroni's actions do."""
+    return web.Response(status=status, text=text)
+
+
+def started_response(**more: int) -> web.Response:
+    """Return the response for an operation that has started."""
+    return web.json_response({"begun": True, **more}, status=202)
 
 
 @web.middleware

@@ -1,14 +1,16 @@
-"""/switchover, /failover and /reload, with Patroni's codes and texts."""
+"""Switchover and manual failover: the service, and Patroni's routes for it."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from aiohttp import web
 
 from pgregent.api.body import read_object
 from pgregent.api.schedule import ScheduledSwitchover, SwitchoverSchedule, due_time
+from pgregent.api.server import text_response, with_slash
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Switchover
 from pgregent.core.operations.switchover import switchover_refusal
@@ -16,9 +18,6 @@ from pgregent.core.publish import serving
 from pgregent.core.state import State
 from pgregent.core.types import Register
 
-SWITCHOVER = "/switchover"
-FAILOVER = "/failover"
-RELOAD = "/reload"
 WAIT_S = 20.0
 """How long a request waits for the new primary, as in Patroni."""
 _POLL_S = 0.05
@@ -54,85 +53,73 @@ def asked_of(body: dict[str, Any], action: str) -> Asked:
 
 
 @dataclass(frozen=True, slots=True)
-class Actions:
-    """The endpoints. `post` gives this member's core an event, `reload` has the configuration read
-    again, and `later` keeps a switchover until its time has come."""
+class SwitchoverService:
+    """Checks, starts and schedules switchovers. `post` sends an event to this member's core."""
 
     state: State
     post: Callable[[Event], None]
     ask_primary: AskPrimary
-    reload: Callable[[], None]
     later: SwitchoverSchedule
 
+    def start(self, event: Switchover) -> None:
+        """Start a switchover from this member. Raises Refused."""
+        if refusal := switchover_refusal(self.state, event):
+            raise Refused(refusal)
+        self.post(event)
+
     def routes(self) -> list[web.RouteDef]:
-        """What the agent's web application mounts."""
-        handlers = {
-            SWITCHOVER: self._switchover,
-            FAILOVER: self._failover,
-            RELOAD: self._reload,
-        }
-        return [
-            web.post(spelt, handler)
-            for path, handler in handlers.items()
-            for spelt in (path, f"{path}/")
-        ] + [web.delete(spelt, self._withdraw) for spelt in (SWITCHOVER, f"{SWITCHOVER}/")]
-
-    async def _reload(self, request: web.Request) -> web.Response:
-        await read_object(request, optional=True)
-        self.reload()
-        return web.Response(status=202, text="reload scheduled")
-
-    async def _switchover(self, request: web.Request) -> web.Response:
-        return await self._change_primary(request, "switchover")
-
-    async def _failover(self, request: web.Request) -> web.Response:
-        return await self._change_primary(request, "failover")
+        """Return Patroni's routes, which use its status codes and texts."""
+        return with_slash(
+            web.post("/switchover", partial(self._change_primary, action="switchover")),
+            web.delete("/switchover", self._withdraw),
+            web.post("/failover", partial(self._change_primary, action="failover")),
+        )
 
     async def _change_primary(self, request: web.Request, action: str) -> web.Response:
         body = await read_object(request)
         scheduled = body.get("scheduled_at")
         asked = asked_of(body, action)
         if action == "failover" and not asked.candidate:
-            return _answer(400, "Failover could be performed only to a specific candidate")
+            return text_response(400, "Failover could be performed only to a specific candidate")
         if action == "switchover" and not asked.leader:
-            return _answer(400, "Switchover could be performed only from a specific leader")
+            return text_response(400, "Switchover could be performed only from a specific leader")
         if scheduled and action == "failover":
-            return _answer(400, "Failover can't be scheduled")
+            return text_response(400, "Failover can't be scheduled")
         if asked.leader == asked.candidate:
-            return _answer(400, "Switchover target and source are the same")
+            return text_response(400, "Switchover target and source are the same")
         if scheduled:
             return await self.schedule(asked, scheduled)
         if impossible := self._impossible(asked):
-            return _answer(412, impossible)
+            return text_response(412, impossible)
         return await self._carry_out(asked)
 
     async def schedule(self, asked: Asked, scheduled_at: object) -> web.Response:
         """Note the switchover for that time. Only then it turns out whether it is possible."""
         if self.state.settings.paused:
-            return _answer(400, "Can't schedule switchover in the paused state")
+            return text_response(400, "Can't schedule switchover in the paused state")
         at = due_time(scheduled_at, "switchover")
         if isinstance(at, web.Response):
             return at
         register = self.state.register
         primary = register.primary.name if register is not None and _leads(register) else "nobody"
         if asked.leader != primary:
-            return _answer(412, f"leader name does not match: {primary} is the leader")
+            return text_response(412, f"leader name does not match: {primary} is the leader")
         try:
             await self.later.schedule(ScheduledSwitchover(at, asked.leader, asked.candidate))
         except Unavailable as unavailable:
-            return _answer(503, f"failed to write failover key into DCS: {unavailable}")
-        return _answer(202, "Switchover scheduled")
+            return text_response(503, f"failed to write failover key into DCS: {unavailable}")
+        return text_response(202, "Switchover scheduled")
 
     async def _withdraw(self, request: web.Request) -> web.Response:
         try:
             withdrawn = await self.later.withdraw()
         except Refused as refused:
-            return _answer(409, str(refused))
+            return text_response(409, str(refused))
         except Unavailable as unavailable:
-            return _answer(503, str(unavailable))
+            return text_response(503, str(unavailable))
         if withdrawn:
-            return _answer(200, "scheduled switchover deleted")
-        return _answer(404, "no switchover is scheduled")
+            return text_response(200, "scheduled switchover deleted")
+        return text_response(404, "no switchover is scheduled")
 
     def _impossible(self, asked: Asked) -> str:
         """Why this agent refuses the request itself; empty if the primary has to decide."""
@@ -155,16 +142,14 @@ class Actions:
         try:
             await self._begin(register, event)
         except Refused as refused:
-            return _answer(412, f"{asked.action} is not possible: {refused}")
+            return text_response(412, f"{asked.action} is not possible: {refused}")
         except Unavailable as unavailable:
-            return _answer(503, f"{asked.action} is not possible: {unavailable}")
+            return text_response(503, f"{asked.action} is not possible: {unavailable}")
         return await self._outcome(register, asked, ended)
 
     async def _begin(self, register: Register, event: Switchover) -> None:
         if register.primary.name == self.state.me.name:
-            if refusal := switchover_refusal(self.state, event):
-                raise Refused(refusal)
-            self.post(event)
+            self.start(event)
             return
         name = register.primary.name
         peer = self.state.peers.get(name)
@@ -187,13 +172,13 @@ class Actions:
             if serves.term > before.term or (serves.follows and serves.primary != before.primary):
                 return _changed(asked, serves.primary.name)
             if self.state.switchovers_ended > ended:
-                return _answer(
+                return text_response(
                     503, f"{asked.action.title()} failed: {self.state.switchover_failure}"
                 )
             if stopped:
-                return _answer(503, f"{asked.action.title()} failed: {self.state.why}")
+                return text_response(503, f"{asked.action.title()} failed: {self.state.why}")
         why = f"{asked.action.title()} status unknown after {WAIT_S:g} seconds"
-        return _answer(503, f"{why}: {self.state.why}")
+        return text_response(503, f"{why}: {self.state.why}")
 
     def _serving(self) -> Register | None:
         """The register, if its primary serves, or if this is a standby cluster."""
@@ -217,8 +202,10 @@ def _leads(register: Register) -> bool:
 
 def _changed(asked: Asked, name: str) -> web.Response:
     if asked.candidate in ("", name):
-        return _answer(200, f'Successfully {asked.done} to "{name}"')
-    return _answer(200, f'{asked.done.capitalize()} to "{name}" instead of "{asked.candidate}"')
+        return text_response(200, f'Successfully {asked.done} to "{name}"')
+    return text_response(
+        200, f'{asked.done.capitalize()} to "{name}" instead of "{asked.candidate}"'
+    )
 
 
 def _name(body: dict[str, Any], key: str) -> str:
@@ -228,7 +215,3 @@ def _name(body: dict[str, Any], key: str) -> str:
     if not isinstance(value, str):
         raise web.HTTPBadRequest(reason=f"{key}: expected a member's name")
     return value
-
-
-def _answer(status: int, text: str) -> web.Response:
-    return web.Response(status=status, text=text)

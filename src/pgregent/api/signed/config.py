@@ -1,19 +1,21 @@
 """Signed requests by which pgregent's commands show, change and reload the configuration."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from aiohttp import web
 
 from pgregent.api.body import read_object, read_signed
-from pgregent.api.configuration import Stored, error, failure
+from pgregent.api.configuration import Stored, failure
+from pgregent.api.server import json_errors
 from pgregent.api.signing import EDIT_CONFIG, RELOAD, SHOW_CONFIG
-from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.keyring import Key
 
 PendingRestart = Callable[[Mapping[str, Any]], Awaitable[Mapping[str, tuple[str, str]]]]
 
 
+@dataclass(frozen=True, slots=True)
 class SignedConfig:
     """The endpoints. `reload` reads this member's own file again and returns remarks. `pending`
     waits until a dynamic configuration is applied, and returns the parameters that need a restart.
@@ -23,48 +25,30 @@ class SignedConfig:
     answer.
     """
 
-    def __init__(
-        self,
-        key: Key,
-        stored: Stored,
-        reload: Callable[[], Awaitable[Sequence[str]]],
-        pending: PendingRestart | None = None,
-    ) -> None:
-        self._key, self._stored, self._reload_file, self._pending = key, stored, reload, pending
+    key: Key
+    stored: Stored
+    reload: Callable[[], Awaitable[Sequence[str]]]
+    pending: PendingRestart | None = None
 
     def routes(self) -> list[web.RouteDef]:
-        """What the agent's web application mounts."""
-        return [
-            web.post(SHOW_CONFIG, self._show),
-            web.post(EDIT_CONFIG, self._edit),
-            web.post(RELOAD, self._reload),
-        ]
+        """Return the routes."""
+        handlers = {SHOW_CONFIG: self._show, EDIT_CONFIG: self._edit, RELOAD: self._reload}
+        return [web.post(path, json_errors(handler, 422)) for path, handler in handlers.items()]
 
     async def _show(self, request: web.Request) -> web.Response:
-        await read_signed(request, self._key)
-        asked = await read_object(request, optional=True)
-        try:
-            document, version = await self._stored.read()
-            answer: dict[str, Any] = {"config": document, "version": version}
-            if asked.get("pending_restart") and self._pending is not None:
-                answer["pending_restart"] = await self._pending(document)
-        except Refused as refused:
-            return error(422, str(refused))
-        except Unavailable as unavailable:
-            return error(503, str(unavailable))
+        await read_signed(request, self.key)
+        body = await read_object(request, optional=True)
+        document, version = await self.stored.read()
+        answer: dict[str, Any] = {"config": document, "version": version}
+        if body.get("pending_restart") and self.pending is not None:
+            answer["pending_restart"] = await self.pending(document)
         return web.json_response(answer)
 
     async def _edit(self, request: web.Request) -> web.Response:
-        asked = await read_signed(request, self._key, config=dict, version=int)
-        failed = await failure(self._stored.exchange(asked["version"], asked["config"]))
+        body = await read_signed(request, self.key, config=dict, version=int)
+        failed = failure(await self.stored.exchange(body["version"], body["config"]))
         return web.json_response({"stored": True}) if failed is None else failed
 
     async def _reload(self, request: web.Request) -> web.Response:
-        await read_signed(request, self._key)
-        try:
-            remarks = await self._reload_file()
-        except Refused as refused:
-            return error(422, str(refused))
-        except Unavailable as unavailable:
-            return error(503, str(unavailable))
-        return web.json_response({"remarks": list(remarks)})
+        await read_signed(request, self.key)
+        return web.json_response({"remarks": list(await self.reload())})

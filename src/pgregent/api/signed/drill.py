@@ -10,6 +10,7 @@ from pgregent.adapters.faults import freeze, kill_at_once, victims
 from pgregent.adapters.partition import addresses, cut_off
 from pgregent.api.body import read_signed
 from pgregent.api.node import Node
+from pgregent.api.server import json_errors, started_response
 from pgregent.api.signing import DRILL
 from pgregent.api.status import Processes, started_at
 from pgregent.core.errors import Refused
@@ -28,36 +29,26 @@ class Drill:
 
     def routes(self) -> list[web.RouteDef]:
         """What the agent's web application mounts."""
-        return [web.post(DRILL, self._strike)]
+        return [web.post(DRILL, json_errors(self._strike))]
 
     async def _strike(self, request: web.Request) -> web.Response:
         asked = await read_signed(request, self._key, fault=str, started_at=str)
         fault = asked["fault"]
         if fault not in FAULTS:
             raise web.HTTPBadRequest(reason=f"expected one of {', '.join(FAULTS)} as the fault")
-        refusal = ""
         if not self._node.drill:
-            refusal = "its file does not have `pgregent.drill: true`"
-        elif asked["started_at"] != started_at(self._node.state):
-            refusal = "its agent or PostgreSQL was started again meanwhile"
-        elif fault == "partition":
-            refusal = await asyncio.to_thread(self._why_no_partition)
-        if refusal:
-            return web.json_response({"error": refusal}, status=409)
+            raise Refused("its file does not have `pgregent.drill: true`")
+        if asked["started_at"] != started_at(self._node.state):
+            raise Refused("its agent or PostgreSQL was started again meanwhile")
+        if fault == "partition":
+            await asyncio.to_thread(lambda: cut_off(self._others(), only_try=True))
         asyncio.get_running_loop().call_later(_ANSWERED_S, self._hit, fault)
-        return web.json_response({"begun": True}, status=202)
+        return started_response()
 
     def _others(self) -> list[str]:
         """The addresses of the other members' hosts. Raises Refused."""
         records = (peer.record for peer in self._node.state.peers.values())
         return addresses(record.host for record in records if record is not None and record.host)
-
-    def _why_no_partition(self) -> str:
-        try:
-            cut_off(self._others(), only_try=True)
-        except Refused as refused:
-            return str(refused)
-        return ""
 
     def _hit(self, fault: str) -> None:
         if fault == "partition":

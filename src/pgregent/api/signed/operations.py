@@ -1,100 +1,112 @@
-"""Operators' signed requests: switchover, accepted loss, removal, restart, reinit, DCS restore."""
+"""Signed requests for operations: switchover, restart, reinitialize, schedule, and recovery."""
 
 from collections.abc import Callable
+from dataclasses import dataclass
 
 from aiohttp import web
 
-from pgregent.api.body import is_set, read_object, read_signed
-from pgregent.api.signing import (
-    ACCEPT_LOSS,
-    REINITIALIZE,
-    REMOVE,
-    RESTART,
-    RESTORE_DCS,
-    SWITCHOVER,
-)
+from pgregent.api import signing
+from pgregent.api.body import read_object, read_signed
+from pgregent.api.node import Node
+from pgregent.api.restart import RestartService
+from pgregent.api.server import error_response, json_errors, started_response
 from pgregent.api.status import started_at
-from pgregent.core.events import (
-    AcceptLoss,
-    Event,
-    Reinitialize,
-    Remove,
-    Restart,
-    RestoreDcs,
-    Switchover,
-)
+from pgregent.api.switchover import SwitchoverService, asked_of
+from pgregent.core.errors import Refused
+from pgregent.core.events import AcceptLoss, Event, Remove, RestoreDcs, Switchover
 from pgregent.core.operations.accepted_loss import loss_refusal
-from pgregent.core.operations.reinitialize import reinitialize_refusal
 from pgregent.core.operations.removal import removal_refusal
-from pgregent.core.operations.restart import restart_refusal
-from pgregent.core.operations.switchover import switchover_refusal
-from pgregent.core.state import State
 from pgregent.ports.keyring import Key
 
 
-class Operate:
-    """The endpoints for requests that are signed with `key`; `post` gives the core an event.
+@dataclass(frozen=True, slots=True)
+class SignedOperations:
+    """Routes for requests that are signed with `key`. `post` sends an event to the core.
 
-    Answers 202 once the work has begun, 401 without a valid signature, 400 for a wrong body, 408
-    for one that does not come, and 409 with the reason for a refusal.
+    They return 202 once the operation is started or scheduled, 409 with the reason if it is
+    rejected, 503 if the DCS is unreachable, and the errors of `read_signed`.
     """
 
-    def __init__(self, state: State, key: Key, post: Callable[[Event], None]) -> None:
-        self._state, self._key, self._post = state, key, post
+    node: Node
+    key: Key
+    post: Callable[[Event], None]
+    restarts: RestartService
+    switchovers: SwitchoverService
 
     def routes(self) -> list[web.RouteDef]:
-        """What the agent's web application mounts."""
-        return [
-            web.post(SWITCHOVER, self._switchover),
-            web.post(ACCEPT_LOSS, self._accept_loss),
-            web.post(REMOVE, self._remove),
-            web.post(RESTORE_DCS, self._restore),
-            web.post(RESTART, self._restart),
-            web.post(REINITIALIZE, self._reinitialize),
-        ]
+        """Return the routes."""
+        handlers = {
+            signing.SWITCHOVER: self._switchover,
+            signing.RESTART: self._restart,
+            signing.REINITIALIZE: self._reinitialize,
+            signing.SCHEDULE: self._schedule,
+            signing.ACCEPT_LOSS: self._accept_loss,
+            signing.REMOVE: self._remove,
+            signing.RESTORE_DCS: self._restore,
+        }
+        return [web.post(path, json_errors(handler)) for path, handler in handlers.items()]
 
     async def _switchover(self, request: web.Request) -> web.Response:
-        asked = await read_signed(request, self._key, term=int, candidate=str)
-        switchover = Switchover(asked["term"], asked["candidate"])
-        ended = self._state.switchovers_ended
-        refusal = switchover_refusal(self._state, switchover)
-        return self._begin(switchover, refusal, switchovers_ended=ended)
-
-    async def _accept_loss(self, request: web.Request) -> web.Response:
-        asked = await read_signed(request, self._key, seq=int, missing=list)
-        event = AcceptLoss(asked["seq"], tuple(str(name) for name in asked["missing"]))
-        return self._begin(event, loss_refusal(self._state, event))
-
-    async def _remove(self, request: web.Request) -> web.Response:
-        asked = await read_signed(request, self._key, name=str, beat=int)
-        event = Remove(asked["name"], asked["beat"])
-        return self._begin(event, removal_refusal(self._state, event))
+        body = await read_signed(request, self.key, term=int, candidate=str)
+        ended = self.node.state.switchovers_ended
+        self.switchovers.start(Switchover(body["term"], body["candidate"]))
+        return started_response(switchovers_ended=ended)
 
     async def _restart(self, request: web.Request) -> web.Response:
-        asked = await read_signed(request, self._key, started_at=str)
-        if asked["started_at"] != started_at(self._state):
-            return self._begin(Restart(), "its PostgreSQL was started again meanwhile")
-        return self._begin(Restart(), restart_refusal(self._state))
+        body = await read_signed(request, self.key, started_at=str)
+        if body["started_at"] != started_at(self.node.state):
+            raise Refused("its PostgreSQL was started again meanwhile")
+        self.restarts.restart()
+        return started_response()
 
     async def _reinitialize(self, request: web.Request) -> web.Response:
-        asked = await read_signed(request, self._key, incarnation=str)
-        event = Reinitialize(is_set(await read_object(request), "from_leader"))
-        if asked["incarnation"] != self._state.me.id:
-            return self._begin(event, "it was cloned again meanwhile")
-        return self._begin(event, reinitialize_refusal(self._state))
+        body = await read_signed(request, self.key, incarnation=str)
+        options = await read_object(request)
+        if body["incarnation"] != self.node.state.me.id:
+            raise Refused("it was cloned again meanwhile")
+        self.restarts.reinitialize(options)
+        return started_response()
+
+    async def _schedule(self, request: web.Request) -> web.Response:
+        body = await read_signed(
+            request, self.key, action=str, asked=dict, started_at=str, schedules=int
+        )
+        node, action, options = self.node, body["action"], body["asked"]
+        if (body["started_at"], body["schedules"]) != (started_at(node.state), node.schedules):
+            raise Refused("something else was scheduled meanwhile, or it was restarted")
+        if action == "restart":
+            response = self.restarts.schedule(options, replace=True)
+        elif action == "switchover":
+            at = options.get("scheduled_at")
+            response = await self.switchovers.schedule(asked_of(options, action), at)
+        else:
+            reason = f"action: found {action!r}, expected restart or switchover"
+            raise web.HTTPBadRequest(reason=reason)
+        if response.status != 202:
+            return error_response(503 if response.status == 503 else 409, str(response.text))
+        node.schedules += 1
+        return web.json_response({"scheduled": True}, status=202)
+
+    async def _accept_loss(self, request: web.Request) -> web.Response:
+        body = await read_signed(request, self.key, seq=int, missing=list)
+        event = AcceptLoss(body["seq"], tuple(str(name) for name in body["missing"]))
+        return self._start(event, loss_refusal(self.node.state, event))
+
+    async def _remove(self, request: web.Request) -> web.Response:
+        body = await read_signed(request, self.key, name=str, beat=int)
+        event = Remove(body["name"], body["beat"])
+        return self._start(event, removal_refusal(self.node.state, event))
 
     async def _restore(self, request: web.Request) -> web.Response:
-        asked = await read_signed(request, self._key, seq=int)
-        seq, register = asked["seq"], self._state.register
-        refusal = ""
-        if not self._state.register_lost:
-            refusal = "the DCS has lost nothing that this member has seen: nothing to restore"
-        elif register is None or register.seq != seq:
-            refusal = "its copy of the register has changed meanwhile: look again"
-        return self._begin(RestoreDcs(seq), refusal)
+        seq, state = (await read_signed(request, self.key, seq=int))["seq"], self.node.state
+        if not state.register_lost:
+            raise Refused("the DCS has lost nothing that this member has seen: nothing to restore")
+        if state.register is None or state.register.seq != seq:
+            raise Refused("its copy of the register has changed meanwhile: look again")
+        return self._start(RestoreDcs(seq))
 
-    def _begin(self, event: Event, refusal: str, **told: int) -> web.Response:
+    def _start(self, event: Event, refusal: str = "") -> web.Response:
         if refusal:
-            return web.json_response({"error": refusal}, status=409)
-        self._post(event)
-        return web.json_response({"begun": True, **told}, status=202)
+            raise Refused(refusal)
+        self.post(event)
+        return started_response()

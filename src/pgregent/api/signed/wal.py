@@ -1,22 +1,19 @@
 """Sends WAL from the disk of a member whose PostgreSQL has stopped to a standby that lacks it."""
 
-import json
 import ssl
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
-import aiohttp
 from aiohttp import web
 from yarl import URL
 
-from pgregent.adapters import dns, http
 from pgregent.api.body import read_signed
-from pgregent.api.configuration import error
+from pgregent.api.forward import Forward
+from pgregent.api.server import json_errors
 from pgregent.api.signing import HEADER, WAL, is_signed, sign
-from pgregent.core.errors import Refused, Unavailable
-from pgregent.ports.keyring import Key, accepted
+from pgregent.core.errors import Unavailable
+from pgregent.ports.keyring import Key
 
-TIMEOUT_S = 5.0
 TIMELINE = "Pgregent-Timeline"
 
 Read = Callable[[int, int, int], Awaitable[tuple[int, bytes]]]
@@ -24,24 +21,16 @@ Read = Callable[[int, int, int], Awaitable[tuple[int, bytes]]]
 segment's timeline."""
 
 
-class WalParts:
-    """The endpoint. Answers 409 with the reason if there is no such WAL, or PostgreSQL runs."""
+def routes(key: Key, read: Read) -> list[web.RouteDef]:
+    """Return the route. It responds 409 if the WAL is not there, or PostgreSQL is running."""
 
-    def __init__(self, key: Key, read: Read) -> None:
-        self._key, self._read = key, read
-
-    def routes(self) -> list[web.RouteDef]:
-        """What the agent's web application mounts."""
-        return [web.post(WAL, self._answer)]
-
-    async def _answer(self, request: web.Request) -> web.Response:
-        asked = await read_signed(request, self._key, number=int, start=int, end=int)
-        try:
-            timeline, data = await self._read(asked["number"], asked["start"], asked["end"])
-        except Refused as refused:
-            return error(409, str(refused))
-        signature = sign(self._key, _answered(asked, timeline), data)
+    async def post(request: web.Request) -> web.Response:
+        asked = await read_signed(request, key, number=int, start=int, end=int)
+        timeline, data = await read(asked["number"], asked["start"], asked["end"])
+        signature = sign(key, _answered(asked, str(timeline)), data)
         return web.Response(body=data, headers={TIMELINE: str(timeline), HEADER: signature})
+
+    return [web.post(WAL, json_errors(post))]
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,31 +43,14 @@ class FetchWal:
     async def part(self, api_url: str, number: int, start: int, end: int) -> tuple[int, bytes]:
         """A part of a segment, and the segment's timeline. Raises Unavailable."""
         asked = {"number": number, "start": start, "end": end}
-        body, url = json.dumps(asked).encode(), URL(api_url).with_path(WAL)
-        reason = ""
-        for key in accepted(self.key):
-            status, timeline, signature, data = await self._post(url, body, sign(key, WAL, body))
-            if status == 200 and is_signed(key, _answered(asked, timeline), data, signature):
-                return timeline, data
-            reason = f"{status}: {data[:500].decode(errors='replace')}"
-            if status != 401:
-                break  # After a 401 try the earlier key: that agent may not have the new one yet.
-        raise Unavailable("peer", f"no WAL from {url}: {reason}")
-
-    async def _post(self, url: URL, body: bytes, signature: str) -> tuple[int, int, str, bytes]:
-        await dns.learn([url.raw_host or ""])
-        headers = {HEADER: signature}
-        try:
-            async with (
-                http.session(self.tls, TIMEOUT_S) as session,
-                session.post(url, data=body, headers=headers, allow_redirects=False) as answer,
-            ):
-                timeline = int(answer.headers.get(TIMELINE, "0"))
-                return answer.status, timeline, answer.headers.get(HEADER, ""), await answer.read()
-        except (aiohttp.ClientError, OSError, ValueError) as failed:
-            raise Unavailable("peer", f"no answer from {url}: {failed!r}") from None
+        reply = await Forward(self.key, self.tls).post(api_url, WAL, asked)
+        timeline, signature = reply.headers.get(TIMELINE, ""), reply.headers.get(HEADER, "")
+        covered = _answered(asked, timeline)
+        if reply.status == 200 and is_signed(reply.key, covered, reply.body, signature):
+            return int(timeline), reply.body
+        raise Unavailable("peer", f"no WAL from {URL(api_url).with_path(WAL)}: {reply}")
 
 
-def _answered(asked: dict[str, int], timeline: int) -> str:
+def _answered(asked: dict[str, int], timeline: str) -> str:
     """What the answer's signature covers besides the data."""
     return f"{WAL} {asked['number']} {asked['start']} {asked['end']} {timeline}"

@@ -1,16 +1,14 @@
 """What the page asks of one member, whichever agent serves the page."""
 
-from collections.abc import Mapping
-
 from aiohttp import web
 
 from pgregent.api.ask_members import ask_others
 from pgregent.api.body import read_object
 from pgregent.api.forward import Forward
 from pgregent.api.node import Node
+from pgregent.api.server import json_errors, started_response
 from pgregent.api.signing import REINITIALIZE, RESTART
 from pgregent.api.status import started_at
-from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.publish import record_of
 from pgregent.core.types import Record
 
@@ -28,18 +26,22 @@ class Upkeep:
     def routes(self) -> list[web.RouteDef]:
         """What the agent's web application mounts."""
         return [
-            web.post("/ui/restart", self._restart),
-            web.post("/ui/reinitialize", self._reinitialize),
+            web.post("/ui/restart", json_errors(self._restart)),
+            web.post("/ui/reinitialize", json_errors(self._reinitialize)),
         ]
 
     async def _restart(self, request: web.Request) -> web.Response:
         member = await self._member(request)
         fields = {"started_at": await self._started_at(member.incarnation.name)}
-        return await self._ask(member, RESTART, fields)
+        await self._forward.ask(member.api_url, RESTART, fields)
+        return started_response()
 
     async def _reinitialize(self, request: web.Request) -> web.Response:
         member = await self._member(request)
-        return await self._ask(member, REINITIALIZE, {"incarnation": member.incarnation.id})
+        await self._forward.ask(
+            member.api_url, REINITIALIZE, {"incarnation": member.incarnation.id}
+        )
+        return started_response()
 
     async def _member(self, request: web.Request) -> Record:
         """The newest record of the member that the request names."""
@@ -59,12 +61,3 @@ class Upkeep:
             return started_at(self._node.state)
         told = await ask_others(self._node, self._forward.tls, "/pgregent/status")
         return str(told.get(name, {}).get("started_at", ""))
-
-    async def _ask(self, member: Record, path: str, fields: Mapping[str, object]) -> web.Response:
-        try:
-            await self._forward.ask(member.api_url, path, fields)
-        except Refused as refused:
-            return web.json_response({"error": str(refused)}, status=409)
-        except Unavailable as unavailable:
-            return web.json_response({"error": str(unavailable)}, status=503)
-        return web.json_response({"begun": True}, status=202)
