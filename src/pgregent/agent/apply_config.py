@@ -1,17 +1,23 @@
 """Gives a configuration that was read again to the parts of the running agent."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 
+from pgregent.adapters.postgres.preflight import check_configuration, check_files
+from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.tls_reload import RenewingContext
+from pgregent.agent.authentication import cluster_key
+from pgregent.agent.callbacks import Callbacks
 from pgregent.agent.log import configure_log
+from pgregent.agent.settings import custom_conf_of, server_of, settings_of
+from pgregent.agent.start_checks import drop_unknown_parameters
 from pgregent.api.access import Access
 from pgregent.api.node import Node
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import AgentConfig, RestApi
 from pgregent.config.sections.base import waits_for_restart
-from pgregent.core.state import State
-from pgregent.core.types import Settings
+from pgregent.ports.keyring import Keyring
 
 _REST = [name for name, info in RestApi.model_fields.items() if not waits_for_restart(info)]
 """The keys of `restapi` that a reload changes. The others keep the values that the REST port was
@@ -23,13 +29,11 @@ class Taking:
     """The parts of the agent that a reload changes. The core uses new settings from its next event
     on."""
 
-    state: State
     node: Node
     access: Access
-    settings: Callable[[AgentConfig, Dcs], Settings]
+    key: Keyring
     server_tls: RenewingContext | None
     client_tls: RenewingContext | None
-    renew_key: Callable[[AgentConfig], None]
     _taken: AgentConfig | None = None
 
     def take(self, config: AgentConfig, dynamic: Dcs) -> None:
@@ -41,15 +45,15 @@ class Taking:
                 tls.renew()
         configure_log(config.log)
         self._taken = config
-        old = self.state.settings
-        self.state.settings = replace(
-            self.settings(config, dynamic),
+        old = self.node.state.settings
+        self.node.state.settings = replace(
+            settings_of(config, dynamic),
             name=old.name,
             host=old.host,
             port=old.port,
             api_url=old.api_url,
         )
-        self.renew_key(config)
+        self.key.renew(cluster_key(config))
         self.node.synchronous_mode = dynamic.synchronous_mode
         self.node.maximum_lag = dynamic.maximum_lag_on_failover
         self.node.ttl = dynamic.ttl
@@ -62,4 +66,19 @@ class Taking:
     def pending(self, found: Mapping[str, tuple[str, str]]) -> None:
         """Note which parameters wait for a restart of PostgreSQL."""
         self.node.pending_restart = found
-        self.node.pending_since = self.state.server_started_at
+        self.node.pending_since = self.node.state.server_started_at
+
+
+async def prepare(
+    server: LocalServer, callbacks: Callbacks, config: AgentConfig, dynamic: Dcs, *, files: bool
+) -> Callable[[], Awaitable[None]]:
+    """See agent.reload.Hooks."""
+    custom = custom_conf_of(config) if files else server.config.custom_conf
+    changed = await drop_unknown_parameters(
+        server_of(config, dynamic, server.config.bin_dir, custom)
+    )
+    await check_configuration(changed, server.config)
+    # Some keys keep their old values until the agent restarts: check the mix that will be used.
+    await check_files(server.config.changed_to(changed))
+    reconfigure = partial(server.reconfigure, changed)
+    return partial(callbacks.reconfigured, config.postgresql.callbacks, reconfigure)

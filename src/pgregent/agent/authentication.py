@@ -27,10 +27,6 @@ def build_access(config: AgentConfig, agent: Agent, key: Keyring, hosts: list[st
     return Access(config.restapi, lambda: _member_hosts(agent, hosts), SIGNED, unproven)
 
 
-def renew_key(key: Keyring, config: AgentConfig) -> None:
-    key.renew(cluster_key(config))
-
-
 def key_of_file(again: Callable[[], Loaded]) -> bytes | None:
     try:
         config = again().config

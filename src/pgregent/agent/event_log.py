@@ -8,11 +8,12 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, cast
 
-from pgregent.adapters.clock import BoottimeClock
 from pgregent.adapters.postgres.datadir import diverged_wal
 from pgregent.agent.downtime import Outage
 from pgregent.core.effects import Announce
 from pgregent.core.state import State
+
+log = logging.getLogger("pgregent")
 
 VERSION = 1
 ROTATE_BYTES = 5_000_000
@@ -29,21 +30,30 @@ class EventLog:
         self._member = member
         self._epoch = epoch
         self._newest = deque(_tail(path), KEPT)
+        self._outage = Outage()
 
-    def write(self, effect: Announce, parts: Mapping[str, int]) -> None:
-        """Append an event that the core announced. `parts`: the milliseconds for each part of the
-        outage that ends with it."""
+    def look(self, state: State) -> None:
+        """Follow an outage. A mistake in that must not end an agent."""
+        try:
+            self._outage.look(state)
+        except Exception:
+            log.exception("cannot tell the parts of this outage")
+
+    def announce(self, effect: Announce) -> None:
+        """Log and append an event of the core."""
+        log.info("%s: %s (term %d): %s", self._member, effect.event, effect.term, effect.why)
         fields: dict[str, Any] = {"why": effect.why, "term": effect.term}
         if effect.how:
             fields["how"] = effect.how
         if effect.event == "primary":
             fields["outage_ms"] = round(effect.outage * 1000)
-            if parts:
-                fields["parts_ms"] = dict(parts)
+            if parts := self._outage.parts(effect.outage):
+                fields["parts_ms"] = parts
         self._append(effect.event, fields)
 
     def set_aside(self, path: Path, size: int) -> None:
         """Append that a replaced data directory, or WAL that a rewind took away, was kept."""
+        log.info("set_aside: %s, %d bytes", path, size)
         why = f"the data directory that was replaced is kept in {path}"
         if diverged_wal.MARK in path.name:
             why = f"WAL that only this member had is kept in {path}: see pg_waldump"
@@ -88,31 +98,3 @@ def _tail(path: Path) -> Iterator[Mapping[str, Any]]:
             continue  # The first line is cut off, or the machine lost its power during the last.
         if isinstance(event, dict):
             yield cast(dict[str, Any], event)
-
-
-log = logging.getLogger("pgregent")
-
-
-class Announcer:
-    """Writes what happens to the log and to the file of events."""
-
-    def __init__(self, name: str, file: Path, clock: BoottimeClock) -> None:
-        self._name = name
-        self._events = EventLog(file, name, clock.epoch)
-        self.outage = Outage()
-        self.newest = self._events.newest
-
-    def look(self, state: State) -> None:
-        """Follow an outage. A mistake in that must not end an agent."""
-        try:
-            self.outage.look(state)
-        except Exception:
-            log.exception("cannot tell the parts of this outage")
-
-    def announce(self, effect: Announce) -> None:
-        log.info("%s: %s (term %d): %s", self._name, effect.event, effect.term, effect.why)
-        self._events.write(effect, self.outage.parts(effect.outage))
-
-    def set_aside(self, path: Path, size: int) -> None:
-        log.info("set_aside: %s, %d bytes", path, size)
-        self._events.set_aside(path, size)

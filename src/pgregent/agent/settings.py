@@ -7,11 +7,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres.conf_format import custom_conf
 from pgregent.adapters.postgres.process import installation
-from pgregent.adapters.postgres.server_config import (
-    DecodingSlot,
-    Followed,
-    ServerConfig,
-)
+from pgregent.adapters.postgres.server_config import DecodingSlot, Followed, ServerConfig
 from pgregent.adapters.postgres.sql import Credentials
 from pgregent.agent.reload import START_TIMEOUT_MIN
 from pgregent.config import schema

@@ -1,20 +1,104 @@
 """Checks that keep an agent from starting with a wrong configuration or data directory."""
 
 import logging
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from pgregent.adapters.postgres.adoption.unmanaged import foreign_postmaster
 from pgregent.adapters.postgres.conf import dry_run
 from pgregent.adapters.postgres.preflight import (
+    check_data_dir,
+    check_files,
     check_members_login,
+    check_parameters,
     unknown_parameters,
     without,
 )
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.agent.duplicate_name import refuse_namesake, refuse_scope, refuse_shared_slot
+from pgregent.agent.open_dcs import keys
+from pgregent.agent.patroni_keys.reader import Entries, word
+from pgregent.agent.patroni_keys.writer import refuse_beside_patroni
+from pgregent.api.tls import client_context
 from pgregent.config.dynamic import Dcs
+from pgregent.config.schema import AgentConfig
+from pgregent.core.codec import Keys, decode
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types import Durable, Register, Stage
+from pgregent.ports import dcs as port
 
 log = logging.getLogger("pgregent")
+
+
+@dataclass(frozen=True, slots=True)
+class DcsAtStart:
+    """The DCS's keys at the agent's start. `register` is the one in the DCS; `known` falls back to
+    this member's copy. `patroni_system_id` is the value of Patroni's key `initialize`."""
+
+    entries: Entries
+    register: Register | None
+    known: Register | None
+    patroni_system_id: str
+
+
+async def check_dcs(
+    config: AgentConfig, dcs: port.Dcs, durable: Durable, *, guarded: bool
+) -> DcsAtStart:
+    """Read the DCS. Raises Refused if Patroni or another cluster or member has this scope or name.
+
+    `guarded`: PostgreSQL still runs under its guard. Only a running agent can stop that server, so
+    fewer checks apply.
+    """
+    place = keys(config)
+    entries = await refuse_beside_patroni(dcs, place, config.name, in_hand=guarded)
+    tls = client_context(config.restapi, config.ctl)
+    await refuse_namesake(config.name, config.scope, place, entries, tls, hurry=guarded)
+    register = _register(entries, place, durable)
+    known = register or durable.register
+    patroni = word(entries, f"{config.namespace}/{config.scope}", leader_counts=False)
+    if not guarded:
+        refuse_scope(config, durable, register, patroni)
+        refuse_shared_slot(config.name, place, entries, known)
+    return DcsAtStart(entries, register, known, patroni.system_id)
+
+
+def _register(entries: Entries, keys: Keys, durable: Durable) -> Register | None:
+    """The register in the DCS, or None. Raises Refused for a corrupt one if this member has no
+    copy of the register."""
+    found = entries.get(keys.register)
+    try:
+        return decode(Register, found.value, f"the DCS key {keys.register}") if found else None
+    except Refused:
+        if durable.register is None:
+            raise
+        return None
+
+
+async def check_server(
+    config: ServerConfig, dynamic: Dcs, durable: Durable, dcs: DcsAtStart, *, guarded: bool
+) -> None:
+    """Check PostgreSQL's configuration and data directory. Raises Refused and Unavailable."""
+    check_parameters(config.parameters)
+    await check_files(config)
+    if not guarded:
+        await _check_start(config, dynamic, is_new=dcs.known is None)
+    if durable.stage is Stage.NONE:
+        register = durable.register or dcs.register
+        check_data_dir(config.data_dir, config.bin_dir, register.system_id if register else "")
+    # Without the register, nothing shows which cluster such a server belongs to.
+    if dcs.register is None and (pid := foreign_postmaster(config.data_dir, config.state_dir)):
+        raise Unavailable(
+            "dcs",
+            f"it holds no register, and PostgreSQL runs in {config.data_dir} (process "
+            f"{pid}), which pgregent did not start: stop it, or see `pgregent adopt --help`",
+        )
+    system_id = dcs.patroni_system_id
+    if dcs.known is None and system_id and not (config.data_dir / "PG_VERSION").exists():
+        raise Unavailable(
+            "dcs",
+            f"it holds no register, but its key `initialize` names a Patroni cluster, {system_id}, "
+            f"and {config.data_dir} holds no data: to take that cluster over, run `pgregent adopt` "
+            "on its primary's host; for a new one choose another scope, or see `patronictl remove`",
+        )
 
 
 async def drop_unknown_parameters(config: ServerConfig) -> ServerConfig:
@@ -25,7 +109,7 @@ async def drop_unknown_parameters(config: ServerConfig) -> ServerConfig:
     return without(config, unknown)
 
 
-async def check_start(config: ServerConfig, dynamic: Dcs, *, is_new: bool) -> None:
+async def _check_start(config: ServerConfig, dynamic: Dcs, *, is_new: bool) -> None:
     """Raise Refused if PostgreSQL would not start, and this member's own file is at fault or there
     is no cluster yet. A mistake in a cluster's dynamic configuration is only logged: an operator
     needs a running agent to correct the mistake."""
@@ -43,26 +127,3 @@ async def check_start(config: ServerConfig, dynamic: Dcs, *, is_new: bool) -> No
     if is_new or not await dry_run.complaint(shared):
         raise Refused(text)
     log.error("%s: change the dynamic configuration", text)
-
-
-def refuse_unmanaged_server(config: ServerConfig) -> None:
-    """Raise Unavailable if a server runs here that pgregent did not start: without the register,
-    nothing says which cluster that server belongs to."""
-    postmaster = foreign_postmaster(config.data_dir, config.state_dir)
-    if postmaster is not None:
-        raise Unavailable(
-            "dcs",
-            f"it holds no register, and PostgreSQL runs in {config.data_dir} (process "
-            f"{postmaster}), which pgregent did not start: stop it, or see `pgregent adopt --help`",
-        )
-
-
-def refuse_to_create(config: ServerConfig, system_id: str) -> None:
-    """Raise Unavailable if this agent would create a cluster in the scope of a Patroni cluster."""
-    if not (config.data_dir / "PG_VERSION").exists():
-        raise Unavailable(
-            "dcs",
-            f"it holds no register, but its key `initialize` names a Patroni cluster, {system_id}, "
-            f"and {config.data_dir} holds no data: to take that cluster over, run `pgregent adopt` "
-            "on its primary's host; for a new one choose another scope, or see `patronictl remove`",
-        )

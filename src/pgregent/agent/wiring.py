@@ -5,7 +5,7 @@ import logging
 import os
 import signal
 import ssl
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 
 from aiohttp import web
@@ -13,29 +13,19 @@ from aiohttp import web
 from pgregent.adapters import dns
 from pgregent.adapters.clock import BoottimeClock
 from pgregent.adapters.peers.channel import PeerChannel
-from pgregent.adapters.postgres.preflight import (
-    check_configuration,
-    check_files,
-)
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Server
-from pgregent.agent.apply_config import Taking
-from pgregent.agent.authentication import build_access, cluster_key, key_of_file, renew_key
+from pgregent.agent.apply_config import Taking, prepare
+from pgregent.agent.authentication import build_access, cluster_key, key_of_file
 from pgregent.agent.callbacks import Callbacks
 from pgregent.agent.dynamic_config import DynamicConfig
-from pgregent.agent.event_log import Announcer
+from pgregent.agent.event_log import EventLog
 from pgregent.agent.loop import Agent
 from pgregent.agent.open_dcs import keys
 from pgregent.agent.patroni_keys.failover_key import FailoverKey
 from pgregent.agent.patroni_keys.writer import patroni_keeper
 from pgregent.agent.reload import Hooks, Reload
-from pgregent.agent.settings import (
-    custom_conf_of,
-    server_of,
-    settings_of,
-)
-from pgregent.agent.start_checks import drop_unknown_parameters
 from pgregent.agent.state_file import Store
 from pgregent.api import app
 from pgregent.api import server as rest
@@ -49,7 +39,6 @@ from pgregent.api.signed.wal import FetchWal
 from pgregent.api.switchover import SwitchoverService
 from pgregent.api.tls import client_context, server_context
 from pgregent.api.ui.site import Site
-from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused
@@ -59,21 +48,6 @@ from pgregent.ports import dcs as port
 from pgregent.ports.keyring import Keyring
 
 log = logging.getLogger("pgregent")
-
-
-async def _prepare(
-    server: LocalServer, callbacks: Callbacks, config: AgentConfig, dynamic: Dcs, *, files: bool
-) -> Callable[[], Awaitable[None]]:
-    """See agent.reload.Hooks."""
-    custom = custom_conf_of(config) if files else server.config.custom_conf
-    changed = await drop_unknown_parameters(
-        server_of(config, dynamic, server.config.bin_dir, custom)
-    )
-    await check_configuration(changed, server.config)
-    # Some keys keep their old values until the agent restarts: check the mix that will be used.
-    await check_files(server.config.changed_to(changed))
-    reconfigure = partial(server.reconfigure, changed)
-    return partial(callbacks.reconfigured, config.postgresql.callbacks, reconfigure)
 
 
 async def serve(
@@ -87,11 +61,12 @@ async def serve(
     on_address: Callable[[Server | None], None],
     again: Callable[[], Loaded],
 ) -> None:
+    """Run the agent and its background tasks until the agent exits."""
     clock = BoottimeClock()
-    told = Announcer(config.name, server_config.state_dir / "events.jsonl", clock)
+    events = EventLog(server_config.state_dir / "events.jsonl", config.name, clock.epoch)
     key = Keyring(cluster_key(config), partial(key_of_file, again))
     tls = client_context(config.restapi, config.ctl)
-    server = LocalServer(server_config, told.set_aside, config.pgregent.lease)
+    server = LocalServer(server_config, events.set_aside, config.pgregent.lease)
     server.on_address, server.fetch_wal = on_address, FetchWal(key, tls).part
     agent = Agent(
         state,
@@ -100,8 +75,8 @@ async def serve(
         dcs=dcs,
         keys=keys(config),
         clock=clock,
-        announce=told.announce,
-        before_step=told.look,
+        announce=events.announce,
+        before_step=events.look,
     )
     channel = PeerChannel(config.name, key, agent.on_peer, tls=tls)
     known = {n: (a.host, a.port) for n, a in config.pgregent.peers.items() if n != config.name}
@@ -114,23 +89,23 @@ async def serve(
     node = Node(state, config.scope, clock.now, server.version, lambda: server.slots.kept)
     access = build_access(config, agent, key, [host for host, _ in known.values()])
     port_tls = server_context(config.restapi)
-    taking = Taking(state, node, access, settings_of, port_tls, tls, partial(renew_key, key))
+    taking = Taking(node, access, key, port_tls, tls)
     taking.take(config, changes.in_force)
     callbacks = Callbacks(state, config.scope, config.postgresql.callbacks)
-    hooks = Hooks(again, partial(_prepare, server, callbacks), taking.take, taking.pending)
+    hooks = Hooks(again, partial(prepare, server, callbacks), taking.take, taking.pending)
     reload = Reload(config, changes.in_force, server, hooks)
     failover = FailoverKey(
         dcs,
         f"{config.namespace}/{config.scope}/failover",
         node,
         post=agent.post,
-        announce=told.announce,
+        announce=events.announce,
     )
     forward = Forward(key, tls)
     restarts = RestartService(node, agent.post)
     switchovers = SwitchoverService(state, agent.post, forward.switchover, failover)
     keeper = patroni_keeper(dcs, keys(config), node)
-    site = Site(node, Events(node, told.newest, tls), forward)
+    site = Site(node, Events(node, events.newest, tls), forward)
     routes = app.routes(
         SignedOperations(node, key, agent.post, restarts, switchovers),
         SignedConfig(key, changes, reload.file, reload.pending_with),
