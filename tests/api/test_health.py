@@ -10,6 +10,8 @@ import pytest
 from pgregent.api import health
 from pgregent.api.node import Node
 from pgregent.core.effects import Clone, Stop
+from pgregent.core.events import Switchover
+from pgregent.core.running import SwitchingOver
 from pgregent.core.state import ServerLife, State
 from pgregent.core.types import PgState, Position, Postgres
 from tests.api.members import (
@@ -62,7 +64,12 @@ SITUATIONS: dict[str, tuple[Callable[[], Node], set[str]]] = {
         UP,
     ),
     "primary: not opened yet": (lambda: node(changed(primary(), server=ServerLife())), UP),
-    "primary: held for a switchover": (lambda: node(changed(primary(), holding=True)), UP),
+    "primary: held for a switchover": (
+        lambda: node(
+            changed(primary(), switchover=SwitchingOver(0.0, holding=True, request=Switchover(3)))
+        ),
+        UP,
+    ),
     "primary: killed": (
         lambda: node(changed(primary(), postgres=Postgres(PgState.STOPPED))),
         {"/liveness"},

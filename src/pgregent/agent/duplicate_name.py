@@ -1,14 +1,13 @@
 """Checks at an agent's start, before anything is changed, that its name and scope are its own."""
 
 import ssl
-from typing import Any, cast
-
-import aiohttp
+from typing import Any
 
 from pgregent.adapters import dns, http
 from pgregent.adapters.postgres.server_config import plain_slot
 from pgregent.agent.open_dcs import keys
 from pgregent.agent.patroni_keys.reader import Entries
+from pgregent.api.ask_members import get_json
 from pgregent.config.schema import AgentConfig
 from pgregent.core.cluster_view import is_anothers
 from pgregent.core.codec import Keys, api_address, decode
@@ -43,24 +42,13 @@ async def refuse_namesake(
         return
     if not hurry and (address := api_address(url)) is not None:
         await dns.learn([address[0]])
-    if url and await _who_answers(url, tls) == (scope, name):
+    async with http.session(tls, ANSWERS_WITHIN_S) as session:
+        other: Any = (await get_json(session, url)).get("patroni") if url else None
+    if isinstance(other, dict) and {"scope": scope, "name": name}.items() <= other.items():
         raise Refused(
             f"there is already a node named {name!r} running, at {url}: give this one another "
             "`name` and a data_dir of its own, or stop that one first"
         )
-
-
-async def _who_answers(url: str, tls: ssl.SSLContext | None) -> tuple[str, str] | None:
-    """The scope and the name of the member whose agent answers at `url`; None if none does."""
-    try:
-        async with (
-            http.session(tls, ANSWERS_WITHIN_S) as session,
-            session.get(url, allow_redirects=False) as answer,
-        ):
-            told = cast(dict[str, Any], await answer.json())["patroni"]
-            return str(told["scope"]), str(told["name"])
-    except (aiohttp.ClientError, OSError, ValueError, KeyError, TypeError):
-        return None
 
 
 def refuse_shared_slot(name: str, place: Keys, entries: Entries, shown: Register | None) -> None:

@@ -10,12 +10,12 @@ know.
 import asyncio
 import json
 import logging
-import os
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, cast
 
+from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.config.bounded_json import parse_json
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.dynamic import document
@@ -207,21 +207,10 @@ class DynamicConfig:
     async def _keep(self, text: str) -> None:
         self._text = text
         async with self._keeping:
-            await asyncio.to_thread(self._write_copy, text)
-
-    def _write_copy(self, text: str) -> None:
-        new = self._copy.with_suffix(".new")
-        try:
-            new.unlink(missing_ok=True)
-            fd = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
-            with open(fd, "w", encoding="utf-8") as file:
-                file.write(text)
-                file.flush()
-                # Else a power cut leaves an empty file under the name of a good one.
-                os.fsync(file.fileno())
-            new.replace(self._copy)
-        except OSError as error:
-            log.warning("cannot keep a copy of the dynamic configuration: %s", error)
+            try:
+                await asyncio.to_thread(write_file, self._copy, text)
+            except Refused as error:
+                log.warning("cannot keep a copy of the dynamic configuration: %s", error)
 
 
 def merged(before: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:

@@ -13,6 +13,7 @@ from pgregent.core.effects import (
     Clone,
     CompleteLog,
     Copy,
+    Deadline,
     Follow,
     Initdb,
     PostgresEffect,
@@ -37,7 +38,7 @@ from pgregent.core.events import (
     Sealed,
 )
 from pgregent.core.synchronous_standbys import standby_names, synchronous_standby_names
-from pgregent.core.types import Incarnation, Postgres, Record, Rule
+from pgregent.core.types import Incarnation, Record, Rule
 from pgregent.core.upstream import REMOTE
 from pgregent.ports.clock import Clock
 from pgregent.ports.postgres import Answer, Original, PostgresServer, Upstream
@@ -45,10 +46,13 @@ from pgregent.ports.postgres import Answer, Original, PostgresServer, Upstream
 log = logging.getLogger("pgregent")
 
 Result = Sealed | Promoted | Created | None
+_NEEDS_NO_OBSERVATION = (Seal, CatchUp, CompleteLog, Follow, Promote, ApplyRule, Checkpoint)
+"""After these effects, the result tells the core enough about the server."""
 
 
 class Executor:
-    """Runs one PostgreSQL effect at a time: a new effect cancels an unfinished one."""
+    """Runs one PostgreSQL effect, one barrier and one base backup at a time, side by side. A new
+    effect cancels an unfinished one of its kind."""
 
     def __init__(
         self,
@@ -63,73 +67,54 @@ class Executor:
         self._post = post
         self._records = records
         self._me = me
-        self._current: asyncio.Task[None] | None = None
-        self._barrier: asyncio.Task[None] | None = None
-        self._copy: asyncio.Task[None] | None = None
+        self._latest: dict[type | None, asyncio.Task[None]] = {}
+        """The latest barrier, the latest base backup, and (None) the latest PostgreSQL effect."""
         self._others: set[asyncio.Task[None]] = set()
 
-    def postgres(self, effect: PostgresEffect) -> None:
-        """Begin a PostgreSQL effect."""
-        if self._current is not None:
-            self._current.cancel()
-        self._current = asyncio.create_task(self._run(effect))
+    def start(self, effect: PostgresEffect | Barrier | Copy | Slots | Deadline | Probe) -> None:
+        """Start an effect. If Slots or Deadline fails, the core requests it again."""
+        match effect:
+            case Slots():
+                spawn(self._others, self._slots(effect))
+            case Deadline(at):
+                spawn(self._others, self._deadline(at))
+            case Probe():
+                spawn(self._others, self._probe(effect))
+            case _:
+                kind = type(effect) if isinstance(effect, Barrier | Copy) else None
+                if kind in self._latest:
+                    self._latest[kind].cancel()
+                self._latest[kind] = asyncio.create_task(self._run(effect))
 
-    def barrier(self, effect: Barrier) -> None:
-        """Begin a barrier; abandon an earlier unfinished one."""
-        if self._barrier is not None:
-            self._barrier.cancel()
-        self._barrier = asyncio.create_task(self._run_barrier(effect))
+    def close(self) -> None:
+        """Cancel all unfinished effects."""
+        for task in (*self._latest.values(), *self._others):
+            task.cancel()
 
-    def copy(self, effect: Copy) -> None:
-        """Begin a copy, which runs beside all other effects; abandon an earlier unfinished one."""
-        if self._copy is not None:
-            self._copy.cancel()
-        self._copy = asyncio.create_task(self._run_copy(effect))
-
-    def slots(self, effect: Slots) -> None:
-        """Create and drop replication slots; after a failure, the core asks again."""
-        self._spawn(self._slots(effect))
-
-    def deadline(self, at: float | None) -> None:
-        """Tell the guard when to stop PostgreSQL; after a failure, the core soon asks again."""
-        self._spawn(self._deadline(at))
-
-    def probe(self, effect: Probe) -> None:
-        """Make a fresh connection to a peer's PostgreSQL."""
-        self._spawn(self._probe(effect))
-
-    def _spawn(self, work: Coroutine[None, None, None]) -> None:
-        task = asyncio.create_task(work)
-        self._others.add(task)
-        task.add_done_callback(self._others.discard)
-
-    async def close(self) -> None:
-        """Cancel all effects that have not ended."""
-        for task in (self._current, self._barrier, self._copy, *self._others):
-            if task is not None:
-                task.cancel()
-
-    async def _run(self, effect: PostgresEffect) -> None:
-        asked_at = self._clock.now()
+    async def _run(self, effect: PostgresEffect | Barrier | Copy) -> None:
+        asked_at, observes = self._clock.now(), not isinstance(effect, Barrier | Copy)
+        result: Result = None
         try:
-            result = await self._carry_out(effect)
+            if isinstance(effect, Barrier):
+                await self._server.barrier(synchronous_standby_names(effect.rule))
+            elif isinstance(effect, Copy):
+                source = self._upstream(effect.source)
+                await self._server.copy(source, self._original(effect), effect.basebackup)
+            else:
+                result = await self._carry_out(effect)
         except Exception as error:
             # Report every kind of error: the core waits for an answer to its effect.
             if not isinstance(error, Refused | Unavailable):
                 log.exception("%s failed", type(effect).__name__)
-            self._post(Failed(effect, str(error), await self._server.observe()))
+            postgres = await self._server.observe() if observes else None
+            self._post(Failed(effect, str(error), postgres))
             return
         took = self._clock.now() - asked_at
         log.debug("%s took %.0f ms", type(effect).__name__, took * 1000)
-        self._post(Done(effect, result, await self._look_after(effect)))
-
-    async def _look_after(self, effect: PostgresEffect) -> Postgres | None:
-        """The server as it is after `effect`; None if the effect's result already says enough."""
-        if isinstance(
-            effect, Seal | CatchUp | CompleteLog | Follow | Promote | ApplyRule | Checkpoint
-        ):
-            return None
-        return await self._server.observe()
+        if isinstance(effect, Copy):
+            log.info("copied %s in %.0f s", (effect.of or effect.source).name, took)
+        observes = observes and not isinstance(effect, _NEEDS_NO_OBSERVATION)
+        self._post(Done(effect, result, await self._server.observe() if observes else None))
 
     async def _carry_out(self, effect: PostgresEffect) -> Result:
         server, label = self._server, self._me().label
@@ -210,33 +195,6 @@ class Executor:
             has_logical_slots=bool(record.logical_slots),
         )
 
-    async def _run_barrier(self, effect: Barrier) -> None:
-        asked_at = self._clock.now()
-        try:
-            await self._server.barrier(synchronous_standby_names(effect.rule))
-        except Exception as error:
-            if not isinstance(error, Refused | Unavailable):
-                log.exception("Barrier failed")
-            self._post(Failed(effect, str(error)))
-            return
-        log.debug("Barrier took %.0f ms", (self._clock.now() - asked_at) * 1000)
-        self._post(Done(effect))
-
-    async def _run_copy(self, effect: Copy) -> None:
-        asked_at = self._clock.now()
-        try:
-            source = self._upstream(effect.source)
-            await self._server.copy(source, self._original(effect), effect.basebackup)
-        except Exception as error:
-            if not isinstance(error, Refused | Unavailable):
-                log.exception("Copy failed")
-            self._post(Failed(effect, str(error)))
-            return
-        log.info(
-            "copied %s in %.0f s", (effect.of or effect.source).name, self._clock.now() - asked_at
-        )
-        self._post(Done(effect))
-
     async def _slots(self, effect: Slots) -> None:
         try:
             relayed, primary = dict(effect.relayed), self._primary()
@@ -263,6 +221,13 @@ class Executor:
             log.exception("cannot probe %s", effect.name)
         refused = found is Answer.REFUSED
         self._post(Probed(effect.name, found is Answer.ANSWERED, refused, asked_at))
+
+
+def spawn(tasks: set[asyncio.Task[None]], work: Coroutine[None, None, None]) -> None:
+    """Run `work` in a task, and keep the task in `tasks` until it ends."""
+    task = asyncio.create_task(work)
+    tasks.add(task)
+    task.add_done_callback(tasks.discard)
 
 
 def _names(rule: Rule | None) -> tuple[str, ...]:

@@ -6,23 +6,18 @@ import logging
 from collections.abc import Callable, Mapping
 
 from pgregent.agent.duplicate_address import Claims
-from pgregent.agent.execute import Executor
+from pgregent.agent.execute import Executor, spawn
 from pgregent.agent.state_file import Store
 from pgregent.core.cluster_view import is_anothers
 from pgregent.core.codec import Keys, api_address, decode, encode
 from pgregent.core.effects import (
     Announce,
-    Barrier,
-    Copy,
-    Deadline,
     Detach,
     Effect,
     Exit,
-    Probe,
     Publish,
     PutMember,
     RemoveMember,
-    Slots,
     WriteRegister,
 )
 from pgregent.core.errors import Refused, Unavailable
@@ -147,7 +142,7 @@ class Agent:
         ended = [task for task in self._tasks if task.done()]
         for task in self._tasks:
             task.cancel()
-        await self._executor.close()
+        self._executor.close()
         for task in ended:
             if task.cancelled():
                 raise Unavailable("agent", f"a library has cancelled {task.get_name()}")
@@ -187,30 +182,15 @@ class Agent:
             self._server.name_slots(register.plain_slots)
 
     async def _perform(self, effect: Effect) -> None:
-        executor = self._executor
         match effect:
             case WriteRegister():
-                task = asyncio.create_task(self._write(effect))
-                self._cas_tasks.add(task)
-                task.add_done_callback(self._cas_tasks.discard)
-            case Barrier():
-                executor.barrier(effect)
-            case Copy():
-                executor.copy(effect)
-            case Slots():
-                executor.slots(effect)
-            case Probe():
-                executor.probe(effect)
-            case Deadline(at):
-                executor.deadline(at)
+                spawn(self._cas_tasks, self._write(effect))
             case Publish(record):
                 self._publish(record)
             case PutMember():
                 self._put_member(effect)
             case RemoveMember(name):
-                task = asyncio.create_task(self._remove_member(name))
-                self._cas_tasks.add(task)
-                task.add_done_callback(self._cas_tasks.discard)
+                spawn(self._cas_tasks, self._remove_member(name))
             case Announce():
                 self._announce(effect)
             case Exit():
@@ -218,7 +198,7 @@ class Agent:
             case Detach():
                 self._done.set()
             case _:
-                executor.postgres(effect)
+                self._executor.start(effect)
 
     async def _exit(self) -> None:
         with contextlib.suppress(Unavailable, Refused):

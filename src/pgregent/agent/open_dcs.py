@@ -1,7 +1,5 @@
 """Opens the DCS that a configuration names, for agents and for commands."""
 
-from pathlib import Path
-
 from pgregent.adapters import dns
 from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.etcd import Etcd3
@@ -26,7 +24,9 @@ async def open_dcs(config: AgentConfig, client: str, *, hurry: bool = False) -> 
         return await _open_etcd(config.etcd3, client)
     if config.local is None:
         raise Refused("the configuration names no DCS; expected `zookeeper`, `etcd3` or `local`")
-    return await _open_local(config.local.path)
+    from pgregent.adapters.dcs.local import LocalDcs
+
+    return await LocalDcs.open(config.local.path)
 
 
 def keys(config: AgentConfig) -> Keys:
@@ -35,12 +35,6 @@ def keys(config: AgentConfig) -> Keys:
 
 
 # Each adapter is imported only when used: an agent needs only one, and has to restart fast.
-
-
-async def _open_local(path: Path) -> Dcs:
-    from pgregent.adapters.dcs.local import LocalDcs
-
-    return await LocalDcs.open(path)
 
 
 async def _open_zookeeper(zookeeper: Zookeeper, client: str) -> Dcs:

@@ -132,10 +132,9 @@ async def serve(
             failover.run(),
             site.run(),
             dns.keep_known(access.members),
+            *([keeper.run()] if keeper is not None else []),
         )
     ]
-    if keeper is not None:
-        watching.append(_begin(keeper.run()))
     try:
         await agent.run()
         await agent.farewell()

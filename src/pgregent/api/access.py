@@ -21,8 +21,6 @@ _STRANGER = (
     "hosts and those in restapi.allowlist may give orders to an agent"
 )
 
-Network = ipaddress.IPv4Network | ipaddress.IPv6Network
-
 
 @dataclass(slots=True)
 class Access:
@@ -46,7 +44,8 @@ class Access:
         if request.method in SAFE:
             return None
         rest = self.rest
-        if (rest.allowlist or rest.allowlist_include_members) and not await self._listed(request):
+        restricted = rest.allowlist or rest.allowlist_include_members
+        if restricted and not await self._listed(request):
             return web.Response(status=403, text="Access is denied")
         if rest.verify_client != "none" and not _has_certificate(request):
             return web.Response(status=403, text="client certificate required")
@@ -55,7 +54,6 @@ class Access:
         if rest.authentication is not None:
             reason = _unauthenticated(rest.authentication, request)
             return web.Response(status=401, text=reason, headers=_REALM) if reason else None
-        restricted = rest.allowlist or rest.allowlist_include_members
         if restricted or rest.verify_client != "none":
             return None
         if await _is_among(request.remote, [*_LOOPBACK, *self.members()]):

@@ -25,11 +25,14 @@ async def ask_others(
     if not heard:
         return {}
     async with http.session(tls, TIMEOUT_S) as session:
-        answers = await asyncio.gather(*(_ask(session, r.api_url, path) for r in heard))
+        answers = await asyncio.gather(*(get_json(session, r.api_url, path) for r in heard))
     return {r.incarnation.name: answer for r, answer in zip(heard, answers, strict=True)}
 
 
-async def _ask(session: aiohttp.ClientSession, api_url: str, path: str) -> dict[str, object]:
+async def get_json(
+    session: aiohttp.ClientSession, api_url: str, path: str = ""
+) -> dict[str, object]:
+    """Return the JSON object at `api_url`, or at `path` on that host; empty on any failure."""
     try:
         url = URL(api_url).with_path(path) if path else URL(api_url)
         async with session.get(url, allow_redirects=False) as answer:

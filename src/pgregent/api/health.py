@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from pgregent.api.node import Node
 from pgregent.core.errors import Refused
@@ -19,29 +18,20 @@ _SIZE = re.compile(r"(\d{1,15}(?:\.\d{1,6})?)\s*(B|kB|MB|GB|TB)?")
 _UNITS = {"B": 1, "kB": 2**10, "MB": 2**20, "GB": 2**30, "TB": 2**40}
 
 
-@dataclass(frozen=True, slots=True)
-class Query:
-    """The conditions in a check's parameters; None: no such condition."""
-
-    lag: int | None
-    replication_state: str | None
-    tags: Mapping[str, str]
-
-
 def healthy(node: Node, path: str, parameters: Mapping[str, str]) -> bool:
     """Whether the check `path` (one of PATHS) passes. Raises Refused for a bad parameter."""
     if path in STANDBY_LEADER or (path == "/leader" and node.leads):
         return node.leads
     if path in PRIMARY:
         return node.serving
-    query = parse(parameters)
-    if not _has_tags(node, query):
+    lag = _lag(parameters)
+    if not _has_tags(node, parameters):
         return False
     if path == "/health":
         return node.pg_state == "running"
     if path.startswith("/read-only") and (node.serving or node.leads):
         return True
-    return _is_replica(node, query) and _is_of_kind(node, path)
+    return _is_replica(node, lag, parameters.get("replication_state")) and _is_of_kind(node, path)
 
 
 def ready(node: Node, parameters: Mapping[str, str]) -> bool:
@@ -60,16 +50,6 @@ def ready(node: Node, parameters: Mapping[str, str]) -> bool:
     return streams and behind is not None and behind <= limit
 
 
-def parse(parameters: Mapping[str, str]) -> Query:
-    """The conditions in a check's parameters; unknown parameters are ignored. Raises Refused."""
-    prefix = "tag_"
-    return Query(
-        lag=_lag(parameters),
-        replication_state=parameters.get("replication_state"),
-        tags={k.removeprefix(prefix): v for k, v in parameters.items() if k.startswith(prefix)},
-    )
-
-
 def _lag(parameters: Mapping[str, str]) -> int | None:
     text = parameters.get("lag")
     if text is None:
@@ -83,26 +63,22 @@ def _lag(parameters: Mapping[str, str]) -> int | None:
     return int(float(found[1]) * _UNITS[found[2] or "B"])
 
 
-def _has_tags(node: Node, query: Query) -> bool:
-    own = node.tags_set
-    for key, wanted in query.tags.items():
-        value = own.get(key)
-        if value is None:
-            return False
-        if (value if isinstance(value, str) else str(value).lower()) != wanted:
-            return False
-    return True
+def _has_tags(node: Node, parameters: Mapping[str, str]) -> bool:
+    own = {
+        f"tag_{key}": value if isinstance(value, str) else str(value).lower()
+        for key, value in node.tags_set.items()
+        if value is not None
+    }
+    return all(own.get(key) == value for key, value in parameters.items() if key.startswith("tag_"))
 
 
-def _is_replica(node: Node, query: Query) -> bool:
+def _is_replica(node: Node, max_lag: int | None, replication_state: str | None) -> bool:
     if not node.replica or node.state.settings.noloadbalance:
         return False
-    if query.replication_state is not None and query.replication_state != node.replication_state:
+    if replication_state not in (None, node.replication_state):
         return False
-    if query.lag is None:
-        return True
-    behind = node.lag()
-    return behind is not None and behind <= query.lag
+    lag = node.lag()
+    return max_lag is None or (lag is not None and lag <= max_lag)
 
 
 def _is_of_kind(node: Node, path: str) -> bool:

@@ -91,12 +91,8 @@ def _patroni(node: Node) -> Iterator[Metric]:
     priority = 0 if settings.nofailover else settings.priority
     waits = bool(node.waits_for_restart)
     yield "patroni_pending_restart", "gauge", "1 if PostgreSQL has to be restarted.", waits
-    yield (
-        "patroni_failover_priority",
-        "gauge",
-        "The tag of this name; 0 if never promoted.",
-        priority,
-    )
+    meaning = "The tag of this name; 0 if never promoted."
+    yield "patroni_failover_priority", "gauge", meaning, priority
 
 
 def _positions(node: Node) -> Iterator[Metric]:

@@ -8,7 +8,7 @@ from pgregent.core.effects import Clone, Initdb, Start, Stop
 from pgregent.core.lease import authority_until
 from pgregent.core.publish import serving
 from pgregent.core.state import State
-from pgregent.core.types import PgState, Record
+from pgregent.core.types import PgState, Record, Rule
 from pgregent.ports.postgres import KeptSlots
 
 LOOP_STALE_S = 3.0
@@ -73,8 +73,7 @@ class Node:
     @property
     def authority_left(self) -> float:
         """For how many seconds more this primary may serve; inf: no end, 0: it may not."""
-        register = self.state.register
-        if register is None or not register.rules or not self.state.is_primary:
+        if self.sync_set is None or not self.state.is_primary:
             return 0.0
         until = authority_until(self.state)
         return float("inf") if until is None else max(0.0, until - self.clock())
@@ -144,13 +143,14 @@ class Node:
     @property
     def synchronous(self) -> bool:
         """Whether commits wait for this standby (among others)."""
+        rule = self.sync_set
+        return self.role == "replica" and rule is not None and rule.waits_for(self.state.me)
+
+    @property
+    def sync_set(self) -> Rule | None:
+        """The current synchronous standby set; None if there is none yet."""
         register = self.state.register
-        return (
-            self.role == "replica"
-            and register is not None
-            and bool(register.rules)
-            and register.rule.waits_for(self.state.me)
-        )
+        return register.rule if register is not None and register.rules else None
 
     @property
     def replication_state(self) -> str | None:
@@ -191,16 +191,10 @@ class Node:
     @property
     def primary_lsn(self) -> int | None:
         """The last known end of the primary's WAL (bytes)."""
-        state, register = self.state, self.state.register
-        if register is None:
-            return None
+        state, record = self.state, primary_record(self.state)
+        position = record.position if record is not None else None
         if state.is_primary or state.leads:
             position = state.postgres.position
-        else:
-            peer = state.peers.get(register.primary.name)
-            record = peer.record if peer is not None else None
-            known = record is not None and record.incarnation == register.primary
-            position = record.position if known and record is not None else None
         return position.lsn if position is not None else None
 
     def lag(self, *, received: bool = False) -> int | None:
@@ -222,6 +216,14 @@ def state_word(state: PgState) -> str:
             return "stopped"
         case _:
             return state.value
+
+
+def primary_record(state: State) -> Record | None:
+    """Return the latest record of the peer that the register names as the primary, if known."""
+    primary = state.register.primary if state.register is not None else None
+    peer = state.peers.get(primary.name) if primary is not None else None
+    record = peer.record if peer is not None else None
+    return record if record is not None and record.incarnation == primary else None
 
 
 def is_silent(state: State, record: Record) -> bool:

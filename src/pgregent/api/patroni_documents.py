@@ -84,8 +84,7 @@ def _time(seconds: float) -> str:
 
 
 def _replication(node: Node) -> list[dict[str, Any]]:
-    register = node.state.register
-    rule = register.rule if register is not None and register.rules else None
+    rule = node.sync_set
     labels = {m.label.lower() for m in rule.members} if rule is not None and rule.k else set[str]()
     members = (p.record.incarnation for p in node.state.peers.values() if p.record is not None)
     names = {member.label.lower(): member.name for member in members}
@@ -181,8 +180,7 @@ def _leads(node: Node, record: Record) -> bool:
 
 
 def _standby_role(node: Node, record: Record) -> str:
-    register = node.state.register
-    rule = register.rule if register is not None and register.rules else None
+    rule = node.sync_set
     waits = rule is not None and rule.waits_for(record.incarnation)
     return f"{_kind(node)}_standby" if waits else "replica"
 

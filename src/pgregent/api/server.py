@@ -119,7 +119,8 @@ def routes(node: Node) -> list[web.RouteDef]:
         client = request.headers.get("User-Agent", "")
         return web.json_response(patroni_documents.told_to(client, node))
 
-    answers: dict[str, Answer] = {path: check(path) for path in sorted(health.PATHS)} | {
+    answers: dict[str, Answer] = {
+        **{path: check(path) for path in sorted(health.PATHS)},
         "/liveness": liveness,
         "/readiness": readiness,
         "/patroni": own,

@@ -9,6 +9,7 @@ from typing import Any
 from aiohttp import web
 
 from pgregent.api.body import read_object
+from pgregent.api.node import primary_record
 from pgregent.api.schedule import ScheduledSwitchover, SwitchoverSchedule, due_time
 from pgregent.api.server import text_response, with_slash
 from pgregent.core.errors import Refused, Unavailable
@@ -189,10 +190,8 @@ class SwitchoverService:
             return register
         if state.is_primary:
             return register if serving(state) else None
-        peer = state.peers.get(register.primary.name)
-        record = peer.record if peer is not None else None
-        known = record is not None and record.incarnation == register.primary
-        return register if known and record is not None and record.serving else None
+        record = primary_record(state)
+        return register if record is not None and record.serving else None
 
 
 def _leads(register: Register) -> bool:

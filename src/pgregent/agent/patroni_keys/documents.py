@@ -42,8 +42,7 @@ def member(node: Node) -> Document:
 def sync(node: Node) -> Document:
     """The value of `sync`: who acknowledges commits. `quorum`: how many other standbys a candidate
     has to ask, so that every commit is on one of them or on the candidate."""
-    register = node.state.register
-    rule = register.rule if register is not None and register.rules else None
+    register, rule = node.state.register, node.sync_set
     if register is None or rule is None or not rule.k:
         return {"leader": node.state.me.name, "sync_standby": None, "quorum": 0}
     names = sorted(m.name for m in rule.members)

@@ -9,7 +9,7 @@ from pgregent.api.client import Event
 from pgregent.api.node import Node
 from pgregent.api.status import status
 from pgregent.api.ui.downtime import outages
-from pgregent.core.types import Register
+from pgregent.core.types import Rule
 
 EVENTS = 60
 OUTAGES = 20
@@ -25,7 +25,7 @@ def view(node: Node, events: Sequence[Event]) -> dict[str, Any]:
         **{key: found[key] for key in ("scope", "name", "primary", "term", "why", "succession")},
         **{key: found[key] for key in ("dcs", "paused", "switchover")},
         "electing": register is not None and register.electing,
-        "commits": _commits(register),
+        "commits": _commits(node.sync_set),
         "served_at": None if is_serving else _moment(node, state.served_at),
         "members": [_member(node, m, found["if_dies"], primary) for m in found["members"]],
         "outages": outages(register, events)[:OUTAGES],
@@ -42,11 +42,10 @@ def ui_address(api_url: str) -> str | None:
         return None
 
 
-def _commits(register: Register | None) -> dict[str, Any] | None:
+def _commits(rule: Rule | None) -> dict[str, Any] | None:
     """Which standbys a commit waits for: `k` of `members`. None if there is no primary yet."""
-    if register is None or not register.rules:
+    if rule is None:
         return None
-    rule = register.rule
     members = sorted(member.name for member in rule.members)
     return {
         "k": rule.k,
