@@ -273,8 +273,9 @@ paths:
       responses:
         "200":
           description: >-
-            the cluster as this member sees it; `v` is the version of this format. Each of `members`
-            has `problems`, a list of `kind` and `text`; monitoring.md explains the kinds
+            the cluster as this member sees it. `v` is the version of this format, and `version` the
+            pgregent version of this agent (absent in 0.1.0). Each of `members` has `problems`, a
+            list of `kind` and `text`; monitoring.md explains the kinds
           content:
             application/json: {schema: {type: object}}
   /pgregent/events:
@@ -899,7 +900,10 @@ components:
             version: {type: string}
             scope: {type: string}
             name: {type: string}
-        pgregent: {type: object}
+        pgregent:
+          type: object
+          properties:
+            version: {type: string, description: the pgregent version of this agent}
     ClusterMember:
       type: object
       required: [name, role, state, api_url, host, port]
@@ -910,6 +914,7 @@ components:
         api_url: {type: string}
         host: {type: string}
         port: {type: integer}
+        pgregent_version: {type: string, description: "the version of the member's agent; absent if that agent does not respond"}
         timeline: {type: integer}
         tags: {type: object}
         pending_restart: {type: boolean}

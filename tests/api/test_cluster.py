@@ -10,6 +10,7 @@ import aiohttp
 import pytest
 from aiohttp import web
 
+from pgregent import __version__
 from pgregent.api import cluster
 from pgregent.api.node import Node
 from pgregent.api.tls import client_context, server_context
@@ -124,3 +125,28 @@ async def test_agents_with_tls_are_asked_with_it(tmp_path: Path) -> None:
         reached_at(made, "n2", port, "https")
         made.peers["n3"].closed = True
         assert await told(node(made), client_context(rest, Ctl())) == [{}, TOLD, {}]
+
+
+def reports(version: object) -> list[web.RouteDef]:
+    """Return GET /patroni of an agent with another version."""
+
+    async def get(request: web.Request) -> web.Response:
+        return web.json_response({"pgregent": {"version": version}})
+
+    return [web.get("/patroni", get)]
+
+
+async def test_each_member_has_its_own_version_if_it_is_known() -> None:
+    state = primary()
+    async with (
+        served(node(standby()), reports("0.1.0")) as older,
+        served(node(standby(N3)), reports(7)) as malformed,
+        served(node(state)) as port,
+        aiohttp.ClientSession() as session,
+    ):
+        reached_at(state, "n2", older)
+        reached_at(state, "n3", malformed)
+        async with session.get(f"http://{LOOPBACK}:{port}/cluster") as answer:
+            members = (await answer.json())["members"]
+    versions = [member.get("pgregent_version", "absent") for member in members]
+    assert versions == [__version__, "0.1.0", "absent"]

@@ -137,6 +137,7 @@ def test_the_cluster() -> None:
                 "host": LOOPBACK,
                 "port": 5432,
                 "timeline": 3,
+                "pgregent_version": __version__,
                 "receive_lsn": "0/5000000",
                 "receive_lag": 256,
                 "replay_lsn": "0/4FFFF00",
@@ -339,3 +340,10 @@ def test_what_waits_for_a_start_of_postgresql() -> None:
     assert "pending_restart" not in patroni_documents.member(subject), "it was started since"
     assert measured(metrics.text(node(primary())))["patroni_pending_restart"] == 0
     assert "pending_restart" not in patroni_documents.member(node(primary()))
+
+
+def test_status_and_metrics_have_the_version() -> None:
+    subject = node(standby())
+    assert status.status(subject, dict)["version"] == __version__
+    info = f'pgregent_info{{scope="demo",name="n2",version="{__version__}"}} 1\n'
+    assert info in metrics.text(subject)

@@ -32,7 +32,7 @@ def troubled() -> State:
 def test_status_and_page_have_those_of_members_that_are_heard() -> None:
     members = status(node(troubled()), dict)["members"]
     assert members[0]["problems"] == [{"kind": "archive_gap", "text": "a gap"}]
-    shown = view(node(troubled()), [])["members"]
+    shown = view(node(troubled()), [], {})["members"]
     assert [member["problems"] for member in shown] == [["a gap"], ["no copy of cdc"], []]
 
 

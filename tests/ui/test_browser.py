@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Page, expect, sync_playwright
 
+from pgregent import __version__
 from pgregent.adapters.faults import frozen
 from pgregent.agent.downtime import PARTS
 from tests.cluster.cluster import Cluster
@@ -54,6 +55,7 @@ def test_it_goes_on_without_its_agent_and_shows_the_failover(cluster: Cluster, p
     title, link = page.locator("h1"), page.locator("#link")
     expect(title).to_have_text(f"{old} takes writes")
     expect(link).to_have_text(f"Live, as {old} sees it")
+    expect(page.get_by_text(f"pgregent {__version__}")).to_have_count(len(cluster.members))
     agent = some(cluster.node(old).agent, "agent")
     with frozen({agent}):
         kill_postgres(cluster, old)

@@ -11,13 +11,16 @@ from typing import Any
 import aiohttp
 import pytest
 
+from pgregent import __version__
 from pgregent.api import server
 from pgregent.api.events import Events
 from pgregent.api.forward import Forward
 from pgregent.api.ui import streams
 from pgregent.api.ui.site import Site
 from pgregent.core.state import State
+from tests.api import members
 from tests.api.members import LOOPBACK, node, primary
+from tests.api.test_cluster import reached_at, reports
 
 MAX_BYTES = 150_000
 SOON_S = 0.2
@@ -114,3 +117,20 @@ async def test_there_is_an_end_to_pages_and_to_stalled_ones(
                 status = again.status
         assert status == 200
         writer.close()
+
+
+async def test_the_page_gets_each_members_version() -> None:
+    state = primary()
+    async with members.served(node(members.standby()), reports("0.1.0")) as older:
+        reached_at(state, "n2", older)
+        async with (
+            served(state) as url,
+            aiohttp.ClientSession() as session,
+            session.get(f"{url}/ui/stream") as answer,
+        ):
+            versions: list[str | None] = []
+            while versions != [__version__, "0.1.0", None]:  # `served` has the time limit.
+                line = await answer.content.readline()
+                if line.startswith(b'data: {"scope"'):
+                    view = json.loads(line.removeprefix(b"data: "))
+                    versions = [member["version"] for member in view["members"]]

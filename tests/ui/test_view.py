@@ -14,7 +14,7 @@ PARTS = {"detected": 60, "agreed": 10, "promoted": 120, "opened": 10}
 
 
 def shown(made: State, events: list[dict[str, Any]] | None = None) -> dict[str, Any]:
-    return view(node(made), events or [])
+    return view(node(made), events or [], {})
 
 
 def by_name(found: dict[str, Any]) -> dict[str, Any]:

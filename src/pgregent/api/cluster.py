@@ -29,4 +29,7 @@ def routes(node: Node, tls: ssl.SSLContext | None) -> list[web.RouteDef]:
 def _known(document: Mapping[str, Any]) -> Mapping[str, Any]:
     if not document:
         return {}
-    return {"tags": {}, **{key: document[key] for key in _KEYS if key in document}}
+    fields = {key: document[key] for key in _KEYS if key in document}
+    if version := patroni_documents.version_of(document):
+        fields["pgregent_version"] = version
+    return {"tags": {}, **fields}

@@ -50,6 +50,15 @@ def member(node: Node) -> dict[str, Any]:
     return document
 
 
+def version_of(document: Mapping[str, Any]) -> str | None:
+    """Return the pgregent version in another agent's GET /patroni, or None if it has none."""
+    match document:
+        case {"pgregent": {"version": str(version)}}:
+            return version
+        case _:
+            return None
+
+
 def _running(node: Node) -> dict[str, Any]:
     postgres = node.state.postgres
     position = postgres.position
@@ -167,8 +176,9 @@ def _member(node: Node, record: Record, told: Mapping[str, Any]) -> dict[str, An
     }
     if record.position is not None:
         found["timeline"] = record.position.timeline
-    mine = record.incarnation == node.state.me
-    found |= {"tags": _tags(node, record), **(_restart(node) if mine else told)}
+    if record.incarnation == node.state.me:
+        told = {**_restart(node), "pgregent_version": __version__}
+    found |= {"tags": _tags(node, record), **told}
     if not found["tags"]:
         del found["tags"]
     return found if leader else found | _lags(node, record)

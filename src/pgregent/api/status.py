@@ -5,6 +5,7 @@ from typing import Any
 
 from aiohttp import web
 
+from pgregent import __version__
 from pgregent.api.loss_estimate import loss
 from pgregent.api.node import Node, is_silent, lsn_text
 from pgregent.api.server import reads
@@ -33,6 +34,7 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
     restart, switchover = node.scheduled_restart, node.scheduled_switchover
     return {
         "v": VERSION,
+        "version": __version__,
         "scope": node.scope,
         "name": state.me.name,
         "register": plain(register) if register else None,

@@ -6,9 +6,12 @@ from typing import Any
 
 from aiohttp import web
 
+from pgregent import __version__
+from pgregent.api.ask_members import ask_others
 from pgregent.api.events import Events
 from pgregent.api.forward import Forward
 from pgregent.api.node import Node
+from pgregent.api.patroni_documents import version_of
 from pgregent.api.server import reads
 from pgregent.api.ui.files import Files
 from pgregent.api.ui.last_hour import Hour
@@ -27,7 +30,8 @@ class Site:
     newest reading every second, and at the beginning `hour` with those of the last hour."""
 
     def __init__(self, node: Node, events: Events, forward: Forward) -> None:
-        self._node, self._events = node, events
+        self._node, self._events, self._tls = node, events, forward.tls
+        self._versions = {node.state.me.name: __version__}
         self._upkeep = Upkeep(node, forward)
         self._files, self._hour = Files(), Hour(node)
         self._streams = Streams(self._first)
@@ -58,7 +62,7 @@ class Site:
         """Ask the other members what they did: when something has changed, and every second."""
         while True:
             if self._streams:
-                await self._events.ask()
+                await asyncio.gather(self._events.ask(), self._fetch_versions())
                 await asyncio.sleep(TICK_S)
             self._changed.clear()
             try:
@@ -67,12 +71,18 @@ class Site:
             except TimeoutError:
                 continue
 
+    async def _fetch_versions(self) -> None:
+        """Fetch the other agents' versions. An agent that is down keeps its last known version."""
+        for name, document in (await ask_others(self._node, self._tls)).items():
+            if version := version_of(document):
+                self._versions[name] = version
+
     def _first(self) -> Mapping[str, Any]:
         self._changed.set()
         return {"hour": list(self._hour.readings), "cluster": self._view()}
 
     def _view(self) -> dict[str, Any]:
-        return view(self._node, self._events.all())
+        return view(self._node, self._events.all(), self._versions)
 
     def _page(self, _: web.Request) -> web.Response:
         known = (peer.record for peer in self._node.state.peers.values())

@@ -1,6 +1,6 @@
 """What the web page shows of the cluster, as this member sees it."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from yarl import URL
@@ -15,7 +15,7 @@ EVENTS = 60
 OUTAGES = 20
 
 
-def view(node: Node, events: Sequence[Event]) -> dict[str, Any]:
+def view(node: Node, events: Sequence[Event], versions: Mapping[str, str]) -> dict[str, Any]:
     """The whole page but for its charts. Nothing in it changes while nothing happens."""
     state, register = node.state, node.state.register
     found = status(node, dict)
@@ -27,7 +27,10 @@ def view(node: Node, events: Sequence[Event]) -> dict[str, Any]:
         "electing": register is not None and register.electing,
         "commits": _commits(node.sync_set),
         "served_at": None if is_serving else _moment(node, state.served_at),
-        "members": [_member(node, m, found["if_dies"], primary) for m in found["members"]],
+        "members": [
+            {**_member(node, m, found["if_dies"], primary), "version": versions.get(m["name"])}
+            for m in found["members"]
+        ],
         "outages": outages(register, events)[:OUTAGES],
         "events": events[:EVENTS],
     }

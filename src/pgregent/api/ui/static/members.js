@@ -39,7 +39,7 @@ function wire(member) {
 function card(member, names, primary, settled) {
   const role = title(member);
   const heard = member.heard_at ? ` It was last heard at ${clock(member.heard_at)}.` : "";
-  const facts = [member.address, member.timeline && `timeline ${member.timeline}`].filter(Boolean);
+  const facts = [member.address, member.timeline && `timeline ${member.timeline}`, member.version && `pgregent ${member.version}`].filter(Boolean);
   return make(
     "article",
     { class: `card ${mood(member)}`, "aria-label": `${member.name}, ${role}` },
