@@ -3,31 +3,31 @@ info:
   title: pgregent's REST API
   version: "1"
   description: >-
-    Patroni's endpoints, names and status codes, answered by every agent on its one port. See rest-api.md. HEAD and
-    OPTIONS answer as GET does, without a body, and a slash at the end of a path changes nothing.
+    Patroni's endpoints, names and status codes, served by every agent on its REST port. See rest-api.md. HEAD and
+    OPTIONS respond like GET, without a body. Patroni's paths may end in a slash.
   license: {name: MIT, url: "https://opensource.org/license/mit"}
 servers:
   - url: http://localhost:8008
 security: []
 tags:
-  - {name: checks, description: "200 if the condition holds at this moment, else 503"}
-  - {name: documents, description: what this member knows}
+  - {name: checks, description: "200 if the condition is true right now, otherwise 503"}
+  - {name: documents, description: the state of the member and the cluster}
   - {name: page, description: the web page}
   - {name: configuration, description: the dynamic configuration}
-  - {name: actions, description: what an operator asks for}
+  - {name: actions, description: operations on the member or the cluster}
   - {name: signed, description: "requests of pgregent's own commands, signed with the cluster's key"}
 paths:
   /:
     get:
       tags: [checks]
-      summary: "it may take writes"
+      summary: "the member is the primary and accepts writes"
       responses:
         "200": {$ref: "#/components/responses/Member"}
         "503": {$ref: "#/components/responses/Member"}
   /async:
     get:
       tags: [checks]
-      summary: "a standby that commits do not wait for"
+      summary: "the member is an asynchronous standby"
       parameters:
         - {$ref: "#/components/parameters/lag"}
         - {$ref: "#/components/parameters/replication_state"}
@@ -38,7 +38,7 @@ paths:
   /asynchronous:
     get:
       tags: [checks]
-      summary: "as /async"
+      summary: "like /async"
       parameters:
         - {$ref: "#/components/parameters/lag"}
         - {$ref: "#/components/parameters/replication_state"}
@@ -49,35 +49,35 @@ paths:
   /health:
     get:
       tags: [checks]
-      summary: "PostgreSQL runs"
+      summary: "PostgreSQL is running"
       responses:
         "200": {$ref: "#/components/responses/Member"}
         "503": {$ref: "#/components/responses/Member"}
   /leader:
     get:
       tags: [checks]
-      summary: "it may take writes"
+      summary: "the member is the primary and accepts writes"
       responses:
         "200": {$ref: "#/components/responses/Member"}
         "503": {$ref: "#/components/responses/Member"}
   /master:
     get:
       tags: [checks]
-      summary: "it may take writes"
+      summary: "the member is the primary and accepts writes"
       responses:
         "200": {$ref: "#/components/responses/Member"}
         "503": {$ref: "#/components/responses/Member"}
   /primary:
     get:
       tags: [checks]
-      summary: "it may take writes"
+      summary: "the member is the primary and accepts writes"
       responses:
         "200": {$ref: "#/components/responses/Member"}
         "503": {$ref: "#/components/responses/Member"}
   /quorum:
     get:
       tags: [checks]
-      summary: "a standby that commits wait for (synchronous_mode quorum)"
+      summary: "the member is a quorum standby (synchronous_mode quorum)"
       parameters:
         - {$ref: "#/components/parameters/lag"}
         - {$ref: "#/components/parameters/replication_state"}
@@ -88,7 +88,7 @@ paths:
   /read-only:
     get:
       tags: [checks]
-      summary: "a standby runs here, or it may take writes"
+      summary: "like /replica, or the member accepts writes"
       parameters:
         - {$ref: "#/components/parameters/lag"}
         - {$ref: "#/components/parameters/replication_state"}
@@ -99,7 +99,7 @@ paths:
   /read-only-quorum:
     get:
       tags: [checks]
-      summary: "as /quorum, or it may take writes"
+      summary: "like /quorum, or the member accepts writes"
       parameters:
         - {$ref: "#/components/parameters/lag"}
         - {$ref: "#/components/parameters/replication_state"}
@@ -110,7 +110,7 @@ paths:
   /read-only-sync:
     get:
       tags: [checks]
-      summary: "as /sync, or it may take writes"
+      summary: "like /sync, or the member accepts writes"
       parameters:
         - {$ref: "#/components/parameters/lag"}
         - {$ref: "#/components/parameters/replication_state"}
@@ -121,7 +121,7 @@ paths:
   /read-only-synchronous:
     get:
       tags: [checks]
-      summary: "as /sync, or it may take writes"
+      summary: "like /sync, or the member accepts writes"
       parameters:
         - {$ref: "#/components/parameters/lag"}
         - {$ref: "#/components/parameters/replication_state"}
@@ -132,14 +132,14 @@ paths:
   /read-write:
     get:
       tags: [checks]
-      summary: "it may take writes"
+      summary: "the member is the primary and accepts writes"
       responses:
         "200": {$ref: "#/components/responses/Member"}
         "503": {$ref: "#/components/responses/Member"}
   /replica:
     get:
       tags: [checks]
-      summary: "a standby of this cluster runs here"
+      summary: "the member is a running standby of this cluster"
       parameters:
         - {$ref: "#/components/parameters/lag"}
         - {$ref: "#/components/parameters/replication_state"}
@@ -164,7 +164,7 @@ paths:
   /sync:
     get:
       tags: [checks]
-      summary: "a standby that commits wait for (synchronous_mode on)"
+      summary: "the member is a synchronous standby (synchronous_mode on)"
       parameters:
         - {$ref: "#/components/parameters/lag"}
         - {$ref: "#/components/parameters/replication_state"}
@@ -175,7 +175,7 @@ paths:
   /synchronous:
     get:
       tags: [checks]
-      summary: "as /sync"
+      summary: "like /sync"
       parameters:
         - {$ref: "#/components/parameters/lag"}
         - {$ref: "#/components/parameters/replication_state"}
@@ -186,14 +186,14 @@ paths:
   /liveness:
     get:
       tags: [checks]
-      summary: the agent's loop runs
+      summary: the agent's main loop is running
       responses:
-        "200": {description: the loop runs}
-        "503": {description: the loop does not run}
+        "200": {description: the loop is running}
+        "503": {description: the loop is not running}
   /readiness:
     get:
       tags: [checks]
-      summary: it may take writes, or streams and is not too far behind
+      summary: the member accepts writes, or streams with acceptable lag
       parameters:
         - {$ref: "#/components/parameters/lag"}
         - {$ref: "#/components/parameters/mode"}
@@ -210,7 +210,7 @@ paths:
   /cluster:
     get:
       tags: [documents]
-      summary: every member that is known
+      summary: all known members
       responses:
         "200":
           description: the members, sorted by name
@@ -243,17 +243,17 @@ paths:
   /history:
     get:
       tags: [documents]
-      summary: each timeline that ended
+      summary: the timeline history
       responses:
         "200":
-          description: the timelines, the oldest first
+          description: the ended timelines, oldest first
           content:
             application/json:
               schema:
                 type: array
                 items:
                   type: array
-                  description: timeline that ended, LSN (bytes), why, when (ISO 8601), new primary
+                  description: ended timeline, LSN (bytes), reason, time (ISO 8601), new primary
                   minItems: 5
                   maxItems: 5
                   items: {}
@@ -281,10 +281,10 @@ paths:
   /pgregent/events:
     get:
       tags: [documents]
-      summary: what this member did last
+      summary: this member's recent events
       responses:
         "200":
-          description: the newest `events`, the oldest of them first; monitoring.md explains them
+          description: the recent `events`, oldest first; monitoring.md explains them
           content:
             application/json: {schema: {type: object}}
   /ui:
@@ -299,7 +299,7 @@ paths:
   /ui/{file}:
     get:
       tags: [page]
-      summary: a script, style or picture of the page
+      summary: a script, style sheet or image of the page
       parameters:
         - {name: file, in: path, required: true, schema: {type: string}}
       responses:
@@ -308,11 +308,11 @@ paths:
   /ui/stream:
     get:
       tags: [page]
-      summary: what the page shows, as server-sent events
-      description: For the page alone, whose release is the agent's. Only GET.
+      summary: the page's data, as server-sent events
+      description: Internal to the web page; the format may change between releases. GET only.
       responses:
         "200":
-          description: events until the client leaves
+          description: events until the client disconnects
           content:
             text/event-stream: {schema: {type: string}}
         "503": {$ref: "#/components/responses/Error"}
@@ -320,7 +320,7 @@ paths:
     post:
       tags: [page]
       summary: restart a member's PostgreSQL
-      description: For the page alone. The agent that serves the page asks the member's agent.
+      description: Internal to the web page. The agent that serves the page forwards the request to the member's agent.
       security: [{basic: []}, {}]
       requestBody:
         required: true
@@ -332,7 +332,7 @@ paths:
               properties:
                 member: {type: string}
       responses:
-        "202": {description: the member's agent has begun the work}
+        "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -343,8 +343,8 @@ paths:
   /ui/reinitialize:
     post:
       tags: [page]
-      summary: give a standby a new copy of the data
-      description: For the page alone. The agent that serves the page asks the member's agent.
+      summary: reinitialize a standby from a new base backup
+      description: Internal to the web page. The agent that serves the page forwards the request to the member's agent.
       security: [{basic: []}, {}]
       requestBody:
         required: true
@@ -356,7 +356,7 @@ paths:
               properties:
                 member: {type: string}
       responses:
-        "202": {description: the member's agent has begun the work}
+        "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -367,12 +367,12 @@ paths:
   /config:
     get:
       tags: [configuration]
-      summary: what is in force
+      summary: the current dynamic configuration
       responses:
         "200": {$ref: "#/components/responses/Configuration"}
     patch:
       tags: [configuration]
-      summary: lay the body over it (JSON Merge Patch, null removes)
+      summary: change the dynamic configuration (JSON Merge Patch; null removes a key)
       security: [{basic: []}, {}]
       requestBody: {$ref: "#/components/requestBodies/Configuration"}
       responses:
@@ -387,7 +387,7 @@ paths:
         "503": {$ref: "#/components/responses/Error"}
     put:
       tags: [configuration]
-      summary: put the body in its place
+      summary: replace the dynamic configuration
       security: [{basic: []}, {}]
       requestBody: {$ref: "#/components/requestBodies/Configuration"}
       responses:
@@ -402,7 +402,7 @@ paths:
   /switchover:
     post:
       tags: [actions]
-      summary: another primary, planned
+      summary: switch over to a standby, now or at a scheduled time
       security: [{basic: []}, {}]
       requestBody:
         required: true
@@ -412,10 +412,10 @@ paths:
               type: object
               required: [leader]
               properties:
-                leader: {type: string, description: "the present primary; the request is refused if that is another member"}
+                leader: {type: string, description: "the current primary; the request is rejected if another member is the primary"}
                 candidate: {type: string, description: the standby to promote}
                 member: {type: string, description: older name of `candidate`}
-                scheduled_at: {type: string, format: date-time, description: "when to begin, instead of now"}
+                scheduled_at: {type: string, format: date-time, description: "when to start; default: now"}
       responses:
         "200": {$ref: "#/components/responses/Text"}
         "202": {$ref: "#/components/responses/Text"}
@@ -429,7 +429,7 @@ paths:
         "503": {$ref: "#/components/responses/Text"}
     delete:
       tags: [actions]
-      summary: withdraw the scheduled switchover
+      summary: cancel the scheduled switchover
       security: [{basic: []}, {}]
       responses:
         "200": {$ref: "#/components/responses/Text"}
@@ -441,7 +441,7 @@ paths:
   /failover:
     post:
       tags: [actions]
-      summary: this primary, which the present one makes way for
+      summary: make the candidate the primary, by a switchover from the current primary
       security: [{basic: []}, {}]
       requestBody:
         required: true
@@ -451,10 +451,10 @@ paths:
               type: object
               required: [candidate]
               properties:
-                leader: {type: string, description: "the present primary; the request is refused if that is another member"}
+                leader: {type: string, description: "the current primary; the request is rejected if another member is the primary"}
                 candidate: {type: string, description: the standby to promote}
                 member: {type: string, description: older name of `candidate`}
-                scheduled_at: {type: string, description: "refused: only a switchover can be scheduled"}
+                scheduled_at: {type: string, description: "rejected: only a switchover can be scheduled"}
       responses:
         "200": {$ref: "#/components/responses/Text"}
         "400": {$ref: "#/components/responses/Text"}
@@ -467,7 +467,7 @@ paths:
   /reload:
     post:
       tags: [actions]
-      summary: have the agent read its file again
+      summary: reload the agent's configuration file
       security: [{basic: []}, {}]
       responses:
         "202": {$ref: "#/components/responses/Text"}
@@ -477,7 +477,7 @@ paths:
   /restart:
     post:
       tags: [actions]
-      summary: restart this member's PostgreSQL, and wait for it
+      summary: restart this member's PostgreSQL, and wait for the result
       security: [{basic: []}, {}]
       requestBody:
         content:
@@ -487,9 +487,9 @@ paths:
               properties:
                 role: {type: string, enum: [primary, replica, standby_leader]}
                 postgres_version: {type: string, description: "only if PostgreSQL is older than this, as in 15.4"}
-                restart_pending: {type: boolean, description: only if parameters wait for a restart}
-                timeout: {description: "how long the answer may take: a number of seconds, or a text as in 1min"}
-                schedule: {type: string, format: date-time, description: "when to restart it, instead of now"}
+                restart_pending: {type: boolean, description: only if changed parameters need a restart}
+                timeout: {description: "how long to wait: a number of seconds, or a string such as 1min"}
+                schedule: {type: string, format: date-time, description: "when to restart; default: now"}
       responses:
         "200": {$ref: "#/components/responses/Text"}
         "202": {$ref: "#/components/responses/Text"}
@@ -503,7 +503,7 @@ paths:
         "503": {$ref: "#/components/responses/Text"}
     delete:
       tags: [actions]
-      summary: withdraw the scheduled restart
+      summary: cancel the scheduled restart
       security: [{basic: []}, {}]
       responses:
         "200": {$ref: "#/components/responses/Text"}
@@ -513,7 +513,7 @@ paths:
   /reinitialize:
     post:
       tags: [actions]
-      summary: reinitialize this standby from a new copy of the data, and wait until that has begun
+      summary: reinitialize this standby from a new base backup, and wait until the backup has started
       security: [{basic: []}, {}]
       requestBody:
         content:
@@ -521,8 +521,8 @@ paths:
             schema:
               type: object
               properties:
-                force: {type: boolean, description: accepted without effect}
-                from_leader: {type: boolean, description: "copy the primary with pg_basebackup, whatever clonefrom and create_replica_methods say"}
+                force: {type: boolean, description: accepted and ignored}
+                from_leader: {type: boolean, description: "clone the primary with pg_basebackup, regardless of clonefrom and create_replica_methods"}
       responses:
         "200": {$ref: "#/components/responses/Text"}
         "400": {$ref: "#/components/responses/Error"}
@@ -533,7 +533,7 @@ paths:
   /pgregent/restart:
     post:
       tags: [signed]
-      summary: begin a restart of this member's PostgreSQL
+      summary: start a restart of this member's PostgreSQL
       security: [{signature: []}]
       requestBody:
         required: true
@@ -545,7 +545,7 @@ paths:
               properties:
                 started_at: {type: string, description: "this member's `started_at` in /pgregent/status"}
       responses:
-        "202": {description: the agent has begun the work}
+        "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -554,7 +554,7 @@ paths:
   /pgregent/drill:
     post:
       tags: [signed]
-      summary: kill or freeze this member's processes, if its file has `pgregent.drill`
+      summary: inject a fault on this member; requires `pgregent.drill` in its configuration
       security: [{signature: []}]
       requestBody:
         required: true
@@ -564,10 +564,10 @@ paths:
               type: object
               required: [fault, started_at]
               properties:
-                fault: {type: string, enum: [agent, postgres, node, freeze]}
+                fault: {type: string, enum: [agent, postgres, node, freeze, partition]}
                 started_at: {type: string, description: "this member's `started_at` in /pgregent/status"}
       responses:
-        "202": {description: the fault strikes after 0.1 s}
+        "202": {description: the fault is injected after 0.1 s}
         "400": {$ref: "#/components/responses/Error"}
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -591,7 +591,7 @@ paths:
                 started_at: {type: string, description: "this member's `started_at` in /pgregent/status"}
                 schedules: {type: integer, description: "this member's `schedules` in /pgregent/status"}
       responses:
-        "202": {description: it is scheduled}
+        "202": {description: the operation is scheduled}
         "400": {$ref: "#/components/responses/Error"}
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -601,7 +601,7 @@ paths:
   /pgregent/reinitialize:
     post:
       tags: [signed]
-      summary: begin to reinitialize this standby
+      summary: start to reinitialize this standby
       security: [{signature: []}]
       requestBody:
         required: true
@@ -613,7 +613,7 @@ paths:
               properties:
                 incarnation: {type: string, description: "this member's `incarnation` in /pgregent/status"}
       responses:
-        "202": {description: the agent has begun the work}
+        "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -622,7 +622,7 @@ paths:
   /pgregent/switchover:
     post:
       tags: [signed]
-      summary: begin a switchover
+      summary: start a switchover
       security: [{signature: []}]
       requestBody:
         required: true
@@ -632,10 +632,10 @@ paths:
               type: object
               required: [term, candidate]
               properties:
-                term: {type: integer, description: "the present `term` in /pgregent/status"}
+                term: {type: integer, description: "the current `term` in /pgregent/status"}
                 candidate: {type: string, description: "the standby to promote; empty: the one with the most WAL"}
       responses:
-        "202": {description: the agent has begun the work}
+        "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -644,7 +644,7 @@ paths:
   /pgregent/show-config:
     post:
       tags: [signed]
-      summary: the dynamic configuration as it is stored, with its version
+      summary: the dynamic configuration in the DCS, with its version
       security: [{signature: []}]
       responses:
         "200":
@@ -659,7 +659,7 @@ paths:
   /pgregent/edit-config:
     post:
       tags: [signed]
-      summary: put another dynamic configuration in the place of that version
+      summary: replace the dynamic configuration if the DCS still has the given version
       security: [{signature: []}]
       requestBody:
         required: true
@@ -669,7 +669,7 @@ paths:
               type: object
               required: [config, version]
               properties:
-                config: {type: object, description: the whole new configuration}
+                config: {type: object, description: the complete new configuration}
                 version: {type: integer, description: "the version to replace, from /pgregent/show-config"}
       responses:
         "200": {description: the configuration was stored}
@@ -683,7 +683,7 @@ paths:
   /pgregent/reload:
     post:
       tags: [signed]
-      summary: read this member's own file again
+      summary: reload this member's configuration file, and wait for the result
       security: [{signature: []}]
       responses:
         "200":
@@ -699,9 +699,9 @@ paths:
   /pgregent/accept-loss:
     post:
       tags: [signed]
-      summary: make this standby the primary though it lacks commits
+      summary: promote this standby although it may be missing commits
       description: >-
-        The operator vouches that the missing members are stopped. `loss` in /pgregent/status says which commits may be lost.
+        The operator guarantees that the missing members are stopped. `loss` in /pgregent/status says which commits may be lost.
       security: [{signature: []}]
       requestBody:
         required: true
@@ -714,7 +714,7 @@ paths:
                 seq: {type: integer, description: "the register's `seq` in /pgregent/status"}
                 missing: {type: array, items: {type: string}, description: "the names in `loss.missing` in /pgregent/status"}
       responses:
-        "202": {description: the agent has begun the work}
+        "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -723,7 +723,7 @@ paths:
   /pgregent/remove:
     post:
       tags: [signed]
-      summary: take a member that is stopped out of the cluster; only the primary does
+      summary: remove a stopped member from the cluster; send this to the primary
       security: [{signature: []}]
       requestBody:
         required: true
@@ -736,7 +736,7 @@ paths:
                 name: {type: string}
                 beat: {type: integer, description: "the member's `beat` in /pgregent/status"}
       responses:
-        "202": {description: the agent has begun the work}
+        "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -745,7 +745,7 @@ paths:
   /pgregent/restore-dcs:
     post:
       tags: [signed]
-      summary: write the register of an emptied DCS again
+      summary: restore the register after the DCS has lost its data
       security: [{signature: []}]
       requestBody:
         required: true
@@ -757,7 +757,7 @@ paths:
               properties:
                 seq: {type: integer, description: "the register's `seq` in this member's /pgregent/status"}
       responses:
-        "202": {description: the agent has begun the work}
+        "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -766,7 +766,7 @@ paths:
   /pgregent/wal:
     post:
       tags: [signed]
-      summary: a part of a WAL segment of this member, whose PostgreSQL has stopped; standbys complete their logs with it
+      summary: read part of a WAL segment while PostgreSQL is stopped; standbys fetch missing WAL this way
       security: [{signature: []}]
       requestBody:
         required: true
@@ -778,7 +778,7 @@ paths:
               properties:
                 number: {type: integer, description: "the segment's number: its first byte's LSN divided by wal_segment_size"}
                 start: {type: integer, description: "the part's first byte in the segment"}
-                end: {type: integer, description: "the byte behind the part, which has at most 16 MB"}
+                end: {type: integer, description: "the offset after the part's last byte; a part is at most 16 MB"}
       responses:
         "200":
           description: the bytes; the headers Pgregent-Timeline and Pgregent-MAC have the segment's timeline and a signature
@@ -797,7 +797,7 @@ components:
       scheme: basic
       description: >-
         Needed if restapi.authentication is set. If restapi.allowlist and restapi.verify_client are not set either, only
-        the members' own hosts may change something.
+        the members' hosts may make changes.
     signature:
       type: apiKey
       in: header
@@ -807,13 +807,13 @@ components:
     lag:
       name: lag
       in: query
-      description: how far the standby may be behind at most, in bytes, or with B, kB, MB, GB or TB
+      description: the maximum lag, in bytes or with the unit B, kB, MB, GB or TB
       schema: {type: string}
       example: 16kB
     replication_state:
       name: replication_state
       in: query
-      schema: {type: string, enum: [streaming]}
+      schema: {type: string, enum: [streaming, in archive recovery]}
     mode:
       name: mode
       in: query
@@ -837,11 +837,11 @@ components:
         application/json:
           schema: {$ref: "#/components/schemas/Configuration"}
     Text:
-      description: one sentence
+      description: a message
       content:
         text/plain: {schema: {type: string}}
     Error:
-      description: one sentence
+      description: a message
       content:
         application/json:
           schema:
@@ -856,7 +856,7 @@ components:
       content:
         text/plain: {schema: {type: string}}
     Forbidden:
-      description: refused from this address, for a page of another origin, or without a client certificate
+      description: the address is not allowed, the request is cross-origin, or a client certificate is missing
       content:
         text/plain: {schema: {type: string}}
   schemas:
@@ -867,7 +867,7 @@ components:
       minProperties: 1
     Reasons:
       type: object
-      description: parameters that wait for a restart of PostgreSQL
+      description: parameters that need a restart of PostgreSQL
       additionalProperties:
         type: object
         required: [old_value, new_value]
@@ -879,7 +879,7 @@ components:
       required: [state, role, patroni, pgregent]
       properties:
         state: {type: string}
-        role: {type: string, enum: [primary, replica, demoted, uninitialized]}
+        role: {type: string, enum: [primary, replica, standby_leader, demoted, uninitialized]}
         xlog: {type: object}
         timeline: {type: integer}
         replication_state: {type: string}
@@ -892,7 +892,7 @@ components:
         tags: {type: object}
         pending_restart: {type: boolean}
         pending_restart_reason: {$ref: "#/components/schemas/Reasons"}
-        scheduled_restart: {type: object, description: "its time as `schedule`, and its conditions"}
+        scheduled_restart: {type: object, description: "the restart's time as `schedule`, and its conditions"}
         database_system_identifier: {type: string}
         patroni:
           type: object
@@ -909,7 +909,7 @@ components:
       required: [name, role, state, api_url, host, port]
       properties:
         name: {type: string}
-        role: {type: string, enum: [leader, sync_standby, quorum_standby, replica]}
+        role: {type: string, enum: [leader, standby_leader, sync_standby, quorum_standby, replica]}
         state: {type: string}
         api_url: {type: string}
         host: {type: string}
@@ -919,7 +919,7 @@ components:
         tags: {type: object}
         pending_restart: {type: boolean}
         pending_restart_reason: {$ref: "#/components/schemas/Reasons"}
-        scheduled_restart: {type: object, description: "its time as `schedule`, and its conditions"}
+        scheduled_restart: {type: object, description: "the restart's time as `schedule`, and its conditions"}
         receive_lsn: {type: string}
         receive_lag: {description: "bytes, or \"unknown\""}
         replay_lsn: {type: string}

@@ -1,4 +1,5 @@
-"""The generated parts of docs/benchmarks.md, each between two marks of its own."""
+"""Updates the generated parts of docs/benchmarks.md, each between its own pair of marker
+comments."""
 
 from pathlib import Path
 

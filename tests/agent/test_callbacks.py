@@ -1,4 +1,4 @@
-"""Which callback a change is the occasion for, and how the scripts are run."""
+"""Which callback each change triggers, and how the scripts are run."""
 
 import asyncio
 import logging
@@ -105,7 +105,7 @@ async def test_a_primary_that_becomes_a_standby(tmp_path: Path, watch: Watch) ->
     one = watch(state, scripts)
     await look(one, state, PRIMARY)
     await scripts.said(1)
-    state.demoting = Shutdown(0.0, holding=True)  # Without authority for a moment it is no standby.
+    state.demoting = Shutdown(0.0, holding=True)  # A brief hold does not make it a standby.
     await look(one, state, PRIMARY)
     state.demoting = None
     await look(one, state, STOPPED)
@@ -200,12 +200,14 @@ async def test_what_goes_wrong_is_logged(
 
     with caplog.at_level(logging.WARNING):
         await look(one, state, STANDBY)
-        await pg.eventually("too long", lambda: logged("callback on_start: ended after 0.2 s"))
+        await pg.eventually(
+            "too long", lambda: logged(f"on_start: killed {scripts.file} after 0.2 s")
+        )
         await look(one, state, STOPPED)
-        await pg.eventually("its code", lambda: logged(f"{scripts.file} ended with code 3"))
+        await pg.eventually("its code", lambda: logged(f"{scripts.file} exited with code 3"))
         scripts.file.unlink()
         await look(one, state, STANDBY)
-        await pg.eventually("none", lambda: logged(f"cannot run {scripts.file}: No such file"))
+        await pg.eventually("none", lambda: logged(f"could not run {scripts.file}: No such file"))
 
 
 async def test_the_agents_end_is_told_and_a_script_may_end(tmp_path: Path, watch: Watch) -> None:

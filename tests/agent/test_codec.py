@@ -1,5 +1,5 @@
-"""Members of several releases change the same register in turn: none takes away what it does not
-know, and none takes a copy without it for another register."""
+"""Members of different releases update the same register: none drops fields that it does not know,
+and none mistakes a copy without them for another register."""
 
 import json
 from dataclasses import dataclass, replace

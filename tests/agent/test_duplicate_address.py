@@ -1,4 +1,4 @@
-"""An agent says which other member claims its address."""
+"""An agent warns about another member that reports its address."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -29,7 +29,7 @@ def test_a_claim_is_logged_once_until_it_is_given_up(
     for _ in range(3):
         agent.on_peer(said("n3", "192.0.2.11", 5432))
     (message,) = caplog.messages
-    assert message.startswith("n3 says that its PostgreSQL is at 192.0.2.11:5432, which is this ")
+    assert "n3 reports the same PostgreSQL address as this member (192.0.2.11:5432)" in message
     agent.on_peer(said("n3", "192.0.2.13", 5432))
     agent.on_peer(said("n3", "192.0.2.11", 5432))
     assert len(caplog.messages) == 2

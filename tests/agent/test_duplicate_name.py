@@ -60,7 +60,7 @@ async def test_a_member_whose_old_agent_is_dead_starts(unused_tcp_port: int) -> 
 def test_two_members_do_not_share_a_slot() -> None:
     older = Register(7, 3, 1, ME, (), False, "4242", ())
     newer, there = replace(older, plain_slots=True), entries("pg-1", "")
-    with pytest.raises(Refused, match="slot pg_1 with the member 'pg-1'"):
+    with pytest.raises(Refused, match="slot pg_1 with member 'pg-1'"):
         refuse_shared_slot("PG.1", PLACE, there, newer)
     refuse_shared_slot("PG.1", PLACE, there, older)
     refuse_shared_slot("pg-1", PLACE, there, newer)

@@ -1,4 +1,4 @@
-"""The dynamic configuration on a real DCS: who stores it, what counts, and what is kept."""
+"""The dynamic configuration on a real DCS: who stores it, which one applies, and the local copy."""
 
 import asyncio
 import json
@@ -74,7 +74,7 @@ async def until(what: str, holds: Callable[[], bool]) -> None:
 
 @asynccontextmanager
 async def watched(config: DynamicConfig) -> AsyncIterator[list[Dynamic]]:
-    """What it is told to use, as it comes."""
+    """Watch the configuration, and yield the list of the changes that were applied."""
     told: list[Dynamic] = []
 
     async def use(dynamic: Dynamic) -> None:
@@ -310,7 +310,7 @@ async def test_a_wrong_change_is_an_error_and_not_kept(
     await in_force(config)
     async with watched(config) as told:
         await put(dcs, wrong)
-        await until("it is said", lambda: f"wrong: the DCS key {KEY}" in caplog.text)
+        await until("it is said", lambda: f"configuration: the DCS key {KEY}" in caplog.text)
         assert told == []
         await put(dcs, THEIRS)
         await until("it goes on", lambda: config.in_force.maximum_lag_on_failover == 222)
@@ -324,7 +324,7 @@ async def test_the_watch_outlives_an_outage(
     config = member(away, tmp_path, "n1")
     await in_force(config)
     async with watched(config):
-        await until("it has tried", lambda: "cannot read the dynamic" in caplog.text)
+        await until("it has tried", lambda: "could not read the dynamic" in caplog.text)
         away.set_unavailable(False)
         await stored_again(away, OURS)
 

@@ -1,4 +1,4 @@
-"""Requests for a switchover in Patroni's key `failover`, on real stores."""
+"""Switchover requests in Patroni's key `failover`, on each real DCS."""
 
 import asyncio
 import json
@@ -33,7 +33,7 @@ KEY = "/service/demo/failover"
 
 @dataclass
 class Member:
-    """A member that follows the key, and what its core and people are told."""
+    """A member that watches the key, with its posted events and announcements."""
 
     key: FailoverKey
     node: Node
@@ -112,8 +112,9 @@ async def test_a_request_is_refused_with_an_event(world: World) -> None:
         await world.dcs.put(KEY, b'{"leader": "n2"}')
         told = await leader.told.get()
         await world.until_it_holds(NOTHING)
+    where = f"rejected the switchover request in the DCS key {KEY}"
     why = "leader name does not match: n1 is the leader"
-    assert told == Announce("refused", f"the request in the DCS key {KEY}: {why}", 3)
+    assert told == Announce("refused", f"{where}: {why}", 3)
     assert leader.posted.empty()
 
 
@@ -167,7 +168,7 @@ def test_an_empty_request_asks_for_nothing() -> None:
 @pytest.mark.parametrize(
     ("value", "why"),
     [
-        ('{"leader": "n1", "member": "n1"}', "n1 is the leader already"),
+        ('{"leader": "n1", "member": "n1"}', "n1 is already the leader"),
         ('{"leader": "n1", "scheduled_at": "2130-01-01T00:00"}', "scheduled_at: found '2130-01-01"),
         ('{"leader": 7}', "leader: found 7, expected a member's name"),
         ("n1:n2", "found 'n1:n2', expected {"),
@@ -182,7 +183,7 @@ def test_requests_that_are_refused(value: str, why: str) -> None:
 def test_a_time_that_passed_while_nobody_was_there() -> None:
     late, too_late = in_seconds(1 - STALE_S), in_seconds(-1 - STALE_S)
     assert requested(primary(), request(late, leader="n1")) == Switchover(3, "")
-    with pytest.raises(Refused, match="and is 16 s late"):
+    with pytest.raises(Refused, match="and is 16 s overdue"):
         requested(primary(), request(too_late, leader="n1"))
 
 

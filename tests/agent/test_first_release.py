@@ -1,5 +1,5 @@
-"""What the first release stored opens, and it can read what today's code writes, whatever fields
-came since: its members run beside today's during an upgrade."""
+"""Compatibility with the first release: its files can be read, and it can read what the current
+code writes. Members of both releases run side by side during an upgrade."""
 
 import dataclasses
 import json

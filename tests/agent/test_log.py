@@ -79,7 +79,7 @@ def test_a_file_that_cannot_be_written_changes_nothing(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     configure_log(Log(format="%(message)s"))
-    with pytest.raises(Refused, match=r"log\.dir: cannot write /.*absent/pgregent\.log: No such"):
+    with pytest.raises(Refused, match=r"log\.dir: could not open /.*absent/pgregent\.log: No such"):
         configure_log(Log.model_validate({"dir": str(tmp_path / "absent"), "level": "error"}))
     log.info("still here")
     assert said(capsys) == ["still here"]
@@ -125,7 +125,7 @@ def test_nobody_waits_for_a_disk_that_hangs(tmp_path: Path) -> None:
                 text += os.read(reader, 1 << 20)
             log.info("last")
         lines = text.decode().splitlines()
-        assert any(re.fullmatch(r"[1-9][0-9]* lines are missing: .*", line) for line in lines)
+        assert any(re.fullmatch(r"dropped [1-9][0-9]* log lines: .*", line) for line in lines)
         numbers = [int(line.split()[0]) for line in lines if line.endswith("x")]
         assert numbers == sorted(numbers) and 0 < len(numbers) < 2000
     finally:

@@ -1,4 +1,4 @@
-"""The agent's loop keeps the order that the core relies on: asked, seen, on disk, told."""
+"""The agent's loop keeps the order that the core relies on: request, observe, save, publish."""
 
 import asyncio
 from collections.abc import AsyncGenerator, Mapping
@@ -88,7 +88,7 @@ class NoServer:
 
 
 class Listener:
-    """The channel to the others: keeps what they are told, and the register on disk just then."""
+    """A fake peer channel: records each published register, and the one on disk at that time."""
 
     def __init__(self, state_dir: Path) -> None:
         self.state_dir = state_dir
@@ -182,7 +182,7 @@ async def test_what_cannot_be_saved_is_not_acted_on(tmp_path: Path) -> None:
     async with running(agent) as task:
         ended, _ = await asyncio.wait({task}, timeout=5.0)
         assert ended, "it goes on"
-        with pytest.raises(Unavailable, match="cannot save"):
+        with pytest.raises(Unavailable, match="could not save"):
             await task
     assert not any(told for told, _ in listener.told)
 
@@ -193,5 +193,5 @@ async def test_a_cancellation_from_a_library_is_no_regular_end(tmp_path: Path) -
             raise asyncio.CancelledError
 
     agent, _ = member(tmp_path, Cancelling(), Clock())
-    with pytest.raises(Unavailable, match=r"cancelled Agent\._read_loop"):
+    with pytest.raises(Unavailable, match=r"Agent\._read_loop was cancelled"):
         await agent.run()

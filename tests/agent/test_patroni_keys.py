@@ -362,7 +362,7 @@ async def test_refused_where_patroni_runs(local: LocalDcs, keys: dict[str, Any],
         await local.put(f"{BASE}/{key}", value.encode())
     with pytest.raises(Refused) as refused:
         await refuse_beside_patroni(local, PLACE, "p3")
-    assert f"found Patroni running there ({who}), expected" in str(refused.value)
+    assert f"Patroni is running under the DCS key {BASE} ({who}); stop" in str(refused.value)
 
 
 async def test_refused_until_agents_have_a_primary(
@@ -372,14 +372,14 @@ async def test_refused_until_agents_have_a_primary(
     await local.put(f"{BASE}/members/p1", THEIRS.encode())
     adopted = replace(REGISTER, seq=7, round=7)
     assert isinstance(await local.cas(PLACE.register, 0, encode(adopted)), CasDone)
-    with pytest.raises(Refused, match=r"Patroni running there \(p1\)"):
+    with pytest.raises(Refused, match=r"Patroni is running under .* \(p1\)"):
         await refuse_beside_patroni(local, PLACE, "p3")
     await refuse_beside_patroni(local, PLACE, "p3", in_hand=True)
     await local.put(PLACE.register, encode(HEIRS))
     caplog.clear()
     await refuse_beside_patroni(local, PLACE, "p3")
-    assert "Patroni runs in this scope as p1: stop it" in caplog.text
-    with pytest.raises(Refused, match=r"Patroni running there \(p1\)"):
+    assert "Patroni is running in this scope as p1; stop it" in caplog.text
+    with pytest.raises(Refused, match=r"Patroni is running under .* \(p1\)"):
         await refuse_beside_patroni(local, PLACE, "p1")
 
 

@@ -1,4 +1,4 @@
-"""What a reload uses: never an older half than what is in force."""
+"""A reload never brings back an older file or dynamic configuration."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping

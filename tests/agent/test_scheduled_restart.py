@@ -1,4 +1,4 @@
-"""A restart begins at the time for which it is scheduled, unless something speaks against it."""
+"""A scheduled restart starts when it is due, unless it is overdue, obsolete or paused."""
 
 import asyncio
 import logging
@@ -41,9 +41,9 @@ async def test_it_begins_at_its_time() -> None:
 @pytest.mark.parametrize(
     ("in_s", "asked", "said"),
     [
-        (-STALE_S - 1, {}, "is dropped: it is 16 s late"),
-        (0, {"role": "replica"}, "is dropped: its conditions do not hold"),
-        (0, {"restart_pending": True}, "is dropped: its conditions do not hold"),
+        (-STALE_S - 1, {}, ": 16 s overdue"),
+        (0, {"role": "replica"}, ": its conditions are not satisfied"),
+        (0, {"restart_pending": True}, ": its conditions are not satisfied"),
     ],
 )
 def test_it_is_dropped(
@@ -53,7 +53,7 @@ def test_it_is_dropped(
     with caplog.at_level(logging.INFO):
         assert not pop_due_restart(subject)
     assert subject.scheduled_restart is None
-    assert said in caplog.text
+    assert "skipped the restart" in caplog.text and said in caplog.text
 
 
 def test_another_restart_cancels_it() -> None:

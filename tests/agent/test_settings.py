@@ -9,9 +9,10 @@ from pgregent.core.errors import Refused
 
 
 def test_nothing_is_made_where_the_disk_is_not_mounted(tmp_path: Path) -> None:
-    """There the member would begin anew, and its state on the disk would be hidden or outdated."""
+    """The member would start as a new one, and its state on the disk would be hidden or
+    outdated."""
     around = tmp_path / "15"
-    with pytest.raises(Refused, match=f"{around} does not exist: is the disk mounted"):
+    with pytest.raises(Refused, match=f"{around} does not exist; mount its disk"):
         make_dir(around / "main.pgregent")
     assert not around.exists()
     around.mkdir()

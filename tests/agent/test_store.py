@@ -1,4 +1,4 @@
-"""What a member promised survives a crash in the middle of writing it."""
+"""A member's durable state survives a crash in the middle of a write."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -67,7 +67,7 @@ def test_a_directory_that_a_disk_was_mounted_over_is_not_written(tmp_path: Path)
     early.save(replace(MEMBER, promoted=1))
     place.rename(tmp_path / "below")
     disk.rename(place)
-    with pytest.raises(OSError, match=f"{place} is another directory than before"):
+    with pytest.raises(OSError, match=f"{place} has been replaced"):
         for term in (2, 3):
             early.save(replace(MEMBER, promoted=term))
     assert Store(place).load("n1").promoted == 8

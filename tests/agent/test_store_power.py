@@ -1,4 +1,4 @@
-"""What a member promised survives a failed sync, the next agent, and then a power cut."""
+"""A member's durable state survives a failed sync, an agent restart, and then a power cut."""
 
 import errno
 import os

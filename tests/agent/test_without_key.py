@@ -1,4 +1,4 @@
-"""Without a replication password everybody can sign, so an agent looks at who asks."""
+"""Without a replication password anyone can sign, so an agent checks the client's address."""
 
 from typing import Any, cast
 

@@ -1,4 +1,4 @@
-"""Members of a cluster as their core's state, and the real server that answers for one."""
+"""Core states for the members of a cluster, and a real REST server for one of them."""
 
 import contextlib
 import ssl
@@ -50,8 +50,8 @@ REGISTER = Register(
 
 
 def record(me: Incarnation, postgres: Postgres, **more: Any) -> Record:
-    """What a member told the others. It has no api_url: a test that wants its agent to be asked
-    gives the address of a server of its own."""
+    """Return a member's record. It has no api_url: a test that wants its agent to be queried sets
+    the address of its own server."""
     return Record(
         incarnation=me,
         beat=5,
@@ -112,7 +112,7 @@ def primary(**settings: Any) -> State:
 
 
 def standby(me: Incarnation = N2, postgres: Postgres = STANDBY, **settings: Any) -> State:
-    """n2, which the rule names, or n3, which it does not."""
+    """Return n2, which is a synchronous standby, or n3, which is not."""
     return state(me, postgres, **settings)
 
 
@@ -134,7 +134,7 @@ async def served(
     access: Access | None = None,
     tls: ssl.SSLContext | None = None,
 ) -> AsyncIterator[int]:
-    """The port on which the real server answers for it."""
+    """Run the real server for `subject`, and yield its port."""
     routes = [*more, *server.routes(subject), *cluster.routes(subject, None)]
     ready = server.runner(server.application(routes, access))
     await ready.setup()

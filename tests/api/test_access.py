@@ -1,4 +1,4 @@
-"""Who may change something: the order of the checks, and that reading needs none of them."""
+"""Authorization: the order of the checks, and that reads need none of them."""
 
 import base64
 import contextlib
@@ -25,7 +25,7 @@ async def change(request: web.Request) -> web.Response:
 
 @contextlib.asynccontextmanager
 async def port(members: Iterable[str] = (), **rest: Any) -> AsyncIterator[int]:
-    """Where a server with this section `restapi` answers."""
+    """Run a server with this section `restapi`, and yield its port."""
     routes = [web.post(CHANGE, change), web.post(SIGNED, change)]
     security = RestSecurity.model_validate(rest)
     checks = Access(security, lambda: members, frozenset({SIGNED}))

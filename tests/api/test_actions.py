@@ -50,7 +50,7 @@ async def nobody(api_url: str, asked: Switchover) -> None:
 
 
 class Later:
-    """Keeps a scheduled switchover, or cannot."""
+    """Stores a scheduled switchover, or fails."""
 
     def __init__(self) -> None:
         self.asked: ScheduledSwitchover | None = None
@@ -77,7 +77,7 @@ def operations(
 
 
 class Agent:
-    """The real server of a member whose core does `react` when it is told something."""
+    """The real server of a member whose core calls `react` for each event."""
 
     def __init__(self, state: State, react: Told) -> None:
         self.state, self.react = state, react
@@ -103,7 +103,7 @@ class Agent:
 
 
 def takes_over(state: State, event: Event) -> None:
-    """n2 is appointed and serves."""
+    """n2 is elected and accepts writes."""
     register = replace(REGISTER, term=4, primary=N2, rules=(Rule(N2, 1, (N1,)),))
     with_register(state, **{f: getattr(register, f) for f in ("term", "primary", "rules")})
     state.peers["n2"].record = record(N2, STANDBY, serving=True)
@@ -111,7 +111,7 @@ def takes_over(state: State, event: Event) -> None:
 
 
 def nothing(state: State, event: Event) -> None:
-    """The core has begun it, and no more."""
+    """The core starts the switchover, and makes no progress."""
     assert isinstance(event, Switchover)
     state.switchover = SwitchingOver(0.0, request=event)
 
@@ -183,7 +183,7 @@ async def test_another_one_than_was_asked_for() -> None:
         ("/switchover", {"leader": "n1", "candidate": "n1"}, 400, "target and source are the same"),
         ("/switchover", {"leader": "n2"}, 412, "leader name does not match"),
         ("/switchover", {"leader": "n1", "candidate": "n9"}, 412, "candidate does not exists"),
-        ("/failover", {"candidate": "n1"}, 412, "n1 is the leader already"),
+        ("/failover", {"candidate": "n1"}, 412, "n1 is already the leader"),
         ("/switchover", {"leader": "n1", "candidate": "n3"}, 412, "n3 does not have all commits"),
         ("/switchover", {"leader": "n1", "scheduled_at": "soon"}, 422, "Unable to parse scheduled"),
         ("/switchover", {"leader": "n1", "scheduled_at": LATER[:-6]}, 400, "Timezone information"),
@@ -196,8 +196,8 @@ async def test_another_one_than_was_asked_for() -> None:
             "Failover can't be scheduled",
         ),
         ("/switchover", {"leader": 5}, 400, "leader: expected a member's name"),
-        ("/switchover", {}, 400, "expected a JSON object that is not empty"),
-        ("/failover", [], 400, "expected a JSON object that is not empty"),
+        ("/switchover", {}, 400, "expected a non-empty JSON object"),
+        ("/failover", [], 400, "expected a non-empty JSON object"),
     ],
 )
 async def test_what_is_not_begun(path: str, body: Any, expected: int, words: str) -> None:
@@ -237,7 +237,7 @@ async def test_without_a_primary() -> None:
     async with agent(state) as asked:
         code, text = await asked.ask("/failover", {"candidate": "n2"})
         assert (code, asked.events) == (412, [])
-        assert "there is no primary now" in text
+        assert "there is no primary:" in text
 
 
 async def test_one_that_is_given_up() -> None:
@@ -258,7 +258,7 @@ async def test_one_that_does_not_end(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_one_after_which_the_old_primary_serves_again() -> None:
-    """Seen by a standby, which only hears of it."""
+    """As seen by a standby, which has only the primary's records."""
     state = standby()
 
     async def begin(api_url: str, asked: Switchover) -> None:
@@ -323,7 +323,7 @@ async def test_an_agent_that_is_not_there_and_one_with_another_key() -> None:
         # Nobody listens on it, and nobody else can.
         silent.bind((LOOPBACK, 0))
         url = f"http://{LOOPBACK}:{silent.getsockname()[1]}/patroni"
-        with pytest.raises(Unavailable, match="no answer"):
+        with pytest.raises(Unavailable, match="no response"):
             await Forward(KEY, None).switchover(url, Switchover(3))
     leader = able()
     async with served(node(leader), operations(node(leader), lambda _: None).routes()) as port:

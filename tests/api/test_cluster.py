@@ -1,4 +1,4 @@
-"""GET /cluster: an agent asks the others what their records do not tell."""
+"""GET /cluster: an agent queries the others for what their records do not contain."""
 
 import socket
 import ssl
@@ -29,14 +29,14 @@ TOLD = {
 
 
 def reached_at(made: State, name: str, port: int, scheme: str = "http") -> None:
-    """That member's agent is there."""
+    """Set the address of that member's agent."""
     peer = made.peers[name]
     assert peer.record is not None
     peer.record = replace(peer.record, api_url=f"{scheme}://{LOOPBACK}:{port}/patroni")
 
 
 async def told(subject: Node, tls: ssl.SSLContext | None = None) -> list[dict[str, Any]]:
-    """What its agent answers of n1, n2 and n3."""
+    """Return the reported fields of n1, n2 and n3 in the subject's GET /cluster."""
     async with (
         served(subject, cluster.routes(subject, tls)) as port,
         aiohttp.ClientSession() as session,

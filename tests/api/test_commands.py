@@ -1,4 +1,4 @@
-"""Commands on the real API of one agent: the configuration, reloads, and what is only shown."""
+"""Commands against one agent's real API: configuration, reload, and read-only commands."""
 
 import asyncio
 import json
@@ -141,7 +141,7 @@ def test_edit_config_does_not_overwrite_what_somebody_else_changed(agent: Agent)
     editor = agent.place / "editor"
     editor.write_text(f"#!/bin/sh -e\n{other} >/dev/null\necho 'ttl: 23' >> $1\n")
     editor.chmod(0o755)
-    assert_refused(agent.edit(str(editor)), "n1: somebody else has changed the configuration")
+    assert_refused(agent.edit(str(editor)), "n1: the configuration was changed concurrently")
     assert agent.stored() == STORED | {"loop_wait": 7}
 
 

@@ -1,4 +1,4 @@
-"""GET, PATCH and PUT /config on a real store."""
+"""GET, PATCH and PUT /config on a real DCS."""
 
 import asyncio
 import contextlib
@@ -148,7 +148,7 @@ async def test_what_no_agent_would_run_with_is_refused(
 async def test_a_body_that_is_no_object(there: Agent, verb: str, body: bytes) -> None:
     status, answer = await there.ask(verb, body)
     assert status == 400
-    assert "expected a JSON object that is not empty" in answer["error"]
+    assert "expected a non-empty JSON object" in answer["error"]
 
 
 @pytest.mark.parametrize("verb", ["PATCH", "PUT"])
@@ -173,7 +173,7 @@ async def test_a_store_that_holds_nothing_right(there: Agent) -> None:
 
 
 class Raced(MemoryDcs):
-    """A store whose compare-and-swap ends like this."""
+    """A DCS whose compare-and-swap returns `result`."""
 
     result: CasResult | None = None
 
@@ -184,8 +184,8 @@ class Raced(MemoryDcs):
 @pytest.mark.parametrize(
     ("result", "status", "words"),
     [
-        (CasConflict(), 409, "somebody else has changed the configuration meanwhile"),
-        (CasUnknown("no reply"), 503, "not known whether this was stored (no reply)"),
+        (CasConflict(), 409, "the configuration was changed concurrently"),
+        (CasUnknown("no reply"), 503, "may or may not have been stored (no reply)"),
     ],
 )
 async def test_somebody_else_was_faster(

@@ -1,4 +1,4 @@
-"""An agent lets a drill hit its member only if the member's file allows that."""
+"""An agent injects a drill's fault only if its configuration allows drills."""
 
 import asyncio
 import contextlib
@@ -70,7 +70,8 @@ async def with_child(postmaster: int) -> int:
 async def test_without_consent_nothing_is_hit(postmaster: int) -> None:
     async with agent(postmaster, allowed=False) as ask:
         code, error = await ask("postgres", NOW)
-        assert (code, error) == (409, "its file does not have `pgregent.drill: true`")
+        assert code == 409
+        assert error.startswith("drills are disabled; set `pgregent.drill: true`")
     async with agent(postmaster, allowed=True) as ask:
         assert (await ask("postgres", "an earlier start"))[0] == 409
         assert (await ask("disk", NOW))[0] == 400

@@ -1,4 +1,4 @@
-"""Which checks a member passes, over HTTP, in every situation that it can be in."""
+"""Which health checks a member passes over HTTP, in each state."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -58,8 +58,8 @@ SITUATIONS: dict[str, tuple[Callable[[], Node], set[str]]] = {
         SERVES,
     ),
     "primary: an election": (lambda: node(with_register(primary(), electing=True)), UP),
-    "primary: no authority": (lambda: node(changed(primary(), read_at=NOW - 6)), UP),
-    "primary: authority ran out since the last event": (
+    "primary: no lease": (lambda: node(changed(primary(), read_at=NOW - 6)), UP),
+    "primary: lease expired since the last event": (
         lambda: node(changed(primary(), read_at=NOW - 4), late=2.0),
         UP,
     ),
@@ -83,19 +83,19 @@ SITUATIONS: dict[str, tuple[Callable[[], Node], set[str]]] = {
         {"/liveness"},
     ),
     "primary: superseded": (lambda: node(with_register(primary(), term=4, primary=N2)), UP),
-    "primary: made anew under the name": (
+    "primary: recloned under the same name": (
         lambda: node(with_register(primary(), primary=replace(N1, id="another"))),
         UP,
     ),
-    "primary: the agent's loop stands": (lambda: node(primary(), late=4.0), set()),
-    "appointed, not promoted yet": (
+    "primary: the agent's loop has stopped": (lambda: node(primary(), late=4.0), set()),
+    "elected, not promoted yet": (
         lambda: node(with_register(standby(), term=4, primary=N2, rules=())),
         ASYNC,
     ),
-    "standby in the rule, quorum": (lambda: node(standby()), IN_QUORUM),
-    "standby in the rule, on": (lambda: node(standby(), mode="on"), IN_SYNC),
-    "standby outside the rule": (lambda: node(standby(N3)), ASYNC),
-    "standby made anew under the name": (
+    "synchronous standby, quorum": (lambda: node(standby()), IN_QUORUM),
+    "synchronous standby, on": (lambda: node(standby(), mode="on"), IN_SYNC),
+    "asynchronous standby": (lambda: node(standby(N3)), ASYNC),
+    "standby recloned under the same name": (
         lambda: node(state(replace(N2, id="another"), STANDBY)),
         ASYNC,
     ),
@@ -136,7 +136,7 @@ SITUATIONS: dict[str, tuple[Callable[[], Node], set[str]]] = {
         lambda: node(changed(standby(), pg=Clone(N1, 3), postgres=Postgres(PgState.ABSENT))),
         {"/liveness"},
     ),
-    "standby: the agent's loop stands": (lambda: node(standby(), late=4.0), set()),
+    "standby: the agent's loop has stopped": (lambda: node(standby(), late=4.0), set()),
     "nothing is known yet": (
         lambda: node(changed(state(N1, Postgres()), read_at=float("-inf"))),
         {"/liveness"},

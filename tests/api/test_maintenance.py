@@ -23,7 +23,7 @@ LATER = "2130-01-01T00:00+01:00"
 
 
 class Agent:
-    """The real server of a member whose core does `react` when it is told something."""
+    """The real server of a member whose core calls `react` for each event."""
 
     def __init__(self, state: State, react: Reaction) -> None:
         self.state, self.react = state, react
@@ -206,7 +206,7 @@ async def test_no_restart_is_scheduled_in_a_pause() -> None:
         assert refused == (500, "Can't schedule restart in the paused state")
 
 
-# --- a new copy ----------------------------------------------------------------------------------
+# --- reinitialize --------------------------------------------------------------------------------
 
 
 def spared() -> State:

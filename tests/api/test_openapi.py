@@ -1,4 +1,4 @@
-"""docs/openapi.yaml says what there is: the very paths and methods, and codes that do occur."""
+"""docs/openapi.yaml lists exactly the agent's paths and methods."""
 
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -18,11 +18,11 @@ from tests.api.test_actions import operations as signed_operations
 
 FILE = Path(__file__).parents[2] / "docs" / "openapi.yaml"
 TOLD_ONCE = {"OPTIONS", "HEAD"}
-"""The document says of all paths at once what these do."""
+"""The document describes these methods once, for all paths."""
 
 
 class Nothing:
-    """A store that holds nothing."""
+    """An empty configuration store."""
 
     document: dict[str, Any] = {}  # noqa: RUF012
 

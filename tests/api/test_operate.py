@@ -1,4 +1,4 @@
-"""What operators ask for: who may, what is refused, and bodies that are not what they should be."""
+"""Signed operations: authentication, rejections, and invalid bodies."""
 
 import asyncio
 import contextlib
@@ -41,7 +41,7 @@ ANOTHER = b"another one's key"
 
 @dataclass
 class Agent:
-    """The real server, and what became of the requests."""
+    """The real server, and the events that the requests posted."""
 
     port: int = 0
     events: list[Event] = field(default_factory=list[Event])
@@ -72,7 +72,7 @@ async def agent(state: State) -> AsyncIterator[Agent]:
 
 
 def lost(state: State) -> State:
-    """Its DCS shows less than it has seen."""
+    """Mark the DCS as having lost the register."""
     state.register_lost = True
     return state
 
@@ -98,7 +98,7 @@ async def test_a_restart_is_of_one_start_of_the_server() -> None:
     )
     async with agent(state) as asked:
         code, error = await asked.ask(RESTART, {"started_at": ""})
-        assert (code, error) == (409, "its PostgreSQL was started again meanwhile")
+        assert (code, error) == (409, "the agent or PostgreSQL has restarted in the meantime")
         assert asked.events == []
         assert await asked.ask(RESTART, {"started_at": started_at(state)}) == (202, "")
         state.dcs_ok = False
@@ -113,7 +113,7 @@ async def test_a_new_copy_is_of_one_incarnation() -> None:
     state.peer("n1").heard_at, state.dcs_ok = state.now, True
     async with agent(state) as asked:
         code, error = await asked.ask(REINITIALIZE, {"incarnation": "an older one"})
-        assert (code, error) == (409, "it was cloned again meanwhile")
+        assert (code, error) == (409, "the member has been recloned in the meantime")
         assert asked.events == []
         assert await asked.ask(REINITIALIZE, {"incarnation": state.me.id}) == (202, "")
         assert asked.events == [Reinitialize()]
@@ -126,8 +126,8 @@ async def test_what_only_an_operator_can_decide_of_members_that_are_gone() -> No
     async with agent(alone) as asked:
         body = {"seq": 7, "missing": ["n1", "n3"]}
         code, error = await asked.ask(ACCEPT_LOSS, body)
-        assert code == 409 and "have all commits" in error, "n2 is in the rule"
-        alone.durable = replace(alone.durable, incarnation=replace(N2, id="made anew"))
+        assert code == 409 and "have all commits" in error, "n2 is a synchronous standby"
+        alone.durable = replace(alone.durable, incarnation=replace(N2, id="recloned"))
         assert await asked.ask(ACCEPT_LOSS, body) == (202, "")
         assert asked.events == [AcceptLoss(7, ("n1", "n3"))]
     serving.peer("n3").heard_at = serving.now - 60.0
@@ -169,7 +169,7 @@ async def test_a_mac_that_is_not_even_text() -> None:
 
 
 async def raw(port: int, headers: bytes, body: bytes) -> bytes:
-    """All that is answered to a request whose body is this and then nothing more."""
+    """Send a request with exactly these bytes as its body, and return the raw response."""
     reader, writer = await asyncio.open_connection(LOOPBACK, port)
     try:
         head = f"POST {SWITCHOVER} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n"
@@ -220,7 +220,7 @@ async def test_a_body_that_is_not_understood(path: str, asked: object) -> None:
         (primary(), REMOVE, {"name": "n3", "beat": 5}, "stop its agent"),
         (standby(), REMOVE, {"name": "n3", "beat": 5}, "only a primary"),
         (primary(), RESTORE_DCS, {"seq": 7}, "nothing to restore"),
-        (lost(primary()), RESTORE_DCS, {"seq": 6}, "look again"),
+        (lost(primary()), RESTORE_DCS, {"seq": 6}, "copy of the register has changed"),
     ],
 )
 async def test_a_refusal_says_why(

@@ -182,7 +182,7 @@ async def test_a_client_that_reads_nothing_is_cut_off(
 
 
 async def test_a_client_that_leaves_without_its_answer(caplog: pytest.LogCaptureFixture) -> None:
-    """The server waits to write when the client resets the connection: no news."""
+    """The client resets the connection while the server waits to write: nothing is logged."""
     loop = asyncio.get_running_loop()
     async with served(node(primary())) as port:
         async with reads_nothing(port) as client:

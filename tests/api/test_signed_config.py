@@ -1,4 +1,4 @@
-"""The configuration as commands change it: who may, what is refused, and who was faster."""
+"""Signed configuration requests: authentication, validation, and concurrent changes."""
 
 import contextlib
 import json
@@ -84,7 +84,7 @@ async def test_a_change_of_an_older_version_is_refused_also_when_it_is_sent_agai
     _, now = await there.ask(SHOW_CONFIG, {})
     await there.ask(EDIT_CONFIG, {"config": BEGUN, "version": now["version"]})
     code, answer = await there.ask(EDIT_CONFIG, first)
-    assert (code, "somebody else has changed the configuration" in answer["error"]) == (409, True)
+    assert (code, "was changed concurrently" in answer["error"]) == (409, True)
     assert await there.stored() == BEGUN
 
 
@@ -123,7 +123,7 @@ async def test_nobody_without_the_key_gets_anything(there: Agent, path: str) -> 
 )
 async def test_a_body_that_is_not_understood(there: Agent, asked: Any) -> None:
     code, answer = await there.ask(EDIT_CONFIG, asked)
-    assert (code, "config (an object), version (a whole number)" in answer["error"]) == (400, True)
+    assert (code, "config (an object), version (an integer)" in answer["error"]) == (400, True)
     assert await there.stored() == BEGUN
 
 

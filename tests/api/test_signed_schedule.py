@@ -1,4 +1,4 @@
-"""What pgregent's commands schedule: each request counts once."""
+"""Signed schedule requests cannot be replayed."""
 
 import json
 from typing import Any

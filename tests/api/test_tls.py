@@ -177,9 +177,9 @@ async def test_ctl_says_how_others_are_asked(
 @pytest.mark.parametrize(
     ("change", "words"),
     [
-        ({"certfile": "/no/such.pem"}, "restapi.certfile, keyfile: cannot use /no/such.pem"),
+        ({"certfile": "/no/such.pem"}, "restapi.certfile, keyfile: could not load /no/such.pem"),
         ({"keyfile": "/no/such.key"}, "No such file"),
-        ({"cafile": "/no/such.pem"}, "restapi.cafile: cannot use /no/such.pem: No such file"),
+        ({"cafile": "/no/such.pem"}, "restapi.cafile: could not load /no/such.pem: No such file"),
         ({"ciphers": "NONSENSE"}, "restapi.ciphers: found 'NONSENSE'"),
     ],
 )
@@ -196,7 +196,7 @@ def test_a_key_that_the_password_does_not_open(
 ) -> None:
     locked = authority.encrypted(agent[1], "right")
     for more in ({}, {"keyfile_password": "wrong"}):
-        with pytest.raises(Refused, match="keyfile_password opens") as error:
+        with pytest.raises(Refused, match="keyfile_password if the key is encrypted") as error:
             server_context(security(authority, (agent[0], locked), **more))
         assert "wrong" not in str(error.value)
     more = {"keyfile_password": "right"}

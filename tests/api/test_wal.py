@@ -1,4 +1,4 @@
-"""WAL of a stopped member, as another member's agent gets it."""
+"""Fetching WAL from the agent of a member whose PostgreSQL is stopped."""
 
 import contextlib
 from collections.abc import AsyncIterator
@@ -47,5 +47,5 @@ async def test_nobody_gets_it_without_the_key() -> None:
 async def test_an_agent_that_is_gone() -> None:
     async with asked(KEY) as (fetch, url):
         pass
-    with pytest.raises(Unavailable, match="no answer from"):
+    with pytest.raises(Unavailable, match="no response from"):
         await fetch.part(url, 7, 0, 8192)

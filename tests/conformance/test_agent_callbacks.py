@@ -31,7 +31,7 @@ async def agents(bin_dir: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
 
 
 def start(agents: Agents, name: str, *actions: str) -> Agent:
-    """One whose scripts write what they are told to a file beside its own."""
+    """Start an agent whose scripts append their arguments to a file."""
     script = agents.root / f"{name}.sh"
     told, environ = agents.root / f"{name}.told", agents.root / f"{name}.environ"
     script.write_text(f'#!/bin/sh\nenv > {environ}\necho "$@" >> {told}\n')

@@ -1,4 +1,4 @@
-"""What a member's file says, observed from outside of real agents."""
+"""The effects of a member's configuration file, observed from outside real agents."""
 
 import asyncio
 import contextlib
@@ -235,7 +235,7 @@ async def test_a_file_of_patronis_makes_the_cluster_that_patroni_would_make(
     await conn.close()
     assert row == ("-1",)
     log = agent.log.read_text()
-    assert "stats_temp_directory: no effect: this PostgreSQL does not know it" in log
+    assert "stats_temp_directory: no effect: unknown to this PostgreSQL version" in log
     assert "bootstrap.users: no effect" in log and "s3cret" not in log
     _, config = await agent.get("/config")
     assert "pg_hba" not in config["postgresql"]
@@ -335,7 +335,7 @@ async def test_a_directory_of_files_that_is_read_again(agents: Agents) -> None:
         async def logged(text: str) -> bool:
             return file.exists() and any(text in line["message"] for line in lines())
 
-        await pg.eventually("it was read", lambda: logged("the configuration was read again"))
+        await pg.eventually("it was read", lambda: logged("reloaded the configuration"))
         assert {line["app"] for line in lines()} == {"db"}
         (place / "more.yml").write_text("log: {level: loud}")
         agent.process.send_signal(signal.SIGHUP)

@@ -53,14 +53,14 @@ def test_it_goes_on_without_its_agent_and_shows_the_failover(cluster: Cluster, p
     old = cluster.wait_healthy()
     page.goto(f"{cluster.members[old].api_url}/ui")
     title, link = page.locator("h1"), page.locator("#link")
-    expect(title).to_have_text(f"{old} takes writes")
-    expect(link).to_have_text(f"Live, as {old} sees it")
+    expect(title).to_have_text(f"{old} accepts writes")
+    expect(link).to_have_text(f"Live from {old}")
     expect(page.get_by_text(f"pgregent {__version__}")).to_have_count(len(cluster.members))
     agent = some(cluster.node(old).agent, "agent")
     with frozen({agent}):
         kill_postgres(cluster, old)
-        expect(link).to_contain_text(f"since {old} did not answer")
-        expect(title).to_contain_text("takes writes")
+        expect(link).to_contain_text(f"because {old} did not respond")
+        expect(title).to_contain_text("accepts writes")
         new = (title.text_content() or "").split()[0]
         assert new != old
         assert new == cluster.primary()
@@ -70,7 +70,7 @@ def test_it_goes_on_without_its_agent_and_shows_the_failover(cluster: Cluster, p
     # The page that is open now learns that the old primary is back.
     expect(page.get_by_label(f"{old}, streaming")).to_be_visible()
     with frozen({some(cluster.node(name).agent, "agent") for name in cluster.members}):
-        expect(page.locator("#lost")).to_contain_text("Lost touch with")
+        expect(page.locator("#lost")).to_contain_text("Lost connection to")
     assert not mistakes
 
 
@@ -93,10 +93,10 @@ def test_an_operator_logs_in_and_has_the_cluster_changed(cluster: Cluster, page:
         dialog.get_by_label("Password").fill(password)
         dialog.get_by_role("button", name="Change").click()
         if password == "wrong":
-            expect(dialog.get_by_role("alert")).to_contain_text("no such user and password")
+            expect(dialog.get_by_role("alert")).to_contain_text("Wrong user or password")
     expect(dialog).to_be_hidden()
 
-    # The page keeps the login, and the agent of another member does what is asked of that member.
+    # The page keeps the login, and its agent forwards the request to the other member.
     before_it = cluster.postmaster(new)
     card = page.get_by_label(f"{new}, streaming")
     card.get_by_role("button", name="Restart").click()
@@ -104,7 +104,7 @@ def test_an_operator_logs_in_and_has_the_cluster_changed(cluster: Cluster, page:
     expect(dialog).to_be_hidden()
     cluster.wait_gone({before_it})
     cluster.wait_healthy()
-    card.get_by_role("button", name="Make it the primary").click()
+    card.get_by_role("button", name="Switch over to this member").click()
     dialog.get_by_role("button", name="Switch over").click()
-    expect(page.locator("h1")).to_have_text(f"{new} takes writes")
+    expect(page.locator("h1")).to_have_text(f"{new} accepts writes")
     expect(dialog).to_be_hidden()

@@ -1,4 +1,4 @@
-"""The parts of an outage, of the real core in the simulated world."""
+"""The phases of write downtime, with the real core in the simulator."""
 
 from collections import defaultdict
 from collections.abc import Mapping
@@ -19,7 +19,7 @@ Told = list[tuple[Announce, Mapping[str, int]]]
 
 @pytest.fixture
 def told(monkeypatch: pytest.MonkeyPatch) -> Told:
-    """What new primaries announce, with the parts that their agents have noted."""
+    """The announcements of new primaries, with the phases that their agents recorded."""
     found: Told = []
     outages: dict[int, Outage] = defaultdict(Outage)
     kept: list[State] = []

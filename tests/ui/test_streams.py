@@ -45,7 +45,7 @@ async def served(made: State) -> AsyncGenerator[str]:
 
 
 async def until(answer: aiohttp.ClientResponse, event: str, **wanted: Any) -> float:
-    """When an event of that name with these values came."""
+    """Return the time at which an event with this name and these values arrived."""
     while True:
         name = (await answer.content.readline()).decode().strip().removeprefix("event: ")
         data = json.loads((await answer.content.readline()).decode().removeprefix("data: "))
@@ -108,7 +108,7 @@ async def test_there_is_an_end_to_pages_and_to_stalled_ones(
         await reader.read(1)
         async with session.get(f"{url}/ui/stream") as refused:
             assert refused.status == 503
-            assert "it serves 2 pages already" in (await refused.json())["error"]
+            assert "too many open pages (limit 2)" in (await refused.json())["error"]
         status = 503
         while status == 503:
             made.why += "x" * 1_000_000

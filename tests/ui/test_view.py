@@ -1,4 +1,4 @@
-"""What the page gets to show, from real states of the core."""
+"""The data that the page shows, from real states of the core."""
 
 from dataclasses import replace
 from typing import Any

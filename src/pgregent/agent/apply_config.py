@@ -1,4 +1,4 @@
-"""Gives a configuration that was read again to the parts of the running agent."""
+"""Applies a reloaded configuration to the parts of the running agent."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
@@ -37,10 +37,10 @@ class Taking:
     _taken: AgentConfig | None = None
 
     def take(self, config: AgentConfig, dynamic: Dcs) -> None:
-        """Use these configurations from now on. Raises Refused, and keeps the old ones, for a
-        certificate or log that cannot be used."""
+        """Apply these configurations. Raises Refused, and keeps the old ones, if a certificate or
+        the log file cannot be used."""
         if config is not self._taken:
-            # Only a reload of the file: a bad certificate must not hold up a pause of the cluster.
+            # Only after a reload of the file: an invalid certificate must not block a pause.
             for tls in filter(None, (self.server_tls, self.client_tls)):
                 tls.renew()
         configure_log(config.log)
@@ -64,7 +64,7 @@ class Taking:
         self.access.rest = self.access.rest.model_copy(update=changed)
 
     def pending(self, found: Mapping[str, tuple[str, str]]) -> None:
-        """Note which parameters wait for a restart of PostgreSQL."""
+        """Record which parameters need a restart of PostgreSQL."""
         self.node.pending_restart = found
         self.node.pending_since = self.node.state.server_started_at
 
@@ -72,7 +72,7 @@ class Taking:
 async def prepare(
     server: LocalServer, callbacks: Callbacks, config: AgentConfig, dynamic: Dcs, *, files: bool
 ) -> Callable[[], Awaitable[None]]:
-    """See agent.reload.Hooks."""
+    """Validate a new configuration, and return a function that applies it. See reload.Hooks."""
     custom = custom_conf_of(config) if files else server.config.custom_conf
     changed = await drop_unknown_parameters(
         server_of(config, dynamic, server.config.bin_dir, custom)

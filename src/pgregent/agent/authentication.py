@@ -31,13 +31,13 @@ def key_of_file(again: Callable[[], Loaded]) -> bytes | None:
     try:
         config = again().config
     except Refused:
-        return None  # The next reload reports what is wrong with the file.
-    # A request that has passed Access must not make this agent accept a key that everybody knows.
+        return None  # The next reload reports the error in the file.
+    # A request that has passed Access must not make this agent accept the public key.
     return cluster_key(config) if config.secret else None
 
 
 def _member_hosts(agent: Agent, known: Iterable[str]) -> list[str]:
-    """The hosts of all known members: where their PostgreSQL and their agents listen."""
+    """Return the PostgreSQL and agent hosts of all known members."""
     found = [agent.state.settings.host, *known]
     own = api_address(agent.state.settings.api_url)
     for record in agent.records().values():

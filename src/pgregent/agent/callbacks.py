@@ -1,7 +1,7 @@
-"""The operator's scripts, run when something has happened to PostgreSQL: Patroni's callbacks.
+"""Runs Patroni's callbacks: the operator's scripts for changes in PostgreSQL's state.
 
-The scripts decide nothing, and nothing waits for them. One runs at a time, and an on_reload beside
-it: a new script kills the one before, with all processes that this has started.
+The scripts decide nothing, and nothing waits for them. One script runs at a time, plus one
+on_reload. A new script kills the previous one and all its child processes.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ log = logging.getLogger("pgregent")
 LOOK_EVERY = 0.05
 TIME_LIMIT = 300.0
 LAST_LIMIT = 5.0
-"""Seconds that a script gets when the agent ends."""
+"""Seconds that a script may still run when the agent exits."""
 KILLED_LIMIT = 0.5
 
 
@@ -35,20 +35,20 @@ class Callbacks:
         self._role = self._last = ""
         self._restarts = False
         self._failures = 0
-        """How many starts had failed when the server was seen to have stopped."""
+        """The number of failed starts at the time when the server was seen to have stopped."""
         self._changes, self._reloads = _Turn(), _Turn()
 
     async def run(self) -> None:
-        """Look for changes until cancelled."""
+        """Poll for changes until cancelled."""
         while True:
             self.look()
             await asyncio.sleep(LOOK_EVERY)
 
     def look(self) -> None:
-        """Run the script for what has changed since the last look, if anything has."""
+        """Run the script for any change since the last poll."""
         before, now = self._role, _role(self._state)
         if self._state.restart_is_starting:
-            # A restart ends in a later look, where PostgreSQL runs again or has stopped.
+            # A later poll sees the end of the restart: PostgreSQL is running again, or stopped.
             self._restarts = True
             return
         if now is None or (before == "standby_leader" and _awaits_promotion(self._state)):
@@ -67,7 +67,7 @@ class Callbacks:
         self._call(self._changes, "on_restart" if restarted else action, now)
 
     def _tell_failed_start(self) -> None:
-        """Run on_role_change if the last leader has stopped, and cannot start again."""
+        """Run on_role_change if a former leader has stopped and fails to start."""
         state = self._state
         failed = bool(state.start_complaint) or state.start_failures > self._failures
         if failed and not self._role and self._last in ("primary", "standby_leader"):
@@ -77,17 +77,16 @@ class Callbacks:
     async def reconfigured(
         self, section: Section, reconfigure: Callable[[], Awaitable[None]]
     ) -> None:
-        """Use the scripts in `section` from now on, have PostgreSQL read its configuration with
-        `reconfigure`, and run on_reload."""
+        """Switch to the scripts in `section`, reload PostgreSQL with `reconfigure`, and run
+        on_reload."""
         self._section = section
         await reconfigure()
         if self._role:
             self._call(self._reloads, "on_reload", self._role)
 
     async def close(self) -> None:
-        """Run the last script, and end those that run. A script gets 5 s more, or none if
-        PostgreSQL keeps running: the next agent has to take that over before the guard's
-        deadline."""
+        """Run the last script and end all running ones. They get 5 s, or no time if PostgreSQL
+        keeps running: the next agent must take the server over before the guard's deadline."""
         self.look()
         limit = 0.0 if self._role else LAST_LIMIT
         await asyncio.gather(self._changes.close(limit), self._reloads.close(limit))
@@ -98,8 +97,8 @@ class Callbacks:
 
 
 def _role(state: State) -> str | None:
-    """The role of the server that runs: "primary" (once it serves), "standby_leader" or "replica";
-    "" if none runs, None if that is not clear."""
+    """Return the running server's role: "primary" (once it accepts writes), "standby_leader" or
+    "replica". Returns "" if no server is running, and None if the state is unclear."""
     match state.postgres.state:
         case PgState.STANDBY:
             return "standby_leader" if state.leads else "replica"
@@ -112,7 +111,7 @@ def _role(state: State) -> str | None:
 
 
 def _awaits_promotion(state: State) -> bool:
-    """Whether the register names this standby as the primary."""
+    """True if the register names this standby as the primary."""
     register = state.register
     if register is None or register.follows or state.postgres.state is not PgState.STANDBY:
         return False
@@ -127,7 +126,7 @@ class _Turn:
         self._task: asyncio.Task[None] | None = None
 
     def take(self, argv: tuple[str, ...]) -> None:
-        """Run this command, and kill the one before."""
+        """Run this command, and kill the previous one."""
         if self._task is not None:
             self._task.cancel()
         self._task = asyncio.create_task(self._run(argv))
@@ -148,7 +147,7 @@ class _Turn:
                     start_new_session=True,
                 )
             except OSError as error:
-                log.warning("callback %s: cannot run %s: %s", argv[-3], argv[0], error.strerror)
+                log.warning("callback %s: could not run %s: %s", argv[-3], argv[0], error.strerror)
                 return
             with contextlib.suppress(OSError):
                 # The agent is protected from the OOM killer; its scripts must not be.
@@ -157,14 +156,14 @@ class _Turn:
                 async with asyncio.timeout(TIME_LIMIT):
                     code = await process.wait()
             except TimeoutError:
-                log.warning("callback %s: ended after %g s: %s", argv[-3], TIME_LIMIT, argv[0])
+                log.warning("callback %s: killed %s after %g s", argv[-3], argv[0], TIME_LIMIT)
                 return
             finally:
                 if process.returncode is None:
                     os.killpg(process.pid, signal.SIGKILL)
-                    # A process that waits for a disk dies only when the disk answers.
+                    # A process that is blocked on disk I/O dies only when the I/O completes.
                     with contextlib.suppress(TimeoutError):
                         async with asyncio.timeout(KILLED_LIMIT):
                             await process.wait()
             if code:
-                log.warning("callback %s: %s ended with code %d", argv[-3], argv[0], code)
+                log.warning("callback %s: %s exited with code %d", argv[-3], argv[0], code)

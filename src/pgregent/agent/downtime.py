@@ -1,4 +1,4 @@
-"""Times the parts of an outage, as the agent of the primary that ends it sees them."""
+"""Times the phases of write downtime, as seen by the agent of the primary that ends it."""
 
 from collections.abc import Iterator
 
@@ -6,21 +6,21 @@ from pgregent.core.state import State
 from pgregent.core.types import PgState, Register
 
 PARTS = ("detected", "agreed", "sealed", "appointed", "promoted", "committed", "opened")
-"""In their order. Each is named by what ends it: a member suspects the primary; an election begins;
-this member has sealed; it is named as the primary; PostgreSQL is promoted; a commit is acknowledged
-under the new rule; clients are let in."""
+"""The phases in order, each named after the step that ends it: a member suspects the primary; an
+election starts; this member has sealed; it is elected; PostgreSQL is promoted; the new synchronous
+standbys confirm a commit; clients can connect."""
 
 
 class Outage:
-    """Follows an agent's state from the moment when a primary last served."""
+    """Tracks an agent's state from the time when a primary last accepted writes."""
 
     def __init__(self) -> None:
         self._served_at = float("-inf")
         self._reached: dict[str, float] = {}
 
     def look(self, state: State) -> None:
-        """Note what the core's last step has reached. Call it before every step: the one that opens
-        the new primary also takes it for the one that served last."""
+        """Record the phases that the core's last step has completed. Call this before every step:
+        the step that opens the new primary to clients also resets `served_at`."""
         if state.served_at != self._served_at:
             self._served_at, self._reached = state.served_at, {}
         if state.now > state.served_at and state.register is not None:
@@ -28,8 +28,8 @@ class Outage:
                 self._reached.setdefault(part, state.now)
 
     def parts(self, outage: float) -> dict[str, int]:
-        """Milliseconds for each part of an outage that ends now, after `outage` seconds. Their sum
-        is the outage; a part that did not occur is left out."""
+        """Return the milliseconds of each phase of a downtime that ends now, after `seconds`. They
+        add up to the downtime. Phases that did not occur are omitted."""
         if outage <= 0.0:
             return {}
         found: dict[str, int] = {}
@@ -43,7 +43,7 @@ class Outage:
 
 
 def _reached(state: State, register: Register) -> Iterator[str]:
-    """The parts that are over in this state."""
+    """Yield the phases that are complete in this state."""
     if state.exited_at > state.served_at or _is_suspected(state, register):
         yield "detected"
     if register.electing:
@@ -63,7 +63,7 @@ def _reached(state: State, register: Register) -> Iterator[str]:
 
 
 def _is_suspected(state: State, register: Register) -> bool:
-    """Whether this member or another one has taken the primary for failed since it last served."""
+    """True if any member has suspected the primary since it last accepted writes."""
     said = [state.suspicion]
     for peer in state.peers.values():
         if peer.record is not None and peer.heard_at > state.served_at:

@@ -1,4 +1,4 @@
-"""Checks at an agent's start, before anything is changed, that its name and scope are its own."""
+"""Checks that an agent's name and scope are not in use, before the agent changes anything."""
 
 import ssl
 from typing import Any
@@ -27,11 +27,11 @@ async def refuse_namesake(
     *,
     hurry: bool = False,
 ) -> None:
-    """Raise Refused if an agent answers at the address in this member's key in the DCS.
+    """Raise Refused if an agent responds at the address in this member's key in the DCS.
 
-    This agent does not listen yet, so another one answers there: somebody has copied a file or a
-    host. If none answers, this is the same member again, or it replaces one whose host is dead.
-    With `hurry`, a slow name service is not waited for.
+    This agent is not listening yet, so that is another one, from a copied configuration file or
+    host. If none responds, this is the same member again, or it replaces one whose host is dead.
+    With `skip_dns`, do not wait for a slow name service.
     """
     entry = entries.get(place.member(name))
     if entry is None:
@@ -46,40 +46,45 @@ async def refuse_namesake(
         other: Any = (await get_json(session, url)).get("patroni") if url else None
     if isinstance(other, dict) and {"scope": scope, "name": name}.items() <= other.items():
         raise Refused(
-            f"there is already a node named {name!r} running, at {url}: give this one another "
-            "`name` and a data_dir of its own, or stop that one first"
+            f"there is already a node named {name!r} running, at {url}; give this member another "
+            "`name` and its own data_dir, or stop the other one first"
         )
 
 
 def refuse_shared_slot(name: str, place: Keys, entries: Entries, shown: Register | None) -> None:
-    """Raise Refused if a new member would stream through the slot of another member."""
+    """Raise Refused if a new member would get the same replication slot name as another member."""
     if place.member(name) in entries or (shown is not None and not shown.plain_slots):
         return
     folder = place.member("")
     for other in (key.removeprefix(folder) for key in entries if key.startswith(folder)):
         if plain_slot(other) == plain_slot(name):
             raise Refused(
-                f"name: found {name!r}, which would share the replication slot {plain_slot(name)} "
-                f"with the member {other!r}: choose another name, or `pgregent remove {other}`"
+                f"name: {name!r} would share the replication slot {plain_slot(name)} with member "
+                f"{other!r}; choose another name, or run `pgregent remove {other}`"
             )
 
 
 def refuse_scope(
     config: AgentConfig, durable: Durable, shown: Register | None, told: PatronisWord
 ) -> None:
-    """Raise Refused if another cluster or Patroni has this member's scope. `shown` is the register
-    in the DCS."""
+    """Raise Refused if another cluster or Patroni uses this scope.
+
+    `stored` is the register in the DCS.
+    """
     place, known = keys(config), shown or durable.register
     if shown is not None:
         refuse_other_cluster(config.name, place, durable.register, shown)
     if shown is not None and shown.given_back:
-        raise Refused(f"the DCS key {place.register}: {shown.why}; `pgregent adopt` takes it over")
+        raise Refused(
+            f"the DCS key {place.register}: {shown.why}; "
+            "run `pgregent adopt` to take the cluster over"
+        )
     if known is not None and (why := overtaken(known, told, durable.promoted)):
         raise Refused(f"the DCS keys under {config.namespace}/{config.scope}: {why}")
 
 
 def refuse_other_cluster(name: str, place: Keys, own: Register | None, shown: Register) -> None:
-    """Raise Refused if the register in the DCS is another cluster's than this member's."""
+    """Raise Refused if the register in the DCS belongs to another cluster."""
     if own is not None and is_anothers(own, shown):
         raise Refused(
             f"the DCS key {place.register}: system ID mismatch, node {name} belongs to a different "

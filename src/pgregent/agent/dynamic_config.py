@@ -1,10 +1,9 @@
-"""The dynamic configuration: in the DCS for all members, and a copy on each one's disk.
+"""The dynamic configuration: stored in the DCS, with a copy on each member's disk.
 
-The first member to find none in the DCS stores what its own file says under bootstrap.dcs; from
-then on that section has no effect. A DCS that was emptied gets the copy back. A configuration with
-which no agent could run is neither stored nor copied, so the copy is the last valid one. An agent
-ignores keys of a newer release in the DCS and leaves them there, but stores no key that it does not
-know.
+The first member that finds none in the DCS stores its own bootstrap.dcs; after that, the section
+has no effect. If the DCS loses the configuration, it is restored from the copy. An invalid
+configuration is neither stored nor copied, so the copy is the last valid one. An agent ignores and
+preserves keys from a newer release, but does not add unknown keys.
 """
 
 import asyncio
@@ -30,7 +29,7 @@ log = logging.getLogger("pgregent")
 COPY = "dynamic.json"
 STANDBY_CLUSTER = "standby_cluster"
 CAS_ATTEMPTS = 3
-"""How often to try: in ZooKeeper, the first write to a key that Patroni created conflicts."""
+"""More than one, because in ZooKeeper the first write to a key that Patroni created conflicts."""
 
 
 Check = Callable[[Dynamic], Awaitable[None]]
@@ -42,7 +41,7 @@ async def _no_check(dynamic: Dynamic) -> None:
 
 
 class DynamicConfig:
-    """The dynamic configuration in force; `check` examines a new one before it is stored."""
+    """The current dynamic configuration. `check` validates a new one before it is stored."""
 
     def __init__(
         self,
@@ -67,17 +66,19 @@ class DynamicConfig:
         return found
 
     async def read(self) -> tuple[dict[str, Any], int]:
-        """What the DCS holds, and its version there. Raises Unavailable."""
+        """Return the configuration in the DCS and its version. Raises Unavailable."""
         before, version = await self._read()
         if not version:
-            raise Unavailable("dcs", f"{self._key} is not there yet")
+            raise Unavailable("dcs", f"{self._key} does not exist yet")
         if not isinstance(before, dict):
-            raise Unavailable("dcs", f"{self._key} is no JSON object: replace it with PUT")
+            raise Unavailable(
+                "dcs", f"{self._key} is not a JSON object; replace it with PUT /config"
+            )
         return cast(dict[str, Any], before), version
 
     async def _read(self) -> tuple[object, int]:
-        """What the DCS holds, and its version. The value is None if it is no JSON; the version is 0
-        if there is no such key. Raises Unavailable."""
+        """Return the value in the DCS (None if it is not JSON) and its version (0 if the key does
+        not exist). Raises Unavailable."""
         entry = (await self._dcs.read(self._key)).get(self._key)
         if entry is None:
             return None, 0
@@ -87,23 +88,24 @@ class DynamicConfig:
             return None, entry.version
 
     async def patch(self, changes: Mapping[str, Any]) -> CasResult:
-        """Lay `changes` over what the DCS holds, as JSON Merge Patch does: null removes a key.
-        Raises Refused for what no agent would run with, and Unavailable; nothing changed then."""
+        """Apply `changes` to the configuration in the DCS as a JSON Merge Patch: null removes a
+        key. Raises Refused for an invalid result, and Unavailable; nothing is changed then."""
         before, version = await self.read()
         after = merged(before, changes)
         return CasDone(version) if after == before else await self.exchange(version, after)
 
     async def change(self, changes: Mapping[str, Any]) -> None:
-        """The same, again while others change the configuration, too. Raises Refused, and
-        Unavailable."""
+        """Like `patch`, but retry after concurrent changes. Raises Refused, Unavailable."""
         for _ in range(CAS_ATTEMPTS):
             if isinstance(await self.patch(changes), CasDone):
                 return
-        raise Unavailable("dcs", f"{self._key} changes all the time: try again")
+        raise Unavailable(
+            "dcs", f"could not update {self._key} because of concurrent changes; try again"
+        )
 
     async def with_changes(self, changes: Mapping[str, Any]) -> LoadedDynamic:
-        """The configuration that `patch` would store for `changes`, read as one of Patroni's, which
-        may have keys in vain. Stores nothing. Raises Refused and Unavailable like `patch`."""
+        """Return the configuration that `patch` would store, without storing it. It is parsed as
+        Patroni's, which may have ignored keys. Raises the errors of `patch`."""
         before, _ = await self.read()
         text, where = _compact(merged(before, changes)), f"the DCS key {self._key}"
         loaded = await off_loop(parse_patronis, text, where)
@@ -119,14 +121,14 @@ class DynamicConfig:
         return result
 
     async def replace(self, document: Mapping[str, Any]) -> None:
-        """Store `document`, whatever the DCS holds. Raises Refused like `patch`, and Unavailable if
-        it is not known whether the document was stored."""
+        """Store `document` unconditionally. Raises Refused like `patch`, and Unavailable if it is
+        unknown whether the document was stored."""
         text = await self._checked(document)
         await self._dcs.put(self._key, text.encode())
         await self._keep(text)
 
     async def _checked(self, document: Mapping[str, Any]) -> str:
-        """The document as text for the DCS. Raises the errors of `examine`."""
+        """Validate and serialize the document for the DCS. Raises the errors of `validate`."""
         stored, _ = await self._read()
         before = cast(dict[str, Any], stored) if isinstance(stored, dict) else {}
         if before.get(STANDBY_CLUSTER) and not document.get(STANDBY_CLUSTER):
@@ -136,8 +138,7 @@ class DynamicConfig:
         return _compact(document)
 
     async def examine(self, document: Mapping[str, Any]) -> Dynamic:
-        """The configuration that the document is. Raises Refused for what no agent would run with,
-        and Unavailable."""
+        """Parse the document. Raises Refused if it is invalid, and Unavailable."""
         stored, _ = await self._read()
         text = _compact(document)
         dynamic = (await off_loop(parse_dynamic, text, "the new configuration", stored)).dcs
@@ -145,9 +146,9 @@ class DynamicConfig:
         return dynamic
 
     async def load(self, on_warning: Callable[[str], None]) -> Dynamic:
-        """Take the configuration from the DCS; if that is unreachable or holds a wrong one, from
-        this member's copy. Without a copy, take `bootstrap.dcs` for an unreachable DCS, but raise
-        Refused for a wrong configuration."""
+        """Load the configuration from the DCS, or from the local copy if the DCS is unreachable or
+        its configuration is invalid. Without a copy, use `bootstrap.dcs` in the first case, and
+        raise Refused in the second."""
         text, where, kept = self._text, "bootstrap.dcs", False
         with suppress(FileNotFoundError):
             text, where, kept = self._copy.read_text("utf-8", "replace"), str(self._copy), True
@@ -156,13 +157,15 @@ class DynamicConfig:
             loaded = await off_loop(parse_stored, stored, f"the DCS key {self._key}")
             text = stored
         except Unavailable as error:
-            log.info("the dynamic configuration is taken from %s: %s", where, error)
+            log.info("DCS unreachable, using the dynamic configuration from %s: %s", where, error)
             loaded = await off_loop(parse_stored, text, where)
         except Refused as error:
             if not kept:
                 raise
             loaded = await off_loop(parse_stored, text, where)
-            log.error("the dynamic configuration is taken from %s: %s", where, error)
+            log.error(
+                "invalid dynamic configuration in the DCS, using %s instead: %s", where, error
+            )
         if json.loads(text) != self.document:
             for warning in loaded.warnings:
                 on_warning(warning)
@@ -187,21 +190,21 @@ class DynamicConfig:
                 self.in_force = loaded.dcs
                 await self._keep(text)
             except Unavailable as error:
-                log.debug("cannot read the dynamic configuration: %s", error)
+                log.debug("could not read the dynamic configuration: %s", error)
             except Refused as error:
-                log.error("the dynamic configuration was changed, and is wrong: %s", error)
+                log.error("ignoring an invalid change to the dynamic configuration: %s", error)
             except Exception:
-                log.exception("the dynamic configuration was changed, and cannot be used")
+                log.exception("could not apply the changed dynamic configuration")
 
     async def _stored(self, ours: str, where: str) -> str:
-        """What the DCS holds. If that is nothing, first store `ours`, which comes from `where`."""
+        """Return the text in the DCS. If there is none, first store `ours`, read from `where`."""
         found = (await self._dcs.read(self._key)).get(self._key)
         if found is None:
             await off_loop(parse_stored, ours, where)
             await self._dcs.cas(self._key, 0, ours.encode())
             found = (await self._dcs.read(self._key)).get(self._key)
         if found is None:
-            raise Unavailable("dcs", f"{self._key} could not be stored")
+            raise Unavailable("dcs", f"could not store {self._key}")
         return found.value.decode("utf-8", "replace")
 
     async def _keep(self, text: str) -> None:
@@ -210,12 +213,13 @@ class DynamicConfig:
             try:
                 await asyncio.to_thread(write_file, self._copy, text)
             except Refused as error:
-                log.warning("cannot keep a copy of the dynamic configuration: %s", error)
+                log.warning("could not save the local copy of the dynamic configuration: %s", error)
 
 
 def merged(before: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:
-    """`before` with `changes` over it: mappings are merged, null removes, all else replaces. As in
-    Patroni, a new section `slots` is taken as it is: there, `NAME: null` is a physical slot."""
+    """Return `before` with `changes` applied: mappings merge, null removes, other values replace.
+    As in Patroni, a new `slots` section is taken unchanged: there, `NAME: null` is a physical
+    slot."""
     after = dict(before)
     for key, value in changes.items():
         if value is None:

@@ -1,4 +1,4 @@
-"""Events for people and tools: one JSON object a line, beside the data directory."""
+"""The event log: one JSON object per line, in a file next to the data directory."""
 
 import json
 import logging
@@ -18,12 +18,12 @@ log = logging.getLogger("pgregent")
 VERSION = 1
 ROTATE_BYTES = 5_000_000
 KEPT = 100
-"""How many of the newest events are kept in memory."""
+"""The number of recent events that are kept in memory."""
 _TAIL_BYTES = 50_000
 
 
 class EventLog:
-    """Appends to a file; `up` and people read it. The file before the current one is kept."""
+    """Appends events to a file that `up` and operators read. One rotated file is kept."""
 
     def __init__(self, path: Path, member: str, epoch: Callable[[], float]) -> None:
         self._path = path
@@ -33,11 +33,11 @@ class EventLog:
         self._outage = Outage()
 
     def look(self, state: State) -> None:
-        """Follow an outage. A mistake in that must not end an agent."""
+        """Time the phases of write downtime. An error in this must not end the agent."""
         try:
             self._outage.look(state)
         except Exception:
-            log.exception("cannot tell the parts of this outage")
+            log.exception("could not time the phases of write downtime")
 
     def announce(self, effect: Announce) -> None:
         """Log and append an event of the core."""
@@ -52,15 +52,15 @@ class EventLog:
         self._append(effect.event, fields)
 
     def set_aside(self, path: Path, size: int) -> None:
-        """Append that a replaced data directory, or WAL that a rewind took away, was kept."""
+        """Record that a replaced data directory, or WAL removed by a rewind, was preserved."""
         log.info("set_aside: %s, %d bytes", path, size)
-        why = f"the data directory that was replaced is kept in {path}"
+        why = f"moved the old data directory to {path}"
         if diverged_wal.MARK in path.name:
-            why = f"WAL that only this member had is kept in {path}: see pg_waldump"
+            why = f"saved WAL that only this member had in {path}; inspect it with pg_waldump"
         self._append("set_aside", {"why": why, "path": str(path), "bytes": size})
 
     def newest(self) -> Sequence[Mapping[str, Any]]:
-        """The newest events, the oldest of them first."""
+        """Return the recent events, oldest first."""
         return tuple(self._newest)
 
     def _append(self, event: str, fields: dict[str, Any]) -> None:
@@ -78,12 +78,12 @@ class EventLog:
             with self._path.open("a", encoding="utf-8") as file:
                 file.write(json.dumps(line) + "\n")
         except OSError:
-            # A full disk must not stop the agent; the log has the event, too.
+            # A full disk must not stop the agent; the agent's log file has the event, too.
             return
 
 
 def _tail(path: Path) -> Iterator[Mapping[str, Any]]:
-    """The events at the end of the file."""
+    """Yield the events at the end of the file."""
     try:
         with path.open("rb") as file:
             start = max(0, file.seek(0, os.SEEK_END) - _TAIL_BYTES)
@@ -95,6 +95,6 @@ def _tail(path: Path) -> Iterator[Mapping[str, Any]]:
         try:
             event: object = json.loads(line)
         except ValueError:
-            continue  # The first line is cut off, or the machine lost its power during the last.
+            continue  # The first line is truncated, and a power cut may have truncated the last.
         if isinstance(event, dict):
             yield cast(dict[str, Any], event)

@@ -1,4 +1,4 @@
-"""Carries out the core's effects on the ports and reports what became of them."""
+"""Executes the core's effects through the ports, and reports the results as events."""
 
 import asyncio
 import logging
@@ -112,7 +112,9 @@ class Executor:
         took = self._clock.now() - asked_at
         log.debug("%s took %.0f ms", type(effect).__name__, took * 1000)
         if isinstance(effect, Copy):
-            log.info("copied %s in %.0f s", (effect.of or effect.source).name, took)
+            log.info(
+                "base backup from %s completed in %.0f s", (effect.of or effect.source).name, took
+            )
         observes = observes and not isinstance(effect, _NEEDS_NO_OBSERVATION)
         self._post(Done(effect, result, await self._server.observe() if observes else None))
 
@@ -154,7 +156,7 @@ class Executor:
         return None
 
     async def _vote(self, effect: Seal | CatchUp | ReadLog | CompleteLog) -> Sealed:
-        """Make sure that the log grows no more, and tell where it ends."""
+        """Stop the WAL from growing, and return the end of WAL."""
         server, names = self._server, standby_names()
         match effect:
             case Seal(round_, read_archive):
@@ -167,7 +169,7 @@ class Executor:
                 return await server.complete_log(round_, names, self._upstream(source), until)
 
     def _primary(self) -> Upstream | None:
-        """The member that has said last that it serves writes: the records of dead ones stay."""
+        """Return the serving member with the highest term: dead primaries' records remain."""
         terms = {
             record.register.term: record.incarnation
             for record in self._records().values()
@@ -176,7 +178,7 @@ class Executor:
         return self._upstream(terms[max(terms)]) if terms else None
 
     def _original(self, effect: Copy | Clone) -> Original | None:
-        """The standby that is copied in the primary's place; None: the primary is copied."""
+        """Return the standby to clone instead of the primary; None to clone the primary."""
         if effect.of in (None, effect.source):
             return None
         return Original(self._upstream(effect.of), effect.term)
@@ -200,7 +202,7 @@ class Executor:
             relayed, primary = dict(effect.relayed), self._primary()
             await self._server.keep_slots(effect.members, effect.fed, relayed, primary)
         except Exception as error:
-            log.warning("cannot keep the members' slots: %s", error)
+            log.warning("could not update the members' replication slots: %s", error)
 
     async def _deadline(self, at: float | None) -> None:
         asked_at = self._clock.now()
@@ -208,7 +210,7 @@ class Executor:
             await self._server.set_deadline(at)
             self._post(DeadlineKept(at, asked_at))
         except Exception as error:
-            log.warning("cannot tell the guard its deadline: %s", error)
+            log.warning("could not send the lease deadline to the guard: %s", error)
 
     async def _probe(self, effect: Probe) -> None:
         asked_at = self._clock.now()
@@ -218,7 +220,7 @@ class Executor:
             if record is not None and record.host:
                 found = await self._server.probe(record.host, record.port)
         except Exception:
-            log.exception("cannot probe %s", effect.name)
+            log.exception("could not probe %s", effect.name)
         refused = found is Answer.REFUSED
         self._post(Probed(effect.name, found is Answer.ANSWERED, refused, asked_at))
 

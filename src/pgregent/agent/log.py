@@ -1,4 +1,4 @@
-"""Sets up the process's log as the configuration's section `log` says."""
+"""Sets up logging from the configuration section `log`."""
 
 import contextlib
 import logging
@@ -18,14 +18,13 @@ _OURS = "pgregent"
 _FORMAT = "%(asctime)s %(levelname)s %(message)s"
 _END = object()
 FLUSH_S = 1.0
-"""Seconds that closing a log waits for lines that are not written yet."""
+"""Seconds to wait for unwritten lines when a log is closed."""
 _named: set[str] = set()
-"""The loggers that were given a level of their own."""
+"""The loggers that have a level of their own."""
 
 
 def configure_log(config: Log) -> None:
-    """Log as `config` says from now on. Raises Refused, with nothing changed, for a file that
-    cannot be written."""
+    """Apply `config`. Raises Refused, and changes nothing, if the log file cannot be written."""
     writer = _handler(config)
     writer.setFormatter(_formatter(config))
     handler = _Queued(writer, config.max_queue_size)
@@ -47,8 +46,8 @@ def configure_log(config: Log) -> None:
 
 
 class _Queued(QueueHandler):
-    """Writes the log in a thread of its own, so that no caller waits for a disk or pipe that hangs.
-    Lines that find the queue full are dropped; a later line says how many."""
+    """Writes the log in a separate thread, so that no caller blocks on a hung disk or pipe. Lines
+    are dropped while the queue is full; a later line reports how many."""
 
     def __init__(self, writer: logging.Handler, size: int) -> None:
         self._records: queue.Queue[Any] = queue.Queue(size)
@@ -66,7 +65,7 @@ class _Queued(QueueHandler):
         """Queue the record without waiting; drop and count it if the queue is full."""
         try:
             if self._lost:
-                text = f"{self._lost} lines are missing: they came faster than they were written"
+                text = f"dropped {self._lost} log lines: the log queue was full"
                 lost = logging.LogRecord(_OURS, logging.WARNING, "", 0, text, None, None)
                 self._records.put_nowait(lost)
                 self._lost = 0
@@ -80,13 +79,13 @@ class _Queued(QueueHandler):
             self._records.task_done()
 
     def flush(self) -> None:
-        """Wait until all is written, for a second at most."""
+        """Wait up to one second for the queue to be written."""
         until = time.monotonic() + FLUSH_S
         while self._records.unfinished_tasks and time.monotonic() < until:
             time.sleep(0.001)
 
     def close(self) -> None:
-        """End the thread once it has written all; one that hangs ends with the process."""
+        """End the thread once the queue is written. A hung thread ends with the process."""
         self.flush()
         with contextlib.suppress(queue.Full):
             self._records.put_nowait(_END)
@@ -97,7 +96,7 @@ class _Queued(QueueHandler):
 
 
 class _File(RotatingFileHandler):
-    """A rotating log, each file of which gets the permissions in `log.mode`."""
+    """A rotating log whose files get the permissions in `log.mode`."""
 
     def __init__(self, path: Path, config: Log) -> None:
         self._mode = config.mode
@@ -119,8 +118,8 @@ def _handler(config: Log) -> logging.Handler:
         return _File(config.dir / FILE, config)
     except OSError as error:
         raise Refused(
-            f"log.dir: cannot write {config.dir / FILE}: {error.strerror}; expected a directory in "
-            "which the agent may write"
+            f"log.dir: could not open {config.dir / FILE}: {error.strerror}; expected a directory "
+            "that the agent can write to"
         ) from error
 
 

@@ -1,4 +1,4 @@
-"""The agent's loop: events in, one step of the core, promises to disk, effects out."""
+"""The agent's main loop: take an event, step the core, save durable state, execute the effects."""
 
 import asyncio
 import contextlib
@@ -50,10 +50,10 @@ READ_EVERY = 1.0
 LOOK_SETTLED = 0.5
 LOOK_UNSETTLED = 0.03
 LOOK_FOR_CONSUMERS = 0.1
-"""Seconds between looks at a primary whose logical consumers can be ahead of its standbys: the next
-primary has to know how far they may have come."""
+"""Seconds between polls of a primary whose logical consumers can be ahead of its standbys: the next
+primary has to know how far they may have read."""
 SILENT_AFTER = 0.25
-"""Seconds without a member's heartbeat after which its walsender is looked at more often."""
+"""Seconds without a member's heartbeat after which its walsender is polled more often."""
 
 
 class Agent:
@@ -100,7 +100,7 @@ class Agent:
         self._events.put_nowait(event)
 
     def records(self) -> Mapping[str, Record]:
-        """The peers' latest records."""
+        """Return the peers' latest records."""
         return {n: p.record for n, p in self.state.peers.items() if p.record is not None}
 
     def know_peers(self, peers: Mapping[str, tuple[str, int]]) -> None:
@@ -118,8 +118,8 @@ class Agent:
                         self._claims.hear(record)
             case channel.PeerClosed(name, evidence):
                 record = self.records().get(name)
-                # An agent that ended as announced still counts as closed: the core then asks that
-                # member's PostgreSQL directly.
+                # An agent that exited as announced still counts as closed: the core then probes
+                # that member's PostgreSQL directly.
                 ends = record is not None and (record.leaving or record.agent_restarts > 0)
                 left = evidence is channel.Evidence.PEER_LEFT and ends
                 died = evidence is channel.Evidence.PEER_CLOSED
@@ -145,14 +145,14 @@ class Agent:
         self._executor.close()
         for task in ended:
             if task.cancelled():
-                raise Unavailable("agent", f"a library has cancelled {task.get_name()}")
+                raise Unavailable("agent", f"task {task.get_name()} was cancelled unexpectedly")
             task.result()
         if not self._done.is_set():
-            raise Unavailable("agent", f"{ended[0].get_name()} has ended")
-        log.info("the agent ends as it was asked to: %s", self.state.why)
+            raise Unavailable("agent", f"task {ended[0].get_name()} ended unexpectedly")
+        log.info("agent exiting on request: %s", self.state.why)
 
     async def farewell(self) -> None:
-        """Wait for the last write of this member's key, for a second at most."""
+        """Wait up to one second for the last write of this member's key."""
         if self._put is not None:
             await asyncio.wait([self._put], timeout=1.0)
 
@@ -171,12 +171,12 @@ class Agent:
                 self._look_now.set()
 
     def _persist(self) -> None:
-        """Save this member's promises before any effect that relies on them. Raises Unavailable."""
+        """Save the durable state before any effect that relies on it. Raises Unavailable."""
         try:
             self._store.save(self.state.durable)
         except OSError as error:
-            # The core's effects must not be carried out: the agent ends, and restarts from disk.
-            raise Unavailable("disk", f"cannot save this member's state: {error}") from error
+            # The core's effects must not be executed: the agent exits, and restarts from disk.
+            raise Unavailable("disk", f"could not save the member's state: {error}") from error
         self._saved = self.state.durable
         if (register := self._saved.register) is not None:
             self._server.name_slots(register.plain_slots)
@@ -257,7 +257,7 @@ class Agent:
             self.post(CasAnswer(effect, False, str(error)))
             return
         except Exception as error:
-            log.exception("a write of the register failed")
+            log.exception("could not write the register")
             self.post(CasAnswer(effect, None, str(error)))
             return
         match result:
@@ -272,7 +272,8 @@ class Agent:
                 self.post(CasAnswer(effect, None, reason))
 
     async def _version_of(self, seq: int) -> int | None:
-        """The DCS's version of the register with this seq; None if the DCS holds another one."""
+        """Return the DCS's version of the register with this seq; None if the DCS holds another
+        one."""
         if seq == 0:
             return 0
         if seq not in self._versions:
@@ -292,7 +293,7 @@ class Agent:
                     ours = not is_anothers(self.state.register, register)
                     self._versions = {register.seq: value.version} if ours else {}
                 else:
-                    # This member's own key may be the only one that says how long its log was.
+                    # This member's own key may be the only record of how far its WAL reached.
                     members.append(decode(Record, value.value, f"the DCS key {key}"))
             except Refused as error:
                 if key == self._keys.register:
@@ -307,7 +308,7 @@ class Agent:
             except Unavailable as error:
                 self.post(DcsFailed(error.reason))
                 await asyncio.sleep(0.2)
-            # A read gives authority for `lease` seconds: read often enough that one may fail.
+            # A read renews the lease: read often enough that one read may fail.
             wait = min(READ_EVERY, self.state.settings.lease / 3)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(wait):
@@ -317,7 +318,7 @@ class Agent:
         async for _ in self._dcs.watch(self._keys.prefix):
             self._read_now.set()
 
-    # --- looking at the server -----------------------------------------------------------------
+    # --- polling the server --------------------------------------------------------------------
 
     async def _tick(self) -> None:
         while True:

@@ -47,8 +47,8 @@ log = logging.getLogger("pgregent")
 
 
 def run_agent(loaded: Loaded, again: Callable[[], Loaded]) -> int:
-    """Run the agent until a signal or the core ends it; returns the exit code. `again` reads the
-    configuration again. Raises Refused if the agent could not start."""
+    """Run the agent until a signal or the core ends it, and return the exit code. `load_config`
+    rereads the configuration. Raises Refused if the agent cannot start."""
     config = loaded.config
     configure_log(config.log)
     for warning in loaded.warnings:
@@ -72,13 +72,13 @@ def run_agent(loaded: Loaded, again: Callable[[], Loaded]) -> int:
         try:
             uvloop.run(_run(config, state_dir, bin_dir, again))
         except Unavailable as error:
-            log.error("ended: %s", error)
+            log.error("agent exiting after an error: %s", error)
             return 1
     return 0
 
 
 def _raise_file_limit() -> None:
-    """Allow more open files, so that idle REST connections leave some for PostgreSQL's."""
+    """Raise the limit on open files, so that idle REST connections cannot use them all up."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft < hard:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
@@ -107,8 +107,8 @@ async def _run(
         dynamic = await changes.load(log.warning)
         adopted = known is not None and is_untouched(known) and known.primary.name == config.name
         if adopted and dynamic.pause:
-            # `pgregent adopt` leaves Patroni's pause in force: until there is a primary's agent, a
-            # Patroni that somebody starts must not promote a standby.
+            # `pgregent adopt` keeps Patroni's pause: until the primary's agent runs, a Patroni that
+            # is started by accident must not promote a standby.
             await changes.change({"pause": None})
             dynamic = await changes.load(log.warning)
         server_config = await drop_unknown_parameters(

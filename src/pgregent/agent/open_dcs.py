@@ -10,11 +10,11 @@ from pgregent.ports.dcs import Dcs
 
 
 async def open_dcs(config: AgentConfig, client: str, *, hurry: bool = False) -> Dcs:
-    """Open the DCS; `client` is a name that no other process uses. With `hurry`, a slow name
-    service is not waited for: the lease of a running PostgreSQL could end meanwhile.
+    """Open the DCS. `client` is a name that no other process uses. With `skip_dns`, do not wait for
+    a slow name service, during which the lease of a running PostgreSQL could expire.
 
-    ZooKeeper and etcd may be unreachable: calls then raise Unavailable until they answer. Raises
-    Refused, and Unavailable for a locked file of `local`.
+    ZooKeeper and etcd may be unreachable: calls then raise Unavailable until they respond. Raises
+    Refused, and Unavailable if the file of `local` is locked.
     """
     if config.zookeeper is not None:
         await dns.learn(() if hurry else (server.host for server in config.zookeeper.hosts))
@@ -23,14 +23,14 @@ async def open_dcs(config: AgentConfig, client: str, *, hurry: bool = False) -> 
         await dns.learn(() if hurry else (member.host for member in config.etcd3.members))
         return await _open_etcd(config.etcd3, client)
     if config.local is None:
-        raise Refused("the configuration names no DCS; expected `zookeeper`, `etcd3` or `local`")
+        raise Refused("no DCS is configured; expected `zookeeper`, `etcd3` or `local`")
     from pgregent.adapters.dcs.local import LocalDcs
 
     return await LocalDcs.open(config.local.path)
 
 
 def keys(config: AgentConfig) -> Keys:
-    """Where the cluster's values are in the DCS."""
+    """Return the cluster's keys in the DCS."""
     return Keys(f"{config.namespace}/{config.scope}/pgregent")
 
 

@@ -1,7 +1,7 @@
-"""Has the core publish the address at which others reach this member's PostgreSQL.
+"""Sets the PostgreSQL address that the core publishes to the other members.
 
-A changed `postgresql.listen` counts from PostgreSQL's next start. If the agent alone is restarted,
-the server still listens where it did, and this member's key in the DCS has the address for that.
+A changed `postgresql.listen` applies from PostgreSQL's next start. If only the agent restarts, the
+server still listens on its old address, which is in this member's key in the DCS.
 """
 
 from collections.abc import Callable
@@ -16,8 +16,8 @@ from pgregent.core.types import Record
 
 
 def publisher(state: State, place: Keys, entries: Entries) -> Callable[[Server | None], None]:
-    """A function that is to be told where the server still listens, None for where the
-    configuration says. `entries`: the DCS's keys at the agent's start."""
+    """Return a callback that takes the server's old address, or None if it listens on the
+    configured one. `entries` are the DCS's keys at the agent's start."""
     configured = state.settings
     known = _told(state, place, entries)
 
@@ -31,7 +31,7 @@ def publisher(state: State, place: Keys, entries: Entries) -> Callable[[Server |
 
 
 def _told(state: State, place: Keys, entries: Entries) -> tuple[str, int] | None:
-    """The address that this member's key in the DCS has; None if that is unknown."""
+    """Return the address in this member's key in the DCS; None if it is unknown."""
     key = place.member(state.me.name)
     try:
         record = decode(Record, entries[key].value, key)

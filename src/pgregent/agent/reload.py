@@ -19,12 +19,12 @@ from pgregent.core.errors import Refused, Unavailable
 log = logging.getLogger("pgregent")
 
 PENDING_S = 10.0
-"""Seconds between two looks for parameters that wait for a start of PostgreSQL."""
+"""Seconds between checks for parameters that need a restart of PostgreSQL."""
 APPLY_TIMEOUT_S = 20.0
 """Seconds for which a request waits until this agent has applied the stored configuration."""
 START_TIMEOUT_MIN = 5.0
-"""Seconds that a server gets to answer even if primary_start_timeout is shorter: an agent that
-takes over a running server has to ask that server first."""
+"""Seconds that a server gets to respond even if primary_start_timeout is shorter: an agent that
+takes over a running server has to query it first."""
 
 Pending = Mapping[str, tuple[str, str]]
 
@@ -33,7 +33,7 @@ class Server(Protocol):
     """The member's PostgreSQL. See adapters.postgres.server.LocalServer."""
 
     async def pending_restart(self) -> Pending:
-        """The parameters that wait for a restart of PostgreSQL. Raises Unavailable."""
+        """Return the parameters that need a restart of PostgreSQL. Raises Unavailable."""
         ...
 
 
@@ -47,12 +47,12 @@ class Prepare(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Hooks:
-    """What a reload calls in the agent.
+    """The parts of the agent that a reload calls.
 
     `load` reads the configuration file. `prepare` raises Refused if PostgreSQL would not start with
-    the new configuration, and returns a function that makes PostgreSQL use it; with `files`, it
-    also reads the files that the configuration names. `take` gives the configuration to core and
-    API. `pending` takes the parameters that wait for a restart of PostgreSQL.
+    the new configuration, and returns a function that applies it to PostgreSQL; with `files`, it
+    also reads the files that the configuration names. `apply` passes the configuration to the core
+    and the API. `pending` receives the parameters that need a restart of PostgreSQL.
     """
 
     load: Callable[[], Loaded]
@@ -62,7 +62,7 @@ class Hooks:
 
 
 class Reload:
-    """Holds the configuration in force. `file` and `change` may be called at any time."""
+    """Holds the current configuration. `reload_file` and `apply_dynamic` may be called any time."""
 
     def __init__(self, config: AgentConfig, dynamic: Dcs, server: Server, hooks: Hooks) -> None:
         self.config, self._dynamic = config, dynamic
@@ -72,11 +72,11 @@ class Reload:
         self._asked = asyncio.Event()
 
     def ask(self) -> None:
-        """Have the file read again: SIGHUP, POST /reload."""
+        """Request a reload of the file, for SIGHUP and POST /reload."""
         self._asked.set()
 
     async def run(self) -> None:
-        """Until cancelled, reload when asked, and look for parameters that wait for a restart."""
+        """Until cancelled, reload on request and check for parameters that need a restart."""
         await asyncio.gather(self._reload_when_asked(), self._look_for_pending())
 
     async def _reload_when_asked(self) -> None:
@@ -86,45 +86,45 @@ class Reload:
             try:
                 await self.file()
             except (Refused, Unavailable):
-                pass  # `file` has logged the error.
+                pass  # `reload_file` has logged the error.
             except Exception:
-                log.exception("the configuration cannot be read again")
+                log.exception("could not reload the configuration")
 
     async def file(self) -> tuple[str, ...]:
-        """Read the file again; returns its warnings and the keys that need a restart, as sentences.
-        Raises Refused for a wrong file, with nothing changed, and Unavailable. Logs all of this."""
+        """Reload the file, and log and return its warnings and the keys that need an agent restart.
+        Raises Refused, with nothing changed, if the file is invalid, and Unavailable."""
         before = self.config
         try:
             async with self._one_at_a_time:
                 loaded = await asyncio.to_thread(self._hooks.load)
                 later = await self._apply(loaded.config, self._dynamic, files=True)
         except (Refused, Unavailable) as error:
-            what = "the configuration stays as it was"
+            what = "could not reload the configuration, keeping the previous one"
             if self.config is not before:
-                what = "PostgreSQL has not read the changed configuration"
+                what = "could not apply the changed configuration to PostgreSQL"
             log.error("%s: %s", what, error)
             raise
         for warning in loaded.warnings:
             log.warning("%s", warning)
-        log.info("the configuration was read again")
+        log.info("reloaded the configuration")
         return (*later, *loaded.warnings)
 
     async def change(self, dynamic: Dcs) -> None:
-        """Use a changed dynamic configuration. Raises Refused for parameters that PostgreSQL would
-        not start with."""
+        """Apply a changed dynamic configuration. Raises Refused if PostgreSQL would not start with
+        it."""
         try:
             async with self._one_at_a_time:
                 await self._apply(self.config, dynamic, files=False)
-            log.info("the dynamic configuration was changed, and is in force")
+            log.info("applied the changed dynamic configuration")
         except Unavailable as error:
-            log.error("PostgreSQL has not read the changed configuration: %s", error)
+            log.error("could not apply the changed configuration to PostgreSQL: %s", error)
 
     async def _apply(self, config: AgentConfig, dynamic: Dcs, *, files: bool) -> list[str]:
-        """Returns a sentence for each changed key that needs a restart of the agent."""
+        """Apply both; return a warning for each changed key that needs a restart of the agent."""
         reconfigure = await self._hooks.prepare(config, dynamic, files=files)
         self._hooks.take(config, dynamic)
         changed = sorted(_changed(self.config, config))
-        later = [f"{key} was changed: restart the agent to use it" for key in changed]
+        later = [f"{key} has changed; restart the agent to apply it" for key in changed]
         for sentence in later:
             log.warning("%s", sentence)
         self.config, self._dynamic = config, dynamic
@@ -134,15 +134,17 @@ class Reload:
         return later
 
     async def pending_with(self, stored: Mapping[str, Any]) -> Pending:
-        """The parameters that wait for a restart, once this dynamic configuration is applied.
-        Raises Refused, Unavailable."""
+        """Wait until this dynamic configuration is applied, and return the parameters that need a
+        restart. Raises Refused, Unavailable."""
         text = json.dumps(stored)
         wanted = (await asyncio.to_thread(parse_stored, text, "the dynamic configuration")).dcs
         try:
             async with asyncio.timeout(APPLY_TIMEOUT_S), self._one_at_a_time:
                 await self._one_at_a_time.wait_for(lambda: self._dynamic == wanted)
         except TimeoutError:
-            raise Refused("it has not applied the dynamic configuration: see its log") from None
+            raise Refused(
+                "the agent has not applied the dynamic configuration; see its log"
+            ) from None
         self._hooks.pending(found := await self._server.pending_restart())
         return found
 
@@ -157,7 +159,7 @@ class Reload:
 
 
 def _changed(before: AgentConfig, after: AgentConfig) -> set[str]:
-    """The changed keys that need a restart of the agent."""
+    """Return the changed keys that need a restart of the agent."""
     ours, theirs = dict(_leaves(before, "")), dict(_leaves(after, ""))
     return {key for key in ours.keys() | theirs.keys() if ours.get(key) != theirs.get(key)}
 

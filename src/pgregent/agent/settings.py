@@ -27,8 +27,8 @@ def custom_conf_of(config: AgentConfig) -> bytes | None:
 
 
 def dcs_of_new_cluster(config: AgentConfig) -> Dcs:
-    """The dynamic configuration that a new cluster begins with: `bootstrap.dcs`, and, as in
-    Patroni, no limit to the WAL that slots keep. A cluster that exists keeps its own limit."""
+    """Return a new cluster's dynamic configuration: `bootstrap.dcs` and, as in Patroni, no limit on
+    the WAL that slots retain. An existing cluster keeps its own limit."""
     dcs = config.bootstrap.dcs
     shared = dcs.postgresql
     changed = {"parameters": {**_UNLIMITED, **shared.parameters}}
@@ -67,7 +67,7 @@ def server_of(
         config_dir=postgresql.config_dir,
         custom_conf=custom,
         custom_conf_path=config.postgresql.custom_conf,
-        # Without its slot, a standby that connects again counts twice until its old walsender ends.
+        # Without a slot, a standby that reconnects counts twice until its old walsender exits.
         use_slots=dynamic.postgresql.use_slots or dynamic.synchronous_node_count > 1,
         physical_slots=physical_slots(dynamic.slots),
         decoding_slots={
@@ -96,15 +96,14 @@ def server_of(
 
 
 def lacks_watchdog(config: AgentConfig) -> str:
-    """Why this member, which requires a watchdog device, cannot use it; empty if nothing is
-    wrong."""
+    """Return why this member cannot use its required watchdog device; empty if it can."""
     device = config.watchdog.device
     if config.watchdog.mode != "required" or os.access(device, os.W_OK):
         return ""
-    what = "is not there" if not device.exists() else "cannot be written to"
+    what = "does not exist" if not device.exists() else "is not writable"
     return (
-        f"watchdog.device: {device} {what}, so this member never becomes the primary: load its "
-        "module, for instance softdog, let this user write to it, and restart the agent"
+        f"watchdog.device: {device} {what}, so this member cannot become the primary; load the "
+        "kernel module (such as softdog), give this user write access, and restart the agent"
     )
 
 
@@ -113,18 +112,18 @@ def _credentials(role: schema.Credentials) -> Credentials:
 
 
 def make_dir(directory: Path) -> None:
-    """Create a directory beside the data directory, through which PostgreSQL's user reaches its
-    password file, but which that user cannot list. Raises Refused, also if the directory around it
-    is not there: its disk may be mounted later, and has this member's state."""
+    """Create a directory next to the data directory. PostgreSQL's user can reach its password file
+    there, but cannot list it. Raises Refused, also if the parent directory is missing: the disk
+    with this member's state may not be mounted yet."""
     try:
         directory.mkdir(exist_ok=True, mode=0o711)
     except FileNotFoundError:
         raise Refused(
-            f"postgresql.data_dir: {directory.parent} does not exist: is the disk mounted? On a "
-            "new host, create that directory, and give it to PostgreSQL's user"
+            f"postgresql.data_dir: {directory.parent} does not exist; mount its disk or, on a new "
+            "host, create the directory and make PostgreSQL's user its owner"
         ) from None
     except OSError as error:
-        raise Refused(f"cannot create {directory}: {error.strerror}") from error
+        raise Refused(f"could not create directory {directory}: {error.strerror}") from error
 
 
 def settings_of(config: AgentConfig, dynamic: Dcs) -> Settings:

@@ -1,4 +1,4 @@
-"""Checks that keep an agent from starting with a wrong configuration or data directory."""
+"""Checks of the DCS, the configuration and the data directory before an agent starts."""
 
 import logging
 from dataclasses import dataclass, replace
@@ -62,8 +62,8 @@ async def check_dcs(
 
 
 def _register(entries: Entries, keys: Keys, durable: Durable) -> Register | None:
-    """The register in the DCS, or None. Raises Refused for a corrupt one if this member has no
-    copy of the register."""
+    """Return the register in the DCS, or None. Raises Refused if it is corrupt and this member has
+    no copy."""
     found = entries.get(keys.register)
     try:
         return decode(Register, found.value, f"the DCS key {keys.register}") if found else None
@@ -88,31 +88,32 @@ async def check_server(
     if dcs.register is None and (pid := foreign_postmaster(config.data_dir, config.state_dir)):
         raise Unavailable(
             "dcs",
-            f"it holds no register, and PostgreSQL runs in {config.data_dir} (process "
-            f"{pid}), which pgregent did not start: stop it, or see `pgregent adopt --help`",
+            f"no register found, and PostgreSQL is running in {config.data_dir} (PID {pid}) but "
+            "was not started by pgregent; stop it, or see `pgregent adopt --help`",
         )
     system_id = dcs.patroni_system_id
     if dcs.known is None and system_id and not (config.data_dir / "PG_VERSION").exists():
         raise Unavailable(
             "dcs",
-            f"it holds no register, but its key `initialize` names a Patroni cluster, {system_id}, "
-            f"and {config.data_dir} holds no data: to take that cluster over, run `pgregent adopt` "
-            "on its primary's host; for a new one choose another scope, or see `patronictl remove`",
+            "no register found, but the key `initialize` belongs to the Patroni cluster "
+            f"{system_id}, and {config.data_dir} has no data; to take that cluster over, run "
+            "`pgregent adopt` on its primary's host; for a new cluster, choose another scope or "
+            "see `patronictl remove`",
         )
 
 
 async def drop_unknown_parameters(config: ServerConfig) -> ServerConfig:
-    """The configuration without parameters that this PostgreSQL does not know, as for Patroni."""
+    """Return the configuration without parameters unknown to this PostgreSQL, as Patroni does."""
     unknown = await unknown_parameters(config)
     for name in sorted(unknown):
-        log.warning("postgresql.parameters.%s: no effect: this PostgreSQL does not know it", name)
+        log.warning("postgresql.parameters.%s: no effect: unknown to this PostgreSQL version", name)
     return without(config, unknown)
 
 
 async def _check_start(config: ServerConfig, dynamic: Dcs, *, is_new: bool) -> None:
-    """Raise Refused if PostgreSQL would not start, and this member's own file is at fault or there
-    is no cluster yet. A mistake in a cluster's dynamic configuration is only logged: an operator
-    needs a running agent to correct the mistake."""
+    """Raise Refused if PostgreSQL would not start because of this member's own file, or in a new
+    cluster. An error in an existing cluster's dynamic configuration is only logged, because the
+    operator needs a running agent to correct it."""
     try:
         check_members_login(config)
     except Refused as refused:
@@ -126,4 +127,4 @@ async def _check_start(config: ServerConfig, dynamic: Dcs, *, is_new: bool) -> N
     shared = replace(config, parameters=parameters, custom_conf=b"")
     if is_new or not await dry_run.complaint(shared):
         raise Refused(text)
-    log.error("%s: change the dynamic configuration", text)
+    log.error("%s; correct the dynamic configuration", text)

@@ -1,13 +1,12 @@
-"""A member's durable state: two slots beside the data directory, written in turn.
+"""A member's durable state: two slot files next to the data directory, written alternately.
 
-A save overwrites the older slot in place, so it costs one sync of a file that does not grow.
-If a save is interrupted, the other slot still holds the state before it, and nobody has acted on
-the new state yet.
+A save overwrites the older slot in place, so it costs one sync of a file that does not grow. If a
+save is interrupted, the other slot still holds the previous state, and nothing has acted on the new
+state yet.
 
-The first save after a load is an exception. The newer slot may have been read from the page cache
-alone: the kernel keeps there what it failed to write, and the next sync reports no error. Then only
-the older slot is on disk. So the first save writes and syncs a new file, which then replaces the
-older slot.
+The first save after a load is an exception. The newer slot may exist only in the page cache: the
+kernel keeps pages that it failed to write, and the next sync reports no error. Then only the older
+slot is on disk. So the first save writes and syncs a new file, which then replaces the older slot.
 """
 
 import hashlib
@@ -24,7 +23,7 @@ BLOCK_BYTES = 16384
 
 
 class Store:
-    """Keeps this member's promises on disk. `save` blocks until they are there: milliseconds."""
+    """Stores this member's durable state. `save` blocks for milliseconds, until it is on disk."""
 
     def __init__(self, state_dir: Path) -> None:
         self._dir = state_dir
@@ -34,39 +33,39 @@ class Store:
         self._opened = _identity(state_dir)
 
     def load(self, name: str) -> Durable:
-        """What this member promised; without a file, the empty state of a new member."""
+        """Return the saved state, or the empty state of a new member if there is no file."""
         found = {slot: self._read(self._dir / slot) for slot in SLOTS}
         whole = {slot: f for slot, f in found.items() if f is not None}
         if not whole:
             if self.is_there():
                 raise Refused(
-                    f"{self._dir / SLOTS[0]} and {SLOTS[1]} are corrupt: they hold what this "
-                    "member promised; restore one of them, or move the data directory and "
-                    f"{self._dir.name} away to have the member cloned again"
+                    f"state files {self._dir / SLOTS[0]} and {SLOTS[1]} are corrupt; restore one "
+                    f"of them, or move the data directory and {self._dir.name} away to reclone the "
+                    "member"
                 )
             return Durable(Incarnation(name, secrets.token_hex(4)))
         slot, (self._number, data) = max(whole.items(), key=lambda item: item[1][0])
         durable = decode(Durable, data, str(self._dir / slot))
         if durable.incarnation.name != name:
             raise Refused(
-                f"{self._dir / slot} belongs to member {durable.incarnation.name!r}, the "
-                f"configuration says {name!r}: use that member's data_dir, or correct the name"
+                f"state file {self._dir / slot} belongs to member {durable.incarnation.name!r}, "
+                f"but the configured name is {name!r}; correct `name` or postgresql.data_dir"
             )
         return durable
 
     def is_there(self) -> bool:
-        """Whether anything was ever saved."""
+        """True if any state has been saved."""
         return any((self._dir / slot).exists() for slot in SLOTS)
 
     @staticmethod
     def _read(path: Path) -> tuple[int, bytes] | None:
-        """A slot's number and content; None if it is absent or was not written to its end."""
+        """Return a slot's sequence number and content; None if it is missing or incomplete."""
         try:
             header, _, rest = path.read_bytes().partition(b"\n")
         except FileNotFoundError:
             return None
         except OSError as error:
-            raise Refused(f"cannot read {path}: {error.strerror}") from error
+            raise Refused(f"could not read file {path}: {error.strerror}") from error
         words = header.split()
         if len(words) != 3 or not (words[0].isdigit() and words[1].isdigit()):
             return None
@@ -78,7 +77,7 @@ class Store:
         """Write and sync. After an OSError, the state saved before is still on disk."""
         self._opened = self._opened or _identity(self._dir)
         if _identity(self._dir) != self._opened:
-            raise OSError(f"{self._dir} is another directory than before: was a disk mounted?")
+            raise OSError(f"directory {self._dir} has been replaced; was a disk mounted over it?")
         data, number = encode(durable), b"%d" % (self._number + 1)
         content = b"%s %d %s\n%s" % (number, len(data), _digest(number, data), data)
         content += b"\n" * (-len(content) % BLOCK_BYTES)
@@ -102,8 +101,8 @@ class Store:
 
 
 def _identity(directory: Path) -> tuple[int, int] | None:
-    """The directory's device and inode, which are others once a disk is mounted over it; None if
-    there is no directory."""
+    """Return the directory's device and inode, which change if a disk is mounted over it; None if
+    it does not exist."""
     try:
         found = directory.stat()
     except FileNotFoundError:

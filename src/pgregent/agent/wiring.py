@@ -142,7 +142,7 @@ async def serve(
         for task in watching:
             task.remove_done_callback(_report_end)
             task.cancel()
-        # A task that still writes could store a key again after keeper.leave() has removed it.
+        # A task that is still writing could recreate a key that keeper.remove_keys() removes.
         await asyncio.wait(watching, timeout=0.5)
         if keeper is not None:
             await keeper.leave()
@@ -159,9 +159,13 @@ def _begin(work: Coroutine[None, None, None]) -> asyncio.Task[None]:
 
 
 def _report_end(task: asyncio.Task[None]) -> None:
-    """Log a part of the agent that has ended before the agent: nothing else would tell."""
+    """Log a background task that ends before the agent does, which would otherwise go unnoticed."""
     error = None if task.cancelled() else task.exception()
-    log.error("%r has ended; restart the agent (SIGUSR1)", task.get_coro(), exc_info=error)
+    log.error(
+        "background task %r ended unexpectedly; restart the agent (SIGUSR1)",
+        task.get_coro(),
+        exc_info=error,
+    )
 
 
 async def _listen(runner: web.AppRunner, config: AgentConfig, tls: ssl.SSLContext | None) -> None:
@@ -169,12 +173,11 @@ async def _listen(runner: web.AppRunner, config: AgentConfig, tls: ssl.SSLContex
     try:
         await rest.listen(runner, listen.host, listen.port, tls)
     except OSError as error:
-        raise Refused(f"restapi.listen: cannot listen on {listen}: {error.strerror}") from error
+        raise Refused(f"restapi.listen: could not listen on {listen}: {error.strerror}") from error
 
 
 def _restart(agent: Agent, why: str) -> None:
-    """Have a standby's PostgreSQL started again, unless the cluster is paused. The standby may have
-    become the primary meanwhile."""
+    """Restart a standby's PostgreSQL, unless the cluster is paused or it has become the primary."""
     if not agent.state.settings.paused and not agent.state.is_primary:
         agent.post(Restart(why))
 
@@ -185,4 +188,6 @@ def _handle_signals(agent: Agent, reload: Reload) -> None:
     loop.add_signal_handler(signal.SIGTERM, lambda: agent.post(Leave(cluster=False)))
     loop.add_signal_handler(signal.SIGINT, lambda: agent.post(Leave(cluster=True)))
     loop.add_signal_handler(signal.SIGUSR1, lambda: agent.post(RestartAgent()))
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})  # `up` starts agents with a mask.
+    signal.pthread_sigmask(
+        signal.SIG_UNBLOCK, {signal.SIGINT}
+    )  # `up` starts agents with it blocked.

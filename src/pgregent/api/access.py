@@ -1,4 +1,4 @@
-"""Decides who may change something through REST, by Patroni's checks in Patroni's order."""
+"""Authorizes REST requests, with Patroni's checks in Patroni's order."""
 
 import asyncio
 import base64
@@ -17,16 +17,17 @@ SAFE = frozenset({"GET", "HEAD", "OPTIONS"})
 _LOOPBACK = ("127.0.0.0/8", "::1")
 _REALM = {"WWW-Authenticate": 'Basic realm="Patroni"'}
 _STRANGER = (
-    "Access is denied: without pgregent.key or a replication password, only the members' own "
-    "hosts and those in restapi.allowlist may give orders to an agent"
+    "Access is denied: no pgregent.key or replication password is set, so the agent accepts "
+    "signed requests only from the members' hosts and from restapi.allowlist"
 )
 
 
 @dataclass(slots=True)
 class Access:
     """A reload replaces `rest`. `members` returns the hosts of all known members. Requests for the
-    paths in `signed` need no user and password: they are signed with the cluster's key. `unproven`
-    returns the paths at which a signature proves nothing now, because the key is no secret."""
+    paths in `signed` need no password, because they are signed with the cluster's key.
+    `unprotected` returns the paths where a signature proves nothing now, because the key is
+    public."""
 
     rest: RestSecurity
     members: Callable[[], Iterable[str]]
@@ -34,7 +35,7 @@ class Access:
     unproven: Callable[[], frozenset[str]] = frozenset
 
     async def refusal(self, request: web.Request) -> web.Response | None:
-        """The answer that refuses the request; None if the request may be carried out."""
+        """Return the response that rejects the request, or None if the request is allowed."""
         # Browsers let any page open a WebSocket, and send messages through it.
         changes = request.method not in SAFE or "Upgrade" in request.headers
         if changes and cross_origin.is_foreign(request, self.rest.extra_headers):
@@ -60,8 +61,8 @@ class Access:
             return None
         return web.Response(
             status=403,
-            text="Access is denied: only the members' own hosts may change something while neither "
-            "restapi.authentication nor restapi.allowlist nor restapi.verify_client is given",
+            text="Access is denied: changes are accepted only from the members' hosts unless "
+            "restapi.authentication, restapi.allowlist or restapi.verify_client is set",
         )
 
     async def _is_known(self, request: web.Request) -> bool:
@@ -89,7 +90,7 @@ def _has_certificate(request: web.Request) -> bool:
 
 
 async def _is_among(remote: str | None, hosts: Iterable[str]) -> bool:
-    """Whether one of these addresses, networks and names covers the address `remote`."""
+    """True if the address `remote` matches one of these addresses, networks or host names."""
     address = _address(remote)
     if address is None:
         return False
@@ -102,7 +103,7 @@ async def _is_among(remote: str | None, hosts: Iterable[str]) -> bool:
             continue
         if address.version == network.version and address in network:
             return True
-    # A name that is slow to resolve does not delay those who come from another one.
+    # Resolve all names at once, so that a slow one does not delay clients from the others.
     asked = [asyncio.create_task(_has_address(name, address)) for name in named]
     try:
         for answer in asyncio.as_completed(asked):

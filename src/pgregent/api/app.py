@@ -1,4 +1,4 @@
-"""All endpoints of an agent, besides the channel between agents. docs/openapi.yaml lists them."""
+"""All routes of an agent except the peer channel. docs/openapi.yaml lists them."""
 
 import ssl
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""Asks the agents of all other members at once, and takes at most a second."""
+"""Queries the agents of all other members in parallel, within one second."""
 
 import asyncio
 import ssl
@@ -16,9 +16,11 @@ TIMEOUT_S = 1.0
 async def ask_others(
     node: Node, tls: ssl.SSLContext | None, path: str = ""
 ) -> dict[str, dict[str, object]]:
-    """The JSON object that each member's agent answers to GET `path`, by the member's name; without
-    a path, the member's own document. It is empty where there was no such answer. Members that are
-    silent are not asked. `tls` is the context for agents whose ports use TLS."""
+    """Return each member's JSON response to GET `path` (default: /patroni), by member name.
+
+    A failed request gives an empty object. Members that have stopped sending heartbeats are
+    skipped. `tls` is the client context for agents that use TLS.
+    """
     state = node.state
     peers = (peer.record for peer in state.peers.values())
     heard = [r for r in peers if r is not None and r.api_url and not is_silent(state, r)]

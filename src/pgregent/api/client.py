@@ -1,6 +1,6 @@
-"""Asks all agents at once how they are or what they did last.
+"""Fetches the status and the events of all agents in parallel.
 
-That takes at most a second, once the first look-up of their hosts' names has ended.
+A call takes at most one second, once the hosts' names have been resolved for the first time.
 """
 
 import asyncio
@@ -21,24 +21,24 @@ Event = Mapping[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Statuses:
-    """Each node's answer, None where there was none within a second."""
+    """Each member's status; None if its agent did not respond within one second."""
 
     by_node: Mapping[str, Status | None]
 
     @property
     def best(self) -> Status | None:
-        """The answer with the newest register, which is the one to believe."""
+        """The status with the newest register, which is the most reliable one."""
         return self.by_node[self.best_name] if self.best_name else None
 
     @property
     def best_name(self) -> str | None:
-        """The name of the node that gave the best answer."""
+        """The name of the member that reported the best status."""
         answers = {name: status for name, status in self.by_node.items() if status is not None}
         return max(answers, key=lambda name: _age_key(answers[name]), default=None)
 
     @property
     def primary(self) -> str | None:
-        """The primary's name, as the best answer has it."""
+        """The primary's name, according to the best status."""
         return self.best.get("primary") if self.best else None
 
     @property
@@ -48,7 +48,7 @@ class Statuses:
 
     @property
     def silent(self) -> list[str]:
-        """The nodes whose agents did not answer."""
+        """The members whose agents did not respond."""
         return [name for name, status in self.by_node.items() if status is None]
 
 
@@ -62,7 +62,7 @@ def _age_key(status: Status) -> tuple[int, int, int, bool]:
 async def fetch_statuses(
     agents: Mapping[str, tuple[str, int]], tls: ssl.SSLContext | None = None
 ) -> Statuses:
-    """Ask all agents at once, by their names and addresses; takes at most a second."""
+    """Fetch the status of all agents, given by name and address, within one second."""
     answers = await asyncio.gather(*(_status_of(name, *agents[name], tls) for name in agents))
     return Statuses(dict(zip(agents, answers, strict=True)))
 
@@ -75,7 +75,7 @@ async def _status_of(name: str, host: str, port: int, tls: ssl.SSLContext | None
 async def _document(
     host: str, port: int, path: str, tls: ssl.SSLContext | None
 ) -> Mapping[str, Any]:
-    """The JSON object that an agent answers; an empty one if there is no such answer."""
+    """Return an agent's JSON response to GET `path`; empty on any failure."""
     await dns.learn([host])
     try:
         async with asyncio.timeout(TIMEOUT_S):
@@ -89,14 +89,14 @@ async def _document(
 async def fetch_events(
     agents: Mapping[str, tuple[str, int]], tls: ssl.SSLContext | None = None
 ) -> list[Event]:
-    """The newest events of all members, the newest first; takes at most a second."""
+    """Fetch the recent events of all members, newest first, within one second."""
     answers = await asyncio.gather(*(_document(*agents[name], EVENTS_PATH, tls) for name in agents))
     told = (events_of(name, answer) for name, answer in zip(agents, answers, strict=True))
     return sorted((e for events in told for e in events), key=lambda e: e["ts"], reverse=True)
 
 
 def events_of(member: str, answer: Mapping[str, object]) -> list[Event]:
-    """The events in what this member's agent, perhaps of another release, answered."""
+    """Return the valid events in an agent's response, which may come from another release."""
     told = answer.get("events")
     found = cast(list[object], told) if isinstance(told, list) else []
     return [{**event, "member": member} for one in found if (event := _event(one))]
@@ -120,8 +120,7 @@ async def request(
     headers: str = "",
     tls: ssl.SSLContext | None = None,
 ) -> tuple[int, bytes]:
-    """Send one request, and return the answer's status code and body. HTTP/1.0: the answer ends
-    with the connection.
+    """Send one HTTP/1.0 request, and return the status code and the body.
 
     `headers`: lines that end in CR LF. Raises OSError, ValueError, IncompleteReadError.
     """
@@ -133,12 +132,12 @@ async def request(
             answer = await reader.readuntil(b"\r\n\r\n")
             code = int(answer.split(b"\r\n", 1)[0].split()[1])
         except (asyncio.LimitOverrunError, IndexError):
-            raise ValueError("no HTTP answer") from None
+            raise ValueError("the response is not HTTP") from None
         found = b""
         while chunk := await reader.read(1 << 16):
             found += chunk
             if len(found) > _BYTES_MAX:
-                raise ValueError("too long")
+                raise ValueError("the response is too long")
         return code, found
     finally:
         writer.close()

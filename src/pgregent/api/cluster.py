@@ -1,5 +1,5 @@
-"""GET /cluster: every member. Only a member's own agent knows its tags, which parameters wait for a
-restart, and for when one is scheduled, so this agent asks the others."""
+"""GET /cluster. Only a member's own agent knows its version, tags, pending restart and scheduled
+restart, so this agent queries the others."""
 
 import ssl
 from collections.abc import Mapping

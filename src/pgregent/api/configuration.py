@@ -11,11 +11,11 @@ from pgregent.core.errors import Unavailable
 from pgregent.ports.dcs import CasConflict, CasResult, CasUnknown
 
 PATH = "/config"
-_UNKNOWN = "not known whether this was stored ({}): look again"
+_UNKNOWN = "the configuration may or may not have been stored ({}); check it before you retry"
 
 
 class Stored(Protocol):
-    """The store of the dynamic configuration. See agent.dynamic.DynamicConfig."""
+    """The stored dynamic configuration. See agent.dynamic_config.DynamicConfig."""
 
     @property
     def document(self) -> dict[str, Any]:
@@ -23,25 +23,25 @@ class Stored(Protocol):
         ...
 
     async def read(self) -> tuple[dict[str, Any], int]:
-        """What is stored, and its version. Raises Unavailable."""
+        """Return the stored configuration and its version. Raises Unavailable."""
         ...
 
     async def patch(self, changes: Mapping[str, Any]) -> CasResult:
-        """Merge `changes` into what is stored. Raises Refused, Unavailable."""
+        """Merge `changes` into the stored configuration. Raises Refused, Unavailable."""
         ...
 
     async def exchange(self, version: int, document: Mapping[str, Any]) -> CasResult:
-        """Put `document` in the place of that version. Raises Refused, Unavailable."""
+        """Store `document` if the DCS still has that version. Raises Refused, Unavailable."""
         ...
 
     async def replace(self, document: Mapping[str, Any]) -> None:
-        """Put `document` in the place of any version. Raises Refused, Unavailable."""
+        """Store `document` unconditionally. Raises Refused, Unavailable."""
         ...
 
 
 def routes(stored: Stored) -> list[web.RouteDef]:
-    """The endpoints of /config. They store only valid configurations, of which the agents learn by
-    their watch of the DCS."""
+    """Return the routes of /config. They store only valid configurations. The agents notice a
+    change by watching the DCS."""
 
     async def patch(request: web.Request) -> web.Response:
         failed = failure(await stored.patch(await read_object(request)))
@@ -75,7 +75,7 @@ def reload_routes(reload: Callable[[], None]) -> list[web.RouteDef]:
 def failure(result: CasResult) -> web.Response | None:
     """Return the response for a failed write, or None if the configuration was stored."""
     if isinstance(result, CasConflict):
-        why = "somebody else has changed the configuration meanwhile: look, and try again"
+        why = "the configuration was changed concurrently; check it and try again"
         return error_response(409, why)
     if isinstance(result, CasUnknown):
         return error_response(503, _UNKNOWN.format(result.reason))

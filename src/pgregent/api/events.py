@@ -1,4 +1,5 @@
-"""GET /pgregent/events: what this member did last. And what all members did, for the web page."""
+"""GET /pgregent/events: this member's recent events. Also collects all members' for the web
+page."""
 
 import ssl
 from collections.abc import Callable, Sequence
@@ -12,34 +13,34 @@ from pgregent.api.server import reads
 
 VERSION = 1
 _NOT_FOR_ALL = "set_aside"
-"""This event names directories of the host."""
+"""This event is not served, because it names directories on the host."""
 
 Newest = Callable[[], Sequence[Event]]
-"""Returns this member's newest events, the oldest of them first."""
+"""Returns this member's recent events, oldest first."""
 
 
 class Events:
-    """The endpoint, and the newest events of all members."""
+    """Serves this member's events, and caches those of the others."""
 
     def __init__(self, node: Node, newest: Newest, tls: ssl.SSLContext | None) -> None:
         self._node, self._newest, self._tls = node, newest, tls
         self._others: dict[str, list[Event]] = {}
 
     def routes(self) -> list[web.RouteDef]:
-        """The endpoint."""
+        """Return the route."""
         return reads(
             EVENTS_PATH, lambda _: web.json_response({"v": VERSION, "events": self._own()})
         )
 
     async def ask(self) -> None:
-        """Ask the other members' agents; takes at most a second. What a member told before is kept
-        while it does not answer."""
+        """Fetch the other members' events, within one second. A member that does not respond keeps
+        its earlier events."""
         for name, answer in (await ask_others(self._node, self._tls, EVENTS_PATH)).items():
             if "events" in answer:
                 self._others[name] = events_of(name, answer)
 
     def all(self) -> list[Event]:
-        """The newest events of all members, the newest first."""
+        """Return the recent events of all members, newest first."""
         told = (event for events in self._others.values() for event in events)
         return sorted([*self._own(), *told], key=lambda event: event["ts"], reverse=True)
 

@@ -1,4 +1,4 @@
-"""Has another member's agent do what this one was asked for."""
+"""Sends signed requests to other members' agents."""
 
 import json
 import ssl
@@ -39,20 +39,19 @@ class Forward:
     tls: ssl.SSLContext | None
 
     async def switchover(self, api_url: str, asked: Switchover) -> None:
-        """Have the agent at `api_url` begin the switchover. Raises Refused with the agent's reason,
-        and Unavailable."""
+        """Start a switchover on the agent at `api_url`. Raises the errors of `start`."""
         fields = {"term": asked.term, "candidate": asked.candidate}
         await self.ask(api_url, SWITCHOVER, fields)
 
     async def ask(self, api_url: str, path: str, fields: Mapping[str, object]) -> None:
-        """Send a signed request to `path` of the agent at `api_url`, which then begins the work.
-        Raises Refused with the agent's reason, and Unavailable."""
+        """Start an operation on the agent at `api_url`, by a signed request to `path`. Raises
+        Refused with that agent's reason, and Unavailable."""
         reply = await self.post(api_url, path, fields)
         if reply.status == 409:
             with suppress(ValueError):
                 raise Refused(str(json.loads(reply.body).get("error")))
         if reply.status != 202:
-            raise Unavailable("peer", f"{URL(api_url).with_path(path)} answers {reply}")
+            raise Unavailable("peer", f"{URL(api_url).with_path(path)} returned {reply}")
 
     async def post(self, api_url: str, path: str, fields: Mapping[str, object]) -> Reply:
         """Send a signed request and return the response. Raises Unavailable."""
@@ -68,7 +67,7 @@ class Forward:
                 ):
                     reply = Reply(answer.status, answer.headers, await answer.read(), key)
             except (aiohttp.ClientError, OSError, ValueError) as error:
-                raise Unavailable("peer", f"no answer from {url}: {error!r}") from None
+                raise Unavailable("peer", f"no response from {url}: {error!r}") from None
             if reply.status != 401:
-                break  # After a 401 try the earlier key: that agent may not have the new one yet.
+                break  # After a 401, try the previous key: that agent may not have the new one yet.
         return reply

@@ -1,4 +1,4 @@
-"""Patroni's health checks: which of them this member passes."""
+"""Evaluates Patroni's health checks for this member."""
 
 import re
 from collections.abc import Mapping
@@ -19,7 +19,7 @@ _UNITS = {"B": 1, "kB": 2**10, "MB": 2**20, "GB": 2**30, "TB": 2**40}
 
 
 def healthy(node: Node, path: str, parameters: Mapping[str, str]) -> bool:
-    """Whether the check `path` (one of PATHS) passes. Raises Refused for a bad parameter."""
+    """True if the check `path` (one of PATHS) passes. Raises Refused for an invalid parameter."""
     if path in STANDBY_LEADER or (path == "/leader" and node.leads):
         return node.leads
     if path in PRIMARY:
@@ -35,7 +35,7 @@ def healthy(node: Node, path: str, parameters: Mapping[str, str]) -> bool:
 
 
 def ready(node: Node, parameters: Mapping[str, str]) -> bool:
-    """Whether this member serves writes, or streams and is not too far behind. Raises Refused."""
+    """True if this member accepts writes, or streams with acceptable lag. Raises Refused."""
     limit = _lag(parameters)
     mode = parameters.get("mode", "apply")
     if mode not in ("apply", "write"):
@@ -82,8 +82,8 @@ def _is_replica(node: Node, max_lag: int | None, replication_state: str | None) 
 
 
 def _is_of_kind(node: Node, path: str) -> bool:
-    # Commits wait until a synchronous standby has flushed them, but its readers see them only after
-    # replay: while replay is paused it is not up to date.
+    # Commits wait until a synchronous standby has flushed them, but queries there see them only
+    # after replay. So a standby whose replay is paused is not up to date.
     current = node.synchronous and not node.state.postgres.replay_paused
     match path.rpartition("-")[2].removeprefix("/"):
         case "sync" | "synchronous":

@@ -1,4 +1,4 @@
-"""Tells an operator which commits may be lost if this member becomes the primary."""
+"""Estimates which commits may be lost if this member becomes the primary."""
 
 from typing import Any
 
@@ -14,7 +14,7 @@ from pgregent.core.types import Position
 
 
 def loss(state: State) -> dict[str, Any] | None:
-    """What would be lost, as far as this member knows; None if there is no cluster yet."""
+    """Return what would be lost, as far as this member knows; None if there is no cluster yet."""
     register, own = state.register, state.postgres.position
     if register is None or register.term == 0:
         return None

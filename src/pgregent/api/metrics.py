@@ -1,6 +1,6 @@
 """GET /metrics: Prometheus' text format, with Patroni's names and pgregent's own.
 
-Written by hand: Patroni's counters do not end in _total, and client libraries insist on that.
+No client library is used: Patroni's counters do not end in _total, as libraries require.
 """
 
 from collections.abc import Iterator
@@ -22,18 +22,18 @@ STATES = {
     "stopped": 12,
     "crashed": 14,
 }
-"""Patroni's numbers of its states; "unknown" has none."""
+"""Patroni's numeric state codes; "unknown" has none."""
 
 PROBLEMS = {
-    types.ARCHIVE_FAILING: "1 if WAL waits for the archive, and archiving it fails.",
-    types.ARCHIVE_GAP: "1 if the archive may lack WAL that no member can archive any more.",
+    types.ARCHIVE_FAILING: "1 if WAL is waiting to be archived and archiving fails.",
+    types.ARCHIVE_GAP: "1 if the archive may be missing WAL that no member has any longer.",
     types.SLOT_MISSING: "1 if this standby has no usable copy of a logical slot.",
     types.SLOT_LOST: "1 if a logical consumer missed changes, or received discarded ones.",
     types.SLOT_UNPROTECTED: "1 if a logical consumer can receive commits that no standby has.",
     types.FAILOVER_LAG: "1 if all standbys lag by more than maximum_lag_on_failover.",
-    types.STANDBY_STUCK: "1 if this standby gets no more WAL.",
-    types.MEMBER_UNFIT: "1 if this member could not take over: see its disk, watchdog or files.",
-    types.DURABILITY_REDUCED: "1 if a setting lets commits be acknowledged that can be lost.",
+    types.STANDBY_STUCK: "1 if this standby has stopped receiving WAL.",
+    types.MEMBER_UNFIT: "1 if a disk, watchdog or file problem would prevent promotion.",
+    types.DURABILITY_REDUCED: "1 if a setting allows acknowledged commits to be lost.",
 }
 """The help text of the gauge pgregent_KIND, for each kind of problem."""
 
@@ -42,7 +42,7 @@ Metric = tuple[str, str, str, str | float]
 
 
 def text(node: Node) -> str:
-    """All metrics, in Prometheus' text format. A metric without a known value is left out."""
+    """Return all metrics in Prometheus' text format. Metrics with an unknown value are omitted."""
     labels = f'{{scope="{node.scope}",name="{node.state.me.name}"}}'
     lines: list[str] = []
     for metrics in (_patroni(node), _positions(node), _cluster(node), _own(node), _problems(node)):
@@ -50,7 +50,7 @@ def text(node: Node) -> str:
             lines += [f"# HELP {name} {meaning}", f"# TYPE {name} {kind}"]
             lines.append(f"{name}{labels} {value if isinstance(value, str) else _number(value)}")
     info = f'pgregent_info{{scope="{node.scope}",name="{node.state.me.name}",'
-    lines += ["# HELP pgregent_info pgregent's version.", "# TYPE pgregent_info gauge"]
+    lines += ["# HELP pgregent_info Version of pgregent.", "# TYPE pgregent_info gauge"]
     lines.append(f'{info}version="{__version__}"}} 1')
     return "\n".join(lines) + "\n"
 
@@ -71,27 +71,27 @@ def _patroni(node: Node) -> Iterator[Metric]:
     sync = node.synchronous and node.synchronous_mode == "on"
     quorum = node.synchronous and not sync
     version = _version(COMPATIBLE_VERSION)
-    yield "patroni_version", "gauge", "The Patroni that this API is compatible with.", version
-    yield "patroni_postgres_running", "gauge", "1 if PostgreSQL runs.", running
+    yield "patroni_version", "gauge", "Patroni version that this API emulates.", version
+    yield "patroni_postgres_running", "gauge", "1 if PostgreSQL is running.", running
     if running and (started_at := node.state.postgres.started_at):
-        meaning = "When PostgreSQL was started (seconds)."
+        meaning = "Start time of PostgreSQL, in seconds since the epoch."
         yield "patroni_postmaster_start_time", "gauge", meaning, started_at
     if running and (server_version := node.server_version()) is not None:
-        meaning = "PostgreSQL's version, as in 150004."
+        meaning = "PostgreSQL version as a number, such as 150004."
         yield "patroni_postgres_server_version", "gauge", meaning, server_version
-    yield "patroni_primary", "gauge", "1 if this member may serve writes now.", node.serving
+    yield "patroni_primary", "gauge", "1 if this member accepts writes.", node.serving
     leads = running and node.leads
     yield "patroni_standby_leader", "gauge", "1 if this member leads a standby cluster.", leads
-    yield "patroni_replica", "gauge", "1 if a standby runs here.", replica
+    yield "patroni_replica", "gauge", "1 if PostgreSQL is running as a standby.", replica
     yield "patroni_sync_standby", "gauge", "1 if this member is a synchronous standby.", sync
     yield "patroni_quorum_standby", "gauge", "1 if this member is a quorum standby.", quorum
     if state in STATES:
-        yield "patroni_postgres_state", "gauge", "The state of PostgreSQL.", STATES[state]
+        yield "patroni_postgres_state", "gauge", "Patroni's code for the state.", STATES[state]
     settings = node.state.settings
     priority = 0 if settings.nofailover else settings.priority
     waits = bool(node.waits_for_restart)
-    yield "patroni_pending_restart", "gauge", "1 if PostgreSQL has to be restarted.", waits
-    meaning = "The tag of this name; 0 if never promoted."
+    yield "patroni_pending_restart", "gauge", "1 if PostgreSQL needs a restart.", waits
+    meaning = "The tag failover_priority; 0 if this member must not be promoted."
     yield "patroni_failover_priority", "gauge", meaning, priority
 
 
@@ -103,18 +103,18 @@ def _positions(node: Node) -> Iterator[Metric]:
     lsn = end.lsn if end is not None else 0
     streams = standby and postgres.streaming
     received, replayed = (lsn, postgres.replay_lsn) if standby else (0, 0)
-    yield "patroni_xlog_location", "counter", "End of the primary's WAL; else 0.", lsn * primary
-    yield "patroni_xlog_received_location", "counter", "WAL received; else 0.", received
-    yield "patroni_xlog_replayed_location", "counter", "WAL replayed; else 0.", replayed
+    yield "patroni_xlog_location", "counter", "End of WAL; 0 unless primary.", lsn * primary
+    yield "patroni_xlog_received_location", "counter", "Received LSN; 0 unless standby.", received
+    yield "patroni_xlog_replayed_location", "counter", "Replayed LSN; 0 unless standby.", replayed
     if standby and postgres.replayed_at:
-        meaning = "When the last commit that was replayed was made (seconds)."
+        meaning = "Commit time of the last replayed transaction, in seconds since the epoch."
         yield "patroni_xlog_replayed_timestamp", "gauge", meaning, postgres.replayed_at
     restores = standby and node.replication_state == "in archive recovery"
-    meaning = "1 if WAL comes from the archive."
+    meaning = "1 if the standby is restoring WAL from the archive."
     yield "patroni_postgres_in_archive_recovery", "gauge", meaning, restores
     paused = standby and postgres.replay_paused
-    yield "patroni_xlog_paused", "gauge", "1 if replay is paused.", paused
-    yield "patroni_postgres_streaming", "gauge", "1 if the standby streams.", streams
+    yield "patroni_xlog_paused", "gauge", "1 if WAL replay is paused.", paused
+    yield "patroni_postgres_streaming", "gauge", "1 if the standby is streaming.", streams
     if end is not None and running:
         yield "patroni_postgres_timeline", "gauge", "PostgreSQL's timeline.", end.timeline
 
@@ -122,32 +122,32 @@ def _positions(node: Node) -> Iterator[Metric]:
 def _cluster(node: Node) -> Iterator[Metric]:
     unlocked, seen = node.unlocked, node.dcs_last_seen
     yield "patroni_cluster_unlocked", "gauge", "1 if there is no primary.", unlocked
-    yield "patroni_dcs_last_seen", "gauge", "When the DCS last answered (seconds).", seen
-    meaning = "1 if this primary serves without the DCS."
+    yield "patroni_dcs_last_seen", "gauge", "Last DCS contact, in seconds since the epoch.", seen
+    meaning = "1 if this primary accepts writes while the DCS is unreachable."
     yield "patroni_failsafe_mode_is_active", "gauge", meaning, node.without_dcs
     paused = node.state.settings.paused
-    yield "patroni_is_paused", "gauge", "1 if automation is paused.", paused
+    yield "patroni_is_paused", "gauge", "1 if automatic failover is paused.", paused
 
 
 def _own(node: Node) -> Iterator[Metric]:
     state, register = node.state, node.state.register
     left = node.authority_left
-    yield "pgregent_up", "gauge", "1 if the agent's loop runs.", node.alive
-    yield "pgregent_serving", "gauge", "1 if this member may serve writes now.", node.serving
-    yield "pgregent_authority_seconds", "gauge", "Seconds that a primary may still serve.", left
-    yield "pgregent_dcs_up", "gauge", "1 if the DCS answered last time.", state.dcs_ok
+    yield "pgregent_up", "gauge", "1 if the agent's main loop is running.", node.alive
+    yield "pgregent_serving", "gauge", "1 if this member accepts writes.", node.serving
+    yield "pgregent_authority_seconds", "gauge", "Seconds left on the primary's lease.", left
+    yield "pgregent_dcs_up", "gauge", "1 if the last DCS request succeeded.", state.dcs_ok
     if register is None:
         return
-    yield "pgregent_term", "gauge", "The term in force.", register.term
+    yield "pgregent_term", "gauge", "The current term.", register.term
     yield "pgregent_round", "gauge", "The number of the latest election.", register.round
-    yield "pgregent_electing", "gauge", "1 if an election is under way.", register.electing
-    yield "pgregent_register_seq", "gauge", "Writes of the register so far.", register.seq
+    yield "pgregent_electing", "gauge", "1 if an election is in progress.", register.electing
+    yield "pgregent_register_seq", "gauge", "Number of writes to the register.", register.seq
     rules = len(register.rules)
-    yield "pgregent_rules", "gauge", "Durability rules in force (1 when settled).", rules
+    yield "pgregent_rules", "gauge", "Synchronous standby sets in effect (normally 1).", rules
     if register.rules:
         rule = register.rule
         yield "pgregent_rule_k", "gauge", "How many standbys a commit waits for.", rule.k
-        meaning = "Standbys of which a commit waits for pgregent_rule_k; if 0, who can take over."
+        meaning = "Size of the synchronous standby set; if pgregent_rule_k is 0, the candidates."
         yield "pgregent_rule_members", "gauge", meaning, len(rule.members)
 
 

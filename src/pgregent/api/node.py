@@ -1,4 +1,4 @@
-"""One member as the REST API sees it: the core's state, read at the moment of the question."""
+"""This member as the REST API sees it: the core's state, read at the time of the request."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -12,19 +12,19 @@ from pgregent.core.types import PgState, Record, Rule
 from pgregent.ports.postgres import KeptSlots
 
 LOOP_STALE_S = 3.0
-"""Seconds without an event after which the agent's loop counts as dead; one comes every 50 ms."""
+"""Seconds without an event after which the main loop counts as dead. A tick comes every 50 ms."""
 SILENT_S = 2.0
-"""Seconds without a message after which a peer is shown as silent."""
+"""Seconds without a message after which a peer is shown as not responding."""
 
 
 @dataclass(slots=True)
 class Node:
-    """`clock` is the one that `state.now` is read from. `server_version` returns PostgreSQL's
-    version as a number (150004).
+    """`clock` is the source of `state.now`. `server_version` returns PostgreSQL's version as a
+    number (150004).
 
     The other fields change while the agent runs. `synchronous_mode` is Patroni's off, on or quorum,
-    `maximum_lag` Patroni's maximum_lag_on_failover in bytes. `pending_restart` has the parameters
-    that wait for a restart of PostgreSQL, each with its present and its next value.
+    and `maximum_lag` its maximum_lag_on_failover in bytes. `pending_restart` maps each parameter
+    that needs a restart of PostgreSQL to its current and its new value.
     """
 
     state: State
@@ -35,36 +35,36 @@ class Node:
     synchronous_mode: str = "off"
     maximum_lag: int = 1048576
     ttl: float = 30.0
-    """Patroni's parameter: the seconds of silence after which a member is no longer listed."""
+    """Patroni's ttl: a member without a heartbeat for this many seconds is no longer listed."""
     tags: Mapping[str, object] = field(default_factory=dict[str, object])
     proxy: str = ""
-    """Host and port of a connection pool before this member's PostgreSQL."""
+    """Host and port of a connection pooler in front of this member's PostgreSQL."""
     drill: bool = False
     """Whether `pgregent drill` may kill and freeze this member."""
     pending_restart: Mapping[str, tuple[str, str]] = field(
         default_factory=dict[str, tuple[str, str]]
     )
     pending_since: float | None = None
-    """When the server described by `pending_restart` started."""
+    """The start time of the server that `pending_restart` describes."""
     scheduled_restart: ScheduledRestart | None = None
     scheduled_switchover: ScheduledSwitchover | None = None
     schedules: int = 0
-    """How many signed requests have scheduled something: each of them names this number."""
+    """Counts the signed schedule requests. Each must quote this number, which prevents replays."""
 
     @property
     def waits_for_restart(self) -> Mapping[str, tuple[str, str]]:
-        """`pending_restart`; empty if PostgreSQL has restarted since that was noted."""
+        """`pending_restart`, or empty if PostgreSQL has restarted since it was recorded."""
         is_old = self.pending_since not in (None, self.state.server_started_at)
         return {} if is_old else self.pending_restart
 
     @property
     def alive(self) -> bool:
-        """Whether the agent's loop runs."""
+        """True if the agent's main loop is running."""
         return self.clock() - self.state.now <= LOOP_STALE_S
 
     def forgets(self, name: str) -> bool:
-        """Whether this peer has been silent for more than `ttl`, over the channel and in the DCS:
-        with Patroni its key would have expired. False while the DCS does not answer."""
+        """True if this peer has sent no heartbeat for more than `ttl`, over the channel or in the
+        DCS, so that Patroni's key would have expired. False while the DCS is unreachable."""
         state, peer = self.state, self.state.peers.get(name)
         if peer is None or not state.dcs_ok:
             return False
@@ -72,7 +72,7 @@ class Node:
 
     @property
     def authority_left(self) -> float:
-        """For how many seconds more this primary may serve; inf: no end, 0: it may not."""
+        """Seconds left on this primary's lease; inf if it needs none, 0 if it has none."""
         if self.sync_set is None or not self.state.is_primary:
             return 0.0
         until = authority_until(self.state)
@@ -80,21 +80,21 @@ class Node:
 
     @property
     def serving(self) -> bool:
-        """Whether clients may be routed here for writes at this moment.
+        """True if clients may be routed here for writes right now.
 
-        The core alone cannot tell: after a pause of the whole process, its last event is old.
+        The core's state is not enough: it is stale after the whole process was suspended.
         """
         return self.alive and serving(self.state) and self.authority_left > 0
 
     @property
     def leads(self) -> bool:
-        """Whether this member leads a standby cluster, and its PostgreSQL runs."""
+        """True if this member leads a standby cluster and its PostgreSQL is running."""
         running = self.state.postgres.state is PgState.STANDBY
         return self.alive and self.state.leads and running
 
     @property
     def pg_state(self) -> str:
-        """PostgreSQL's state in Patroni's words."""
+        """PostgreSQL's state, as Patroni names it."""
         if not self.alive:
             return "unknown"
         match self.state.pg:
@@ -119,7 +119,7 @@ class Node:
 
     @property
     def role(self) -> str:
-        """The role in Patroni's words."""
+        """The role, as Patroni names it."""
         match self.state.postgres.state:
             case PgState.PRIMARY:
                 return "primary" if self.state.is_primary else "demoted"
@@ -132,7 +132,7 @@ class Node:
 
     @property
     def replica(self) -> bool:
-        """Whether a standby of this cluster runs here, on the cluster's own history, and follows
+        """True if PostgreSQL is running as a standby of this cluster, has not diverged, and follows
         another member."""
         state, register = self.state, self.state.register
         ours = register.system_id if register is not None else ""
@@ -142,7 +142,7 @@ class Node:
 
     @property
     def synchronous(self) -> bool:
-        """Whether commits wait for this standby (among others)."""
+        """True if commits wait for this standby (among others)."""
         rule = self.sync_set
         return self.role == "replica" and rule is not None and rule.waits_for(self.state.me)
 
@@ -154,8 +154,7 @@ class Node:
 
     @property
     def replication_state(self) -> str | None:
-        """A standby's "streaming" or "in archive recovery"; None if it does neither, and for any
-        other server."""
+        """Patroni's "streaming" or "in archive recovery"; None unless this standby does either."""
         postgres = self.state.postgres
         if postgres.state is not PgState.STANDBY:
             return None
@@ -165,7 +164,7 @@ class Node:
 
     @property
     def unlocked(self) -> bool:
-        """Whether there is no primary: an election is under way, or there was none yet."""
+        """True if there is no primary: an election is in progress, or there has never been one."""
         register = self.state.register
         if register is not None and register.follows:
             return False
@@ -173,19 +172,19 @@ class Node:
 
     @property
     def without_dcs(self) -> bool:
-        """Whether this primary serves though the DCS does not answer."""
+        """True if this primary accepts writes although the DCS is unreachable."""
         return self.serving and not self.state.dcs_ok
 
     @property
     def dcs_last_seen(self) -> int:
-        """When the DCS last showed the newest register, in seconds since the epoch; 0: never."""
+        """When the newest register was last read from the DCS, in epoch seconds; 0 if never."""
         state = self.state
         never = state.read_at == float("-inf")
         return 0 if never else int(state.epoch - (state.now - state.read_at))
 
     @property
     def tags_set(self) -> dict[str, object]:
-        """The member's tags without the flags that are off, as Patroni shows them."""
+        """The member's tags without those that are false, as Patroni shows them."""
         return {key: value for key, value in self.tags.items() if value is not False}
 
     @property
@@ -198,9 +197,10 @@ class Node:
         return position.lsn if position is not None else None
 
     def lag(self, *, received: bool = False) -> int | None:
-        """Bytes between the primary's log and what this standby has replayed (or only received);
-        None if either is not known. Also None for what is replayed while replay is paused: the
-        standby falls further behind all the time, so no number would hold."""
+        """Return the replay lag (or the receive lag) in bytes; None if it is unknown.
+
+        The replay lag is also None while replay is paused, because it then grows without limit.
+        """
         postgres, end = self.state.postgres, self.primary_lsn
         if end is None or postgres.position is None or (postgres.replay_paused and not received):
             return None
@@ -208,7 +208,7 @@ class Node:
 
 
 def state_word(state: PgState) -> str:
-    """PostgreSQL's state in Patroni's words."""
+    """Return Patroni's name for the state."""
     match state:
         case PgState.PRIMARY | PgState.STANDBY:
             return "running"
@@ -227,7 +227,7 @@ def primary_record(state: State) -> Record | None:
 
 
 def is_silent(state: State, record: Record) -> bool:
-    """Whether the record is from a peer whose agent is no longer heard."""
+    """True if the record is from a peer whose agent has stopped sending heartbeats."""
     name = record.incarnation.name
     if name == state.me.name:
         return False
@@ -236,5 +236,5 @@ def is_silent(state: State, record: Record) -> bool:
 
 
 def lsn_text(lsn: int | None) -> str | None:
-    """An LSN as PostgreSQL writes it."""
+    """Format an LSN as PostgreSQL does."""
     return None if lsn is None else f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"

@@ -11,17 +11,20 @@ from pgregent.core.publish import record_of
 from pgregent.core.types import PgState, Record
 
 COMPATIBLE_VERSION = "4.1.4"
-"""The Patroni whose names and codes these are: tools look at it to know what to expect."""
+"""The Patroni version that this API emulates. Tools read it to know what to expect."""
 
 
 def told_to(client: str, node: Node) -> dict[str, Any]:
-    """GET /patroni. A Patroni that was left running in this cluster asks the members before it
-    promotes its server. It hears of a primary that lives, and lets it be."""
+    """Return the body of GET /patroni for this User-Agent.
+
+    A Patroni that was left running in this cluster polls the members before it promotes its server.
+    It is always shown a primary, so that it does not promote.
+    """
     return member(node) | ({"role": "primary"} if client.startswith("Patroni/") else {})
 
 
 def member(node: Node) -> dict[str, Any]:
-    """The body of every health check. What is not known is left out."""
+    """Return the body of a health check. Unknown fields are omitted."""
     state = node.state
     document: dict[str, Any] = {"state": node.pg_state, "role": node.role}
     if node.pg_state == "running":
@@ -88,7 +91,7 @@ def _running(node: Node) -> dict[str, Any]:
 
 
 def _time(seconds: float) -> str:
-    """A time in seconds since the epoch, in Patroni's format."""
+    """Format seconds since the epoch as Patroni does."""
     return str(datetime.fromtimestamp(seconds, UTC))
 
 
@@ -113,7 +116,7 @@ def _replication(node: Node) -> list[dict[str, Any]]:
 
 
 def _restart(node: Node) -> dict[str, Any]:
-    """Whether PostgreSQL has to be restarted, and when it will be."""
+    """Return the fields about a pending and a scheduled restart."""
     found: dict[str, Any] = {}
     if node.waits_for_restart:
         found["pending_restart"] = True
@@ -144,8 +147,8 @@ def _kind(node: Node) -> str:
 
 
 def cluster(node: Node, told: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
-    """The answer to GET /cluster: all members by name, without those silent for more than `ttl`.
-    `told` has what only the other members' own agents know, by their names."""
+    """Return the body of GET /cluster: all members by name, except those expired after `ttl`.
+    `reported` has the fields that only each member's own agent knows, by member name."""
     records = explain.all_records(node.state, record_of(node.state))
     found: dict[str, Any] = {}
     if node.state.settings.paused:
@@ -232,7 +235,7 @@ def _lags(node: Node, record: Record) -> dict[str, Any]:
 
 
 def failsafe(node: Node) -> dict[str, str]:
-    """GET /failsafe: the API URLs of the members, by name."""
+    """Return the body of GET /failsafe: the members' API URLs, by name."""
     records = explain.all_records(node.state, record_of(node.state))
     return {
         name: record.api_url
@@ -242,7 +245,8 @@ def failsafe(node: Node) -> dict[str, str]:
 
 
 def history(node: Node) -> list[list[Any]]:
-    """GET /history: each timeline that ended, where, why and when, and the next primary."""
+    """Return the body of GET /history: each ended timeline, its LSN, reason, time and next
+    primary."""
     register = node.state.register
     return [
         [t.parent, t.start, t.why, datetime.fromtimestamp(t.at, UTC).isoformat(), t.writer.name]

@@ -27,7 +27,7 @@ log = logging.getLogger("pgregent")
 _SCHEDULE_POLL_S = 0.1
 _POLL_S = 0.05
 _BEGIN_S = 10.0
-"""Seconds to wait until a reinitialization has begun its copy, or was given up."""
+"""Seconds to wait for a reinitialization to start its base backup, or to be cancelled."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,8 +50,8 @@ class RestartService:
         self.post(Reinitialize(is_set(body, "from_leader")))
 
     def schedule(self, asked: Mapping[str, Any], *, replace: bool = False) -> web.Response:
-        """Note a restart for the time `schedule` in the request `asked`; with `replace`, in the
-        place of another one. Raises HTTPBadRequest for wrong conditions."""
+        """Schedule the restart in a request's body; with `replace`, instead of an existing one.
+        Raises HTTPBadRequest for invalid conditions."""
         conditions(asked)
         node = self.node
         if node.state.settings.paused:
@@ -129,25 +129,25 @@ def pop_due_restart(node: Node) -> bool:
     at = scheduled.at.isoformat()
     if started_at and scheduled.server_started_at not in (0.0, started_at):
         node.scheduled_restart = None
-        log.info("the restart scheduled for %s is cancelled: PostgreSQL was started since", at)
+        log.info("cancelled the restart scheduled for %s: PostgreSQL has been restarted", at)
         return False
     late = seconds_since(scheduled.at)
     if late < 0 or node.state.settings.paused:
         return False
     node.scheduled_restart = None
     if late > STALE_S:
-        log.warning("the restart scheduled for %s is dropped: it is %.0f s late", at, late)
+        log.warning("skipped the restart scheduled for %s: %.0f s overdue", at, late)
     elif not conditions(scheduled.asked).hold(node):
-        log.info("the restart scheduled for %s is dropped: its conditions do not hold", at)
+        log.info("skipped the restart scheduled for %s: its conditions are not satisfied", at)
     else:
-        log.info("the restart scheduled for %s begins", at)
+        log.info("starting the restart scheduled for %s", at)
         return True
     return False
 
 
 async def _until(done: Callable[[], bool], seconds: float) -> bool:
-    """Poll until `done()` is true; False after `seconds`. The first poll comes late enough for the
-    core to have handled an event that was posted before."""
+    """Poll until `done()` is true; False after `seconds`. The first poll is delayed, so that the
+    core has handled an event that was just posted."""
     loop = asyncio.get_running_loop()
     until = loop.time() + seconds
     while loop.time() < until:

@@ -15,8 +15,8 @@ _FILTERS = ("schedule", "role", "postgres_version", "timeout", "restart_pending"
 
 @dataclass(frozen=True, slots=True)
 class Conditions:
-    """Conditions for a restart; None or False: no such condition. PostgreSQL has to be older than
-    `below`, a version as a number (150004). `timeout`: how many seconds the answer may take."""
+    """Conditions for a restart; None or False means no condition. PostgreSQL must be older than
+    `below_version` (such as 150004). `timeout` is how many seconds the response may take."""
 
     role: str | None
     below: int | None
@@ -24,7 +24,7 @@ class Conditions:
     timeout: float | None
 
     def hold(self, node: Node) -> bool:
-        """Whether the member's PostgreSQL is to be restarted."""
+        """True if this member satisfies all conditions."""
         version = node.server_version()
         return (
             self.role in (None, node.role)
@@ -34,7 +34,7 @@ class Conditions:
 
 
 def conditions(asked: Mapping[str, Any]) -> Conditions:
-    """The conditions in a request's JSON. Raises HTTPBadRequest for unknown or wrong ones."""
+    """Parse the conditions in a request's body. Raises HTTPBadRequest for invalid ones."""
     unknown = [key for key in asked if key not in _FILTERS]
     if unknown:
         raise web.HTTPBadRequest(

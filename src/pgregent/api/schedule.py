@@ -1,4 +1,4 @@
-"""What an operator schedules for a later time, by Patroni's rules."""
+"""Scheduled restarts and switchovers, with Patroni's validation of their times."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -8,14 +8,14 @@ from typing import Any, Protocol
 from aiohttp import web
 
 STALE_S = 15.0
-"""Seconds after its time in which a scheduled action still begins. Patroni has 1.5 times loop_wait,
-which is the same by default."""
+"""Seconds that a scheduled operation may be overdue and still start. Patroni uses 1.5 times
+loop_wait, which is the same by default."""
 
 
 @dataclass(frozen=True, slots=True)
 class ScheduledRestart:
-    """A restart of this member's PostgreSQL at `at`. `asked` is the request with its conditions,
-    and `server_started_at` the start of the server that it was made for."""
+    """A restart of this member's PostgreSQL at `at`. `body` is the request with its conditions.
+    `server_started_at` is the start time of the server that was running when it was scheduled."""
 
     at: datetime
     asked: Mapping[str, Any]
@@ -29,7 +29,7 @@ class ScheduledRestart:
 
 @dataclass(frozen=True, slots=True)
 class ScheduledSwitchover:
-    """A switchover at `at`. `leader` and `candidate` are empty where they were not given."""
+    """A switchover at `at`. `leader` and `candidate` are empty if they were not given."""
 
     at: datetime
     leader: str
@@ -43,19 +43,19 @@ class ScheduledSwitchover:
 
 
 class SwitchoverSchedule(Protocol):
-    """Where a scheduled switchover waits. See agent.failover_key.FailoverKey."""
+    """Stores the scheduled switchover. See agent.patroni_keys.failover_key.FailoverKey."""
 
     async def schedule(self, asked: ScheduledSwitchover) -> None:
-        """Note this switchover in the place of any other. Raises Unavailable."""
+        """Store this switchover, replacing any other. Raises Unavailable."""
         ...
 
     async def withdraw(self) -> bool:
-        """Forget the scheduled switchover; False if there is none. Raises Refused, Unavailable."""
+        """Cancel the scheduled switchover; False if there is none. Raises Refused, Unavailable."""
         ...
 
 
 def due_time(value: object, action: str) -> datetime | web.Response:
-    """The time for which `action` is asked, or the answer that refuses this time."""
+    """Parse the time for a scheduled `action`, or return the response that rejects it."""
     at = parse_time(value)
     if at is None:
         why = "Unable to parse scheduled timestamp. It should be in an unambiguous format"
@@ -69,7 +69,7 @@ def due_time(value: object, action: str) -> datetime | web.Response:
 
 
 def parse_time(value: object) -> datetime | None:
-    """The time that an ISO 8601 text means; None for anything else."""
+    """Parse an ISO 8601 time; None for anything else."""
     try:
         return datetime.fromisoformat(value) if isinstance(value, str) else None
     except ValueError:
@@ -77,5 +77,5 @@ def parse_time(value: object) -> datetime | None:
 
 
 def seconds_since(at: datetime) -> float:
-    """How long ago `at` was; below 0 if it is yet to come."""
+    """Return the seconds since `at`; negative if `at` is in the future."""
     return (datetime.now(UTC) - at).total_seconds()

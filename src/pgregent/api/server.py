@@ -1,4 +1,4 @@
-"""The agent's web server: Patroni's endpoints, and limits on what a client may hold up."""
+"""The agent's web server: Patroni's read-only routes, response helpers, and client timeouts."""
 
 import asyncio
 import contextlib
@@ -14,9 +14,10 @@ from pgregent.config.bounded_json import BYTES_MAX
 from pgregent.core.errors import Refused, Unavailable
 
 IDLE_S = 10.0
-"""Seconds after which a connection without a whole request head is closed. WebSockets stay open."""
+"""Seconds after which a connection without complete request headers is closed. Not for
+WebSockets."""
 WRITE_S = 5.0
-"""Seconds after which a client that does not read its answer is cut off."""
+"""Seconds after which a client that does not read its response is disconnected."""
 BODY_S = 1.0
 """Seconds to wait for the rest of a request's body that no endpoint reads."""
 BACKLOG = 1024
@@ -27,7 +28,7 @@ METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 
 def application(routes: Iterable[web.RouteDef], access: Access | None = None) -> web.Application:
-    """The web application that answers on `routes`; who may change something is up to `access`."""
+    """Return the web application for `routes`. `access` authorizes the requests."""
     app = web.Application(middlewares=[_answer_in_time], client_max_size=BYTES_MAX)
     if access is not None:
 
@@ -46,7 +47,7 @@ def application(routes: Iterable[web.RouteDef], access: Access | None = None) ->
 
 
 def runner(app: web.Application) -> web.AppRunner:
-    """A runner for `app`; a slow or idle client loses its connection, and delays nobody else."""
+    """Return a runner for `app`. It disconnects slow and idle clients, so they delay no others."""
     return web.AppRunner(
         app,
         access_log=None,
@@ -59,12 +60,12 @@ def runner(app: web.Application) -> web.AppRunner:
 async def listen(
     ready: web.AppRunner, host: str, port: int, tls: ssl.SSLContext | None = None
 ) -> None:
-    """Accept connections; `ready` was set up. Raises OSError."""
+    """Accept connections for a runner that has been set up. Raises OSError."""
     await _Site(ready, host, port, tls).start()
 
 
 class _Site(web.BaseSite):
-    """The agent's port. aiohttp's own class waits a minute for a client that does not begin TLS."""
+    """The agent's port. aiohttp's own class waits a minute for a client's TLS handshake."""
 
     def __init__(
         self, ready: web.AppRunner, host: str, port: int, tls: ssl.SSLContext | None
@@ -96,7 +97,7 @@ class _Site(web.BaseSite):
 
 
 def routes(node: Node) -> list[web.RouteDef]:
-    """Patroni's read-only endpoints, all answered from memory."""
+    """Return Patroni's read-only routes, which all respond from memory."""
 
     def check(path: str) -> Answer:
         def answer(request: web.Request) -> web.Response:
@@ -132,8 +133,8 @@ def routes(node: Node) -> list[web.RouteDef]:
 
 
 def reads(path: str, answer: Answer) -> list[web.RouteDef]:
-    """GET on `path`, with or without a slash at its end; HEAD and OPTIONS say the same without a
-    body. A Refused becomes 400 with its sentence."""
+    """Return GET, HEAD and OPTIONS routes for `path`. The last two respond like GET, but without a
+    body. Refused becomes a JSON error with code 400."""
 
     async def handle(request: web.Request) -> web.Response:
         try:
@@ -184,7 +185,7 @@ def started_response(**more: int) -> web.Response:
 
 @web.middleware
 async def _answer_in_time(request: web.Request, handler: Handler) -> web.StreamResponse:
-    """Cut off clients that do not read their answers: aiohttp would wait for them for ever."""
+    """Disconnect clients that do not read their responses: aiohttp would wait forever."""
     try:
         response = await handler(request)
     except web.HTTPException as error:
@@ -194,7 +195,7 @@ async def _answer_in_time(request: web.Request, handler: Handler) -> web.StreamR
     if response.prepared:
         return response
     try:
-        # aiohttp itself notices a client that has left.
+        # aiohttp itself handles a client that has disconnected.
         with contextlib.suppress(ConnectionError):
             async with asyncio.timeout(WRITE_S):
                 await response.prepare(request)

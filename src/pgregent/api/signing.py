@@ -1,8 +1,8 @@
-"""Requests that carry a MAC over path and body, made with the cluster's key.
+"""Signed requests: they carry a MAC over path and body, made with the cluster's key.
 
-Whoever overhears a request and sends it again changes nothing: each request names the term, copy,
-version, server start, incarnation or number of schedules that it changes, and is refused once that
-has changed. Only a reload and a look at a stopped server's WAL can be repeated, which is harmless.
+Replaying a captured request has no effect. Each request names the term, register, configuration
+version, server start, incarnation or schedule count that it applies to, and is rejected once that
+has changed. Only a reload and a read of a stopped server's WAL can be repeated, which is harmless.
 """
 
 import hmac
@@ -32,13 +32,13 @@ _LABEL = b"pgregent request v1\0"
 
 
 def sign(key: Key, path: str, body: bytes) -> str:
-    """The value of the header Pgregent-MAC for this request."""
+    """Return the value of the header Pgregent-MAC for this request."""
     message = _LABEL + path.encode() + b"\0" + body
     return hmac.digest(accepted(key)[0], message, "sha256").hex()
 
 
 def is_signed(key: Key, path: str, body: bytes, header: str) -> bool:
-    """Whether the header proves that the sender holds the key."""
+    """True if the header proves that the sender holds the key."""
     given = header.encode(errors="replace")
 
     def signs(one: bytes) -> bool:

@@ -1,4 +1,4 @@
-"""What an agent tells people and tools about the cluster, from memory."""
+"""GET /pgregent/status: the cluster as this agent sees it, served from memory."""
 
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -22,7 +22,7 @@ Processes = Callable[[], Mapping[str, int | None]]
 
 
 def status(node: Node, processes: Processes) -> dict[str, Any]:
-    """The cluster as this member sees it."""
+    """Return the cluster as this member sees it."""
     state = node.state
     own = record_of(state)
     records = explain.all_records(state, own)
@@ -50,7 +50,7 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "dcs": {
             "ok": state.dcs_ok,
             "why": state.dcs_why,
-            "lost": (state.lost_why or "writing it again") if state.register_lost else "",
+            "lost": (state.lost_why or "restoring the register") if state.register_lost else "",
         },
         "history": [
             {
@@ -87,8 +87,7 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
 
 
 def started_at(state: State) -> str:
-    """An identifier that is new after each start of PostgreSQL, and after each start of this
-    agent."""
+    """Return an identifier that changes with each start of PostgreSQL or of this agent."""
     return f"{state.started_at:.6f} {state.server_started_at:.6f}"
 
 
@@ -117,7 +116,7 @@ def _member(state: State, record: Record, register: Register | None, end: int) -
         "replay_lsn": lsn_text(replay),
         "replay_lag": _lag(replay, end),
         "serving": record.serving and not silent,
-        "why": "its agent does not answer" if silent else record.why,
+        "why": "the agent is not responding" if silent else record.why,
         "problems": [] if silent else [{"kind": p.kind, "text": p.text} for p in record.problems],
         "heard_ms_ago": int(ago * 1000) if ago < float("inf") else None,
     }
@@ -143,7 +142,7 @@ def _lag(lsn: int | None, end: int) -> int | None:
 
 
 def routes(node: Node, processes: Processes) -> list[web.RouteDef]:
-    """The agent's own status endpoint."""
+    """Return the route."""
 
     def answer(request: web.Request) -> web.Response:
         return web.json_response(status(node, processes))

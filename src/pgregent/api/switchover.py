@@ -20,18 +20,17 @@ from pgregent.core.state import State
 from pgregent.core.types import Register
 
 WAIT_S = 20.0
-"""How long a request waits for the new primary, as in Patroni."""
+"""Seconds that a request waits for the new primary, as in Patroni."""
 _POLL_S = 0.05
 
 AskPrimary = Callable[[str, Switchover], Awaitable[None]]
-"""Has the agent at an API URL begin a switchover. Raises Refused with the agent's reason, and
+"""Starts a switchover on the agent at an API URL. Raises Refused with that agent's reason, and
 Unavailable."""
 
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """A request. `action` is "switchover" or "failover", `leader` and `candidate` empty where they
-    were not given."""
+    """`action` is "switchover" or "failover". `leader` and `candidate` are empty if not given."""
 
     action: str
     leader: str
@@ -39,14 +38,14 @@ class Asked:
 
     @property
     def done(self) -> str:
-        """As in "failed over"."""
+        """The action in the past tense, such as "failed over"."""
         return f"{self.action.removesuffix('over')}ed over"
 
 
 def asked_of(body: dict[str, Any], action: str) -> Asked:
-    """The request in the body. Raises HTTPBadRequest for what is no name."""
+    """Parse a request's body. Raises HTTPBadRequest if a name is not a string."""
     return Asked(
-        # Patroni takes a failover with a leader for a switchover.
+        # Patroni treats a failover with a leader as a switchover.
         "switchover" if body.get("leader") else action,
         _name(body, "leader"),
         _name(body, "candidate") or _name(body, "member"),
@@ -95,7 +94,7 @@ class SwitchoverService:
         return await self._carry_out(asked)
 
     async def schedule(self, asked: Asked, scheduled_at: object) -> web.Response:
-        """Note the switchover for that time. Only then it turns out whether it is possible."""
+        """Schedule the switchover. Whether it is possible is checked only when it is due."""
         if self.state.settings.paused:
             return text_response(400, "Can't schedule switchover in the paused state")
         at = due_time(scheduled_at, "switchover")
@@ -123,17 +122,17 @@ class SwitchoverService:
         return text_response(404, "no switchover is scheduled")
 
     def _impossible(self, asked: Asked) -> str:
-        """Why this agent refuses the request itself; empty if the primary has to decide."""
+        """Return why this agent rejects the request; empty if the primary has to decide."""
         state, register = self.state, self.state.register
         if register is None or not _leads(register) or register.electing:
-            return f"{asked.action} is not possible: there is no primary now: {state.why}"
+            return f"{asked.action} is not possible: there is no primary: {state.why}"
         if asked.leader and asked.leader != register.primary.name:
             return f"leader name does not match: {register.primary.name} is the leader"
         known = {state.me.name, *(n for n, p in state.peers.items() if p.record is not None)}
         if asked.candidate and asked.candidate not in known:
-            return f"candidate does not exists: {', '.join(sorted(known))} do"
+            return f"candidate does not exists: the members are {', '.join(sorted(known))}"
         if asked.candidate == register.primary.name:
-            return f"{asked.action} is not possible: {asked.candidate} is the leader already"
+            return f"{asked.action} is not possible: {asked.candidate} is already the leader"
         return ""
 
     async def _carry_out(self, asked: Asked) -> web.Response:
@@ -159,8 +158,8 @@ class SwitchoverService:
         await self.ask_primary(peer.record.api_url, event)
 
     async def _outcome(self, before: Register, asked: Asked, ended: int) -> web.Response:
-        """Wait for the new primary, and answer. `ended`: how many switchovers had ended on this
-        member before the request."""
+        """Wait for the new primary and return the response. `ended` is the number of switchovers
+        that had ended on this member before the request."""
         loop = asyncio.get_running_loop()
         began = loop.time()
         stopped = False
@@ -182,7 +181,7 @@ class SwitchoverService:
         return text_response(503, f"{why}: {self.state.why}")
 
     def _serving(self) -> Register | None:
-        """The register, if its primary serves, or if this is a standby cluster."""
+        """Return the register if its primary accepts writes, or if this is a standby cluster."""
         state, register = self.state, self.state.register
         if register is None or register.electing:
             return None
@@ -195,7 +194,7 @@ class SwitchoverService:
 
 
 def _leads(register: Register) -> bool:
-    """Whether the register's primary leads a cluster, if only a standby cluster."""
+    """True if the register names a primary or a standby leader."""
     return register.term > 0 or register.follows
 
 

@@ -1,4 +1,4 @@
-"""TLS on the agent's port, and towards the other agents' ports."""
+"""TLS contexts for the agent's port, and for connections to other agents."""
 
 import ssl
 from functools import partial
@@ -10,7 +10,7 @@ from pgregent.core.errors import Refused
 
 
 def server_context(restapi: RestSecurity) -> RenewingContext | None:
-    """The TLS context of the agent's port; None without restapi.certfile. Raises Refused."""
+    """Return the TLS context of the agent's port; None without restapi.certfile. Raises Refused."""
     if restapi.certfile is None:
         return None
     files = (restapi.certfile, restapi.keyfile, restapi.cafile)
@@ -20,7 +20,7 @@ def server_context(restapi: RestSecurity) -> RenewingContext | None:
 def _server_context(restapi: RestSecurity) -> ssl.SSLContext:
     context = _default_context(ssl.Purpose.CLIENT_AUTH)
     if restapi.verify_client != "none":
-        # With TLS 1.2, `optional` refuses certificates of unknown authorities in the handshake.
+        # With TLS 1.2, `optional` rejects certificates from unknown CAs during the handshake.
         required = restapi.verify_client == "required"
         context.verify_mode = ssl.CERT_REQUIRED if required else ssl.CERT_OPTIONAL
     if restapi.cafile is not None:
@@ -30,17 +30,18 @@ def _server_context(restapi: RestSecurity) -> ssl.SSLContext:
             context.set_ciphers(restapi.ciphers)
         except ssl.SSLError:
             raise Refused(
-                f"restapi.ciphers: found {restapi.ciphers!r}, expected a list of ciphers as "
-                "`openssl ciphers LIST` takes it"
+                f"restapi.ciphers: found {restapi.ciphers!r}, expected a cipher list that `openssl "
+                "ciphers LIST` accepts"
             ) from None
     _load_certificate(context, restapi, "restapi")
     return context
 
 
 def client_context(restapi: RestSecurity, ctl: Ctl) -> RenewingContext | None:
-    """The TLS context for other agents' ports; None without restapi.certfile. Raises Refused.
+    """Return the TLS context for other agents' ports; None without restapi.certfile. Raises
+    Refused.
 
-    An agent that asks for a client certificate gets this member's.
+    The client certificate is ctl.certfile if that is set, and otherwise restapi.certfile.
     """
     if restapi.certfile is None:
         return None
@@ -67,8 +68,8 @@ def _client_context(restapi: RestSecurity, ctl: Ctl) -> ssl.SSLContext:
 
 def _default_context(purpose: ssl.Purpose) -> ssl.SSLContext:
     context = ssl.create_default_context(purpose)
-    # Set since Python 3.13, it refuses an authority without keyUsage, as `openssl req -x509` makes
-    # them. Members have to accept the same certificates, whichever Python runs them.
+    # Python 3.13 sets this flag, which rejects a CA without keyUsage, as `openssl req -x509`
+    # creates them. All members must accept the same certificates, whatever their Python version.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return context
 
@@ -78,14 +79,14 @@ def _load_certificate(context: ssl.SSLContext, own: RestSecurity | Ctl, section:
     assert own.certfile is not None
     password = own.keyfile_password.get_secret_value() if own.keyfile_password is not None else ""
     try:
-        # Never without a password: OpenSSL would ask for one at the terminal.
+        # Always pass a password: otherwise OpenSSL would prompt for one on the terminal.
         context.load_cert_chain(own.certfile, own.keyfile, password)
     except (OSError, ValueError) as error:
         files = f"{own.certfile} and {own.keyfile}" if own.keyfile else str(own.certfile)
         key = f"{section}.certfile" if own.keyfile is None else f"{section}.certfile, keyfile"
         raise Refused(
-            f"{key}: cannot use {files}: {_why(error)}; expected a certificate in PEM with its "
-            "private key, which keyfile_password opens if it is encrypted"
+            f"{key}: could not load {files}: {_why(error)}; expected a PEM certificate and its "
+            "private key, with keyfile_password if the key is encrypted"
         ) from None
 
 
@@ -94,11 +95,11 @@ def _load_authorities(context: ssl.SSLContext, path: Path, key: str) -> None:
         context.load_verify_locations(cafile=path)
     except (OSError, ValueError) as error:
         raise Refused(
-            f"{key}: cannot use {path}: {_why(error)}; expected certificates in PEM"
+            f"{key}: could not load {path}: {_why(error)}; expected PEM certificates"
         ) from None
 
 
 def _why(error: Exception) -> str:
     if isinstance(error, ssl.SSLError):
-        return (error.reason or "not what was expected").lower().replace("_", " ")
+        return (error.reason or "invalid content").lower().replace("_", " ")
     return error.strerror or str(error) if isinstance(error, OSError) else str(error)

@@ -1,4 +1,4 @@
-"""The values of Patroni's keys in the DCS, made from what this member knows."""
+"""Builds the values of Patroni's keys in the DCS from this member's state."""
 
 import json
 from collections.abc import Mapping
@@ -19,7 +19,7 @@ Document = Mapping[str, Any]
 
 
 def member(node: Node) -> Document:
-    """The value of members/<name>, without the fields that are not known."""
+    """Return the value of members/<name>, without the fields that are not known."""
     settings, told = node.state.settings, patroni_documents.member(node)
     host = f"[{settings.host}]" if ":" in settings.host else settings.host
     xlog = told.get("xlog", {})
@@ -40,8 +40,9 @@ def member(node: Node) -> Document:
 
 
 def sync(node: Node) -> Document:
-    """The value of `sync`: who acknowledges commits. `quorum`: how many other standbys a candidate
-    has to ask, so that every commit is on one of them or on the candidate."""
+    """Return the value of `sync`: the synchronous standbys. `quorum` is the number of other
+    standbys that a candidate must check, so that every commit is on one of them or on the
+    candidate."""
     register, rule = node.state.register, node.sync_set
     if register is None or rule is None or not rule.k:
         return {"leader": node.state.me.name, "sync_standby": None, "quorum": 0}
@@ -54,8 +55,8 @@ def sync(node: Node) -> Document:
 
 
 def status(node: Node) -> Document:
-    """The value of `status`: the LSN at which the primary's WAL ends, how far the readers of its
-    slots have come, and which slots are the members'."""
+    """Return the value of `status`: the primary's end of WAL, the positions of its slots, and which
+    slots belong to members."""
     end, kept = node.primary_lsn or 0, node.slots()
     own = {kept.own: end} if kept.own else {}
     slots = {"slots": {**kept.positions, **own}, "retain_slots": sorted([*kept.of_members, *own])}
@@ -63,12 +64,12 @@ def status(node: Node) -> Document:
 
 
 def text(document: Any) -> str:
-    """The key's value: plain text, or JSON."""
+    """Serialize a key's value as plain text or JSON."""
     return document if isinstance(document, str) else json.dumps(document, separators=(",", ":"))
 
 
 def settled(document: Any) -> Any:
-    """The document without its WAL positions, which change all the time."""
+    """Return the document without its WAL positions, which change all the time."""
     if not isinstance(document, Mapping):
         return document
     found = cast(Document, document)
@@ -76,12 +77,12 @@ def settled(document: Any) -> Any:
 
 
 def is_ours(value: bytes) -> bool:
-    """Whether the value of a members/<name> key comes from an agent of pgregent."""
+    """True if the value of a members/<name> key comes from an agent of pgregent."""
     return _OWN in _object(value)
 
 
 def is_patronis(value: bytes) -> bool:
-    """Whether the value of a members/<name> key certainly comes from Patroni."""
+    """True if the value of a members/<name> key certainly comes from Patroni."""
     found = _object(value)
     return "api_url" in found and _OWN not in found
 

@@ -1,8 +1,8 @@
-"""Patroni's key `failover` in the DCS, where people and tools ask for a switchover.
+"""Patroni's key `failover` in the DCS, through which operators and tools request a switchover.
 
-patronictl does so if no agent answers it, and a scheduled switchover waits there for its time. All
-members know what the key holds. The primary takes the request away before it begins the switchover,
-so that nothing is done twice.
+patronictl writes it if no agent responds, and a scheduled switchover is stored there until it is
+due. All members watch the key. The primary clears the request before it starts the switchover, so
+that no request runs twice.
 """
 
 import asyncio
@@ -19,14 +19,14 @@ from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs, Versioned
 
 LOOK_EVERY = 0.1
 NOTHING = b"{}"
-"""What the key holds, as with Patroni, after a request was taken away."""
+"""The key's value after a request has been cleared, as in Patroni."""
 
 log = logging.getLogger("pgregent")
 
 
 class FailoverKey:
-    """Knows what the key holds; on the primary, `post` gives requests to the core, and `announce`
-    tells people about refused ones."""
+    """Tracks the key. On the primary, `post` sends requests to the core, and `announce` reports
+    rejected ones."""
 
     def __init__(
         self,
@@ -48,7 +48,7 @@ class FailoverKey:
             self._changed = True
 
     async def run(self) -> None:
-        """Until cancelled, read the key when it has changed, and carry out what is due."""
+        """Until cancelled, read the key after each change, and execute a request that is due."""
         while True:
             try:
                 if self._changed:
@@ -56,24 +56,26 @@ class FailoverKey:
                 if (self._node.serving or self._node.leads) and self._held is not None:
                     await self._take_request(self._held)
             except Unavailable as error:
-                log.debug("the DCS key %s: %s", self._key, error)
+                log.debug("could not process the DCS key %s: %s", self._key, error)
             except Exception:
-                log.exception("the DCS key %s", self._key)
+                log.exception("could not process the DCS key %s", self._key)
             await asyncio.sleep(LOOK_EVERY)
 
     async def schedule(self, asked: ScheduledSwitchover) -> None:
-        """Store this request in the place of any other. Raises Unavailable."""
+        """Store this request, replacing any other. Raises Unavailable."""
         await self._dcs.put(self._key, text(asked))
         self._node.scheduled_switchover, self._changed = asked, True
 
     async def withdraw(self) -> bool:
-        """Take the scheduled switchover away; False if there is none. Raises Refused if the key has
-        changed meanwhile, and Unavailable."""
+        """Cancel the scheduled switchover; False if there is none. Raises Refused if the key was
+        changed concurrently, and Unavailable."""
         await self._read()
         if self._held is None or self._node.scheduled_switchover is None:
             return False
         if not await self._clear(self._held):
-            raise Refused("somebody else has changed the request meanwhile: look, and try again")
+            raise Refused(
+                "the scheduled switchover was changed concurrently; check it and try again"
+            )
         return True
 
     async def _read(self) -> None:
@@ -89,21 +91,21 @@ class FailoverKey:
         self._node.scheduled_switchover = scheduled(held.value) if held is not None else None
 
     async def _take_request(self, held: Versioned) -> None:
-        """Carry out the request if it is due, or say why not; never do either twice."""
+        """Execute the request if it is due, or report why it is rejected; never do either twice."""
         state = self._node.state
         try:
             event = requested(state, held.value)
         except Refused as refused:
             if await self._clear(held):
                 term = state.register.term if state.register is not None else 0
-                why = f"the request in the DCS key {self._key}: {refused}"
+                why = f"rejected the switchover request in the DCS key {self._key}: {refused}"
                 self._announce(Announce("refused", why, term))
             return
         if event is not None and await self._clear(held):
             self._post(event)
 
     async def _clear(self, held: Versioned) -> bool:
-        """Take the request away; False if the key has changed meanwhile. Raises Unavailable."""
+        """Clear the request; False if the key was changed concurrently. Raises Unavailable."""
         match await self._dcs.cas(self._key, held.version, NOTHING):
             case CasDone(version):
                 self._hold(Versioned(NOTHING, version))

@@ -1,4 +1,4 @@
-"""Reads Patroni's key `failover`, which asks for a switchover, at once or at a later time."""
+"""Parses Patroni's key `failover`, which requests an immediate or a scheduled switchover."""
 
 import json
 from collections.abc import Mapping
@@ -11,8 +11,8 @@ from pgregent.core.state import State
 
 
 def requested(state: State, value: bytes) -> Switchover | None:
-    """The switchover that `value` asks for; None if it asks for nothing, or its time has not come.
-    Call this on the primary; the core decides whether the switchover can be done. Raises
+    """Return the switchover that `value` requests; None if there is none, or it is not due yet.
+    Call this on the primary; the core decides whether the switchover is possible. Raises
     Refused."""
     request = _request(value)
     leader, candidate = _name(request, "leader"), _name(request, "member")
@@ -20,19 +20,19 @@ def requested(state: State, value: bytes) -> Switchover | None:
         return None
     register = state.register
     if register is None:
-        raise Refused("there is no primary now")
+        raise Refused("there is no primary")
     primary = register.primary.name
     if leader and leader != primary:
         raise Refused(f"leader name does not match: {primary} is the leader")
     if candidate == primary:
-        raise Refused(f"{candidate} is the leader already")
+        raise Refused(f"{candidate} is already the leader")
     if request.get("scheduled_at") and not _is_due(state, request):
         return None
     return Switchover(register.term, candidate)
 
 
 def scheduled(value: bytes) -> ScheduledSwitchover | None:
-    """The switchover that `value` schedules for a later time; None if it schedules none."""
+    """Return the switchover that `value` schedules for a later time; None if it schedules none."""
     try:
         request = _request(value)
         at = parse_time(request.get("scheduled_at"))
@@ -44,14 +44,14 @@ def scheduled(value: bytes) -> ScheduledSwitchover | None:
 
 
 def text(asked: ScheduledSwitchover) -> bytes:
-    """The value that schedules this switchover."""
+    """Return the value that schedules this switchover."""
     named = {"leader": asked.leader, "member": asked.candidate}
     request = {key: name for key, name in named.items() if name}
     return json.dumps({**request, "scheduled_at": asked.at.isoformat()}).encode()
 
 
 def _is_due(state: State, request: Mapping[str, Any]) -> bool:
-    """Whether the time in the request has come. Raises Refused if it is long over, or no time."""
+    """True if the request is due. Raises Refused if its time is invalid or long past."""
     told = request["scheduled_at"]
     at = parse_time(told)
     if at is None or at.tzinfo is None:
@@ -60,7 +60,7 @@ def _is_due(state: State, request: Mapping[str, Any]) -> bool:
     if late < 0 or state.settings.paused:
         return False
     if late > STALE_S:
-        raise Refused(f"it was scheduled for {told}, and is {late:.0f} s late")
+        raise Refused(f"the switchover was scheduled for {told} and is {late:.0f} s overdue")
     return True
 
 

@@ -1,4 +1,5 @@
-"""Reads Patroni's keys in the DCS: what they say of the cluster, and whose agents run."""
+"""Reads Patroni's keys in the DCS: the cluster's state, and which Patronis and agents are
+running."""
 
 import json
 from collections.abc import Mapping
@@ -10,13 +11,13 @@ from pgregent.core.migration.adoption import Ended, PatronisWord
 from pgregent.ports.dcs import Versioned
 
 Entries = Mapping[str, Versioned]
-"""The keys under <namespace>/<scope>, their full paths."""
+"""The keys under <namespace>/<scope>, by their full paths."""
 
 
 def running(entries: Entries, base: str, *, leader_counts: bool = True) -> tuple[str, ...]:
-    """The members whose Patroni runs: Patroni's `leader` and members' keys vanish when it ends.
+    """Return the members where Patroni is running: its `leader` and member keys vanish on exit.
 
-    Pass `leader_counts=False` where an agent of pgregent may have left the key `leader`.
+    Pass `leader_counts=False` where a pgregent agent may have left the key `leader`.
     """
     above = f"{base}/members/"
     names = {k.removeprefix(above): e.value for k, e in entries.items() if k.startswith(above)}
@@ -29,14 +30,14 @@ def running(entries: Entries, base: str, *, leader_counts: bool = True) -> tuple
 
 
 def agents(entries: Entries, base: str) -> tuple[str, ...]:
-    """The members whose pgregent agents run: an agent's key vanishes when the agent ends."""
+    """Return the members where a pgregent agent is running: its key vanishes when it exits."""
     above = f"{base}/members/"
     ours = (k for k, e in entries.items() if k.startswith(above) and documents.is_ours(e.value))
     return tuple(sorted(key.removeprefix(above) for key in ours))
 
 
 def word(entries: Entries, base: str, *, leader_counts: bool = True) -> PatronisWord:
-    """What Patroni's keys say of the cluster. A key that is absent or malformed says nothing."""
+    """Return the cluster's state according to Patroni's keys. Malformed keys count as missing."""
     sync, status = _json(entries, f"{base}/sync"), _json(entries, f"{base}/status")
     told = cast(dict[str, Any], sync) if isinstance(sync, dict) else {}
     end = cast(dict[str, Any], status).get("optime") if isinstance(status, dict) else status
@@ -64,8 +65,8 @@ def _json(entries: Entries, key: str) -> Any:
 
 
 def _ended(lines: Any) -> list[Ended]:
-    """The ended timelines in the key `history`. A line is [timeline, LSN, why, when, next primary],
-    the last two only from Patroni 2.0 on."""
+    """Parse the key `history`. Each line is [timeline, LSN, reason, time, next primary]; the last
+    two exist from Patroni 2.0 on."""
     found: list[Ended] = []
     for line in cast(list[Any], lines) if isinstance(lines, list) else []:
         match line:

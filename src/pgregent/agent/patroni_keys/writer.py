@@ -1,7 +1,7 @@
-"""Writes Patroni's keys in the DCS, beside the register, for the tools that read them.
+"""Writes Patroni's keys in the DCS, next to the register, for the tools that read them.
 
-pgregent decides nothing by these keys. Each member writes its own under members/. The primary
-writes the others, in transactions that fail if the register has changed meanwhile.
+pgregent bases no decision on these keys. Each member writes its own key under members/. The primary
+writes the others, in transactions that fail if the register has changed.
 """
 
 import asyncio
@@ -25,16 +25,16 @@ from pgregent.ports.dcs import Dcs
 from pgregent.ports.patroni_keys import Found, Guard, HasPatroniKeys, PatroniKeys
 
 ROUND_S = 1.0
-"""Seconds between two checks that the keys are still there."""
+"""Seconds between checks that the keys still exist."""
 AGAIN_S = 0.2
 POLL_S = 0.05
 LEAVE_S = 0.5
 LOOK_S = 10.0
-"""Seconds between looks whether a Patroni was started in this scope."""
+"""Seconds between checks for a Patroni that was started in this scope."""
 POSITIONS_S = 5.0
-"""Seconds between writes of a key of which only WAL positions have changed."""
+"""Seconds between writes of a key in which only WAL positions have changed."""
 
-_BESIDE = "Patroni runs in this scope as %s: stop it, since it may make another server a primary"
+_BESIDE = "Patroni is running in this scope as %s; stop it, or it may promote a second primary"
 
 log = logging.getLogger("pgregent")
 
@@ -83,15 +83,15 @@ class PatroniKeeper:
                 self._fails = False
             except (Unavailable, Refused) as error:
                 if not self._fails:
-                    log.warning("Patroni's keys in the DCS are not up to date: %s", error)
+                    log.warning("could not update Patroni's keys in the DCS: %s", error)
                 self._fails = True
             except Exception:
-                log.exception("Patroni's keys in the DCS are not up to date")
+                log.exception("could not update Patroni's keys in the DCS")
             await self._rest(seen, ROUND_S if whole else AGAIN_S)
 
     async def leave(self) -> None:
-        """Remove this agent's ephemeral keys, but give up after LEAVE_S: the next agent may have to
-        take PostgreSQL over before the guard's deadline."""
+        """Remove this agent's ephemeral keys, within LEAVE_S: the next agent may have to take
+        PostgreSQL over before the guard's deadline."""
         with suppress(Unavailable, TimeoutError):
             async with asyncio.timeout(LEAVE_S):
                 if self._last_write is not None:
@@ -104,7 +104,7 @@ class PatroniKeeper:
                     await self._keys.remove(self._member, own)
 
     def _moment(self) -> tuple[object, ...]:
-        """Values that go to the DCS at once when they change."""
+        """Return the values that are written to the DCS as soon as they change."""
         node, state = self._node, self._node.state
         position, register = state.postgres.position, state.register
         return (
@@ -126,7 +126,7 @@ class PatroniKeeper:
                 return
 
     async def _look_for_patroni(self) -> None:
-        """Log the members whose Patroni runs, once for each change. Raises Unavailable."""
+        """Log the members where Patroni is running, once per change. Raises Unavailable."""
         if time.monotonic() - self._looked_at < LOOK_S:
             return
         self._looked_at, before = time.monotonic(), self._theirs
@@ -136,11 +136,12 @@ class PatroniKeeper:
             log.error(_BESIDE, ", ".join(self._theirs))
 
     async def _round(self) -> bool:
-        """Write the keys that are out of date; returns whether all are right now. Raises
-        Unavailable, and Refused."""
+        """Write the outdated keys; True if all are now current. Raises Unavailable, Refused."""
         found = await self._keys.read(self._all)
         if self._is_patronis(found):
-            raise Refused(f"Patroni runs as {self._member}: stop it, or this agent")
+            raise Refused(
+                f"Patroni is running as {self._member}; stop either Patroni or this agent"
+            )
         if not (self._node.serving or self._node.leads):
             await self._drop_leader(found)
             return await self._keep_member(found)
@@ -148,7 +149,7 @@ class PatroniKeeper:
         return await self._keep_primarys(found) and whole
 
     def _is_patronis(self, found: Mapping[str, Found]) -> bool:
-        """Whether a Patroni with this member's name runs: then the key `leader` may be its own."""
+        """True if a Patroni with this member's name is running; it may own the key `leader`."""
         own = found.get(self._member)
         return own is not None and documents.is_patronis(own.value)
 
@@ -185,12 +186,12 @@ class PatroniKeeper:
         return True
 
     async def _write(self, put: Coroutine[Any, Any, bool]) -> bool:
-        """Cancelling a request that was sent does not undo it: `leave` waits for its answer."""
+        """Write a key. Cancelling does not undo a sent request, so `remove_keys` waits for it."""
         self._last_write = asyncio.create_task(put)
         return await asyncio.shield(self._last_write)
 
     def _is_due(self, key: str, document: Any, found: Found | None, ephemeral: bool) -> bool:
-        """Whether the document has to be stored under the key now."""
+        """True if the document has to be stored under the key now."""
         value = documents.text(document).encode()
         if found is None or (ephemeral and not found.held):
             return bool(value)
@@ -208,8 +209,8 @@ class PatroniKeeper:
         return done
 
     async def _in_office(self) -> Guard | None:
-        """A guard on the register, if that names this member as the primary. Raises Unavailable,
-        Refused."""
+        """Return a write condition on the register, if that names this member as the primary.
+        Raises Unavailable, Refused."""
         entry = (await self._dcs.read(self._register)).get(self._register)
         if entry is None:
             return None
@@ -219,7 +220,7 @@ class PatroniKeeper:
 
 
 def patroni_keeper(dcs: Dcs, place: Keys, node: Node) -> PatroniKeeper | None:
-    """The keeper for this member; None for a DCS that Patroni's tools cannot read."""
+    """Return the writer for this member; None for a DCS that Patroni's tools cannot read."""
     if not isinstance(dcs, HasPatroniKeys):
         return None
     keys = dcs.patroni_keys(math.ceil(node.state.settings.lease))
@@ -229,12 +230,13 @@ def patroni_keeper(dcs: Dcs, place: Keys, node: Node) -> PatroniKeeper | None:
 async def refuse_beside_patroni(
     dcs: Dcs, place: Keys, name: str, *, in_hand: bool = False
 ) -> Entries:
-    """All keys of this scope; none if the DCS is unreachable. Raises Refused if Patroni runs there,
-    but once agents have a primary, only if it leads or runs as this member, `name`.
+    """Return all keys of this scope; none if the DCS is unreachable. Raises Refused if Patroni is
+    running there. Once the agents have a primary, only a Patroni that is the leader or has this
+    member's `name` counts.
 
-    Patroni's `leader` and members' keys vanish when it ends. Beside a register, `leader` proves
-    nothing: an agent of pgregent may have left it. With `in_hand`, a PostgreSQL still runs under
-    its guard: its agent starts even if a Patroni came later.
+    Patroni's `leader` and member keys vanish when it exits. If a register exists, `leader` proves
+    nothing: a pgregent agent may have left it. With `guarded`, PostgreSQL still runs under its
+    guard, and its agent starts even if a Patroni was started later.
     """
     base = _base(place)
     try:
@@ -251,18 +253,18 @@ async def refuse_beside_patroni(
         theirs = () if in_hand or name not in theirs else (name,)
     if theirs:
         raise Refused(
-            f"the DCS key {base}: found Patroni running there ({', '.join(theirs)}), expected a "
-            "scope without it; stop Patroni on all its members first, or choose another scope"
+            f"Patroni is running under the DCS key {base} ({', '.join(theirs)}); stop Patroni on "
+            "all its members first, or choose another scope"
         )
     return found
 
 
 def _has_begun(register: bytes, place: Keys) -> bool:
-    """Whether agents have acted on the register since a cluster was adopted."""
+    """True if agents have acted on the register since a cluster was adopted."""
     found = decode(Register, register, f"the DCS key {place.register}")
     return not found.released and not is_untouched(found)
 
 
 def _base(place: Keys) -> str:
-    """Where Patroni's keys are: <namespace>/<scope>."""
+    """Return the prefix of Patroni's keys: <namespace>/<scope>."""
     return place.prefix.rpartition("/")[0]

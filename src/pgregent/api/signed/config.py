@@ -1,4 +1,4 @@
-"""Signed requests by which pgregent's commands show, change and reload the configuration."""
+"""Signed requests that show, change and reload the configuration."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -17,12 +17,11 @@ PendingRestart = Callable[[Mapping[str, Any]], Awaitable[Mapping[str, tuple[str,
 
 @dataclass(frozen=True, slots=True)
 class SignedConfig:
-    """The endpoints. `reload` reads this member's own file again and returns remarks. `pending`
-    waits until a dynamic configuration is applied, and returns the parameters that need a restart.
+    """`reload` rereads this member's configuration file and returns warnings. `pending` waits until
+    a dynamic configuration is applied, and returns the parameters that need a restart.
 
-    Answers 401 and 400 as `read_signed` says, 422 with the reason for a wrong configuration, 409 if
-    somebody else has changed it first, and 503 if the DCS, or for a reload PostgreSQL, does not
-    answer.
+    The routes return 422 for an invalid configuration, 409 after a concurrent change, 503 if the
+    DCS (for a reload: PostgreSQL) is unreachable, and the errors of `read_signed`.
     """
 
     key: Key

@@ -1,5 +1,5 @@
-"""A signed request of `pgregent drill`: this member's own processes are killed or frozen, or its
-host is cut off from the other members'."""
+"""The signed request of `pgregent drill`: kills or freezes this member's processes, or isolates its
+host from the other members."""
 
 import asyncio
 import os
@@ -18,17 +18,17 @@ from pgregent.ports.keyring import Key
 
 FAULTS = ("agent", "postgres", "node", "freeze", "partition")
 _ANSWERED_S = 0.1
-"""After this time the answer is sent, and this process may end."""
+"""Seconds before the fault is injected, so that the response is sent before this process dies."""
 
 
 class Drill:
-    """The endpoint. It refuses unless the member's file has `pgregent.drill: true`."""
+    """The route. It rejects all requests unless the configuration has `pgregent.drill: true`."""
 
     def __init__(self, node: Node, key: Key, processes: Processes) -> None:
         self._node, self._key, self._processes = node, key, processes
 
     def routes(self) -> list[web.RouteDef]:
-        """What the agent's web application mounts."""
+        """Return the routes."""
         return [web.post(DRILL, json_errors(self._strike))]
 
     async def _strike(self, request: web.Request) -> web.Response:
@@ -37,16 +37,18 @@ class Drill:
         if fault not in FAULTS:
             raise web.HTTPBadRequest(reason=f"expected one of {', '.join(FAULTS)} as the fault")
         if not self._node.drill:
-            raise Refused("its file does not have `pgregent.drill: true`")
+            raise Refused(
+                "drills are disabled; set `pgregent.drill: true` in the member's configuration file"
+            )
         if asked["started_at"] != started_at(self._node.state):
-            raise Refused("its agent or PostgreSQL was started again meanwhile")
+            raise Refused("the agent or PostgreSQL has restarted in the meantime")
         if fault == "partition":
             await asyncio.to_thread(lambda: cut_off(self._others(), only_try=True))
         asyncio.get_running_loop().call_later(_ANSWERED_S, self._hit, fault)
         return started_response()
 
     def _others(self) -> list[str]:
-        """The addresses of the other members' hosts. Raises Refused."""
+        """Return the addresses of the other members' hosts. Raises Refused."""
         records = (peer.record for peer in self._node.state.peers.values())
         return addresses(record.host for record in records if record is not None and record.host)
 

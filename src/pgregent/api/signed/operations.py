@@ -55,7 +55,7 @@ class SignedOperations:
     async def _restart(self, request: web.Request) -> web.Response:
         body = await read_signed(request, self.key, started_at=str)
         if body["started_at"] != started_at(self.node.state):
-            raise Refused("its PostgreSQL was started again meanwhile")
+            raise Refused("the agent or PostgreSQL has restarted in the meantime")
         self.restarts.restart()
         return started_response()
 
@@ -63,7 +63,7 @@ class SignedOperations:
         body = await read_signed(request, self.key, incarnation=str)
         options = await read_object(request)
         if body["incarnation"] != self.node.state.me.id:
-            raise Refused("it was cloned again meanwhile")
+            raise Refused("the member has been recloned in the meantime")
         self.restarts.reinitialize(options)
         return started_response()
 
@@ -73,7 +73,7 @@ class SignedOperations:
         )
         node, action, options = self.node, body["action"], body["asked"]
         if (body["started_at"], body["schedules"]) != (started_at(node.state), node.schedules):
-            raise Refused("something else was scheduled meanwhile, or it was restarted")
+            raise Refused("the member has restarted or its schedule has changed; try again")
         if action == "restart":
             response = self.restarts.schedule(options, replace=True)
         elif action == "switchover":
@@ -100,9 +100,11 @@ class SignedOperations:
     async def _restore(self, request: web.Request) -> web.Response:
         seq, state = (await read_signed(request, self.key, seq=int))["seq"], self.node.state
         if not state.register_lost:
-            raise Refused("the DCS has lost nothing that this member has seen: nothing to restore")
+            raise Refused(
+                "nothing to restore: the DCS has not lost any data that this member knows of"
+            )
         if state.register is None or state.register.seq != seq:
-            raise Refused("its copy of the register has changed meanwhile: look again")
+            raise Refused("the member's copy of the register has changed; try again")
         return self._start(RestoreDcs(seq))
 
     def _start(self, event: Event, refusal: str = "") -> web.Response:

@@ -1,4 +1,4 @@
-"""Sends WAL from the disk of a member whose PostgreSQL has stopped to a standby that lacks it."""
+"""Sends WAL from a member whose PostgreSQL is stopped to a standby that is missing it."""
 
 import ssl
 from collections.abc import Awaitable, Callable
@@ -17,8 +17,7 @@ from pgregent.ports.keyring import Key
 TIMELINE = "Pgregent-Timeline"
 
 Read = Callable[[int, int, int], Awaitable[tuple[int, bytes]]]
-"""Reads a part of a segment, given its number and the part's start and end; also returns the
-segment's timeline."""
+"""Reads a byte range of a segment, given its number, start and end. Returns timeline and data."""
 
 
 def routes(key: Key, read: Read) -> list[web.RouteDef]:
@@ -35,22 +34,24 @@ def routes(key: Key, read: Read) -> list[web.RouteDef]:
 
 @dataclass(frozen=True, slots=True)
 class FetchWal:
-    """Asks another member's agent, with requests that are signed with the cluster's `key`."""
+    """Fetches WAL from another member's agent, with requests signed with the cluster's `key`."""
 
     key: Key
     tls: ssl.SSLContext | None
 
     async def part(self, api_url: str, number: int, start: int, end: int) -> tuple[int, bytes]:
-        """A part of a segment, and the segment's timeline. Raises Unavailable."""
+        """Return the timeline and a byte range of a segment. Raises Unavailable."""
         asked = {"number": number, "start": start, "end": end}
         reply = await Forward(self.key, self.tls).post(api_url, WAL, asked)
         timeline, signature = reply.headers.get(TIMELINE, ""), reply.headers.get(HEADER, "")
         covered = _answered(asked, timeline)
         if reply.status == 200 and is_signed(reply.key, covered, reply.body, signature):
             return int(timeline), reply.body
-        raise Unavailable("peer", f"no WAL from {URL(api_url).with_path(WAL)}: {reply}")
+        raise Unavailable(
+            "peer", f"could not fetch WAL from {URL(api_url).with_path(WAL)}: {reply}"
+        )
 
 
 def _answered(asked: dict[str, int], timeline: str) -> str:
-    """What the answer's signature covers besides the data."""
+    """Return the text that the response's signature covers besides the data."""
     return f"{WAL} {asked['number']} {asked['start']} {asked['end']} {timeline}"

@@ -1,4 +1,4 @@
-"""Each time when writes stopped: who took over, why, and how long each part took."""
+"""Lists each period of write downtime: who took over, why, and how long each phase took."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -9,8 +9,8 @@ from pgregent.core.types import NOBODY, Register, Term
 
 
 def outages(register: Register | None, events: Iterable[Event]) -> list[dict[str, Any]]:
-    """The newest first: the register's terms, each with its primary's event if that is known, and
-    the primaries that were started again within their terms."""
+    """Return the periods of downtime, newest first: one for each term in the register, with its
+    primary's event if known, and one for each restart of a primary within its term."""
     if register is None:
         return []
     appointed = [term for term in register.terms if term.writer != NOBODY]

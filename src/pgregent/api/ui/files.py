@@ -1,4 +1,4 @@
-"""The files of the web page, and what a browser may do with them."""
+"""Serves the web page's static files, with a Content-Security-Policy."""
 
 import re
 from collections.abc import Iterable
@@ -32,12 +32,12 @@ class Files:
         self._files = {path.name: path.read_bytes() for path in _FOLDER.iterdir()}
 
     def page(self, others: Iterable[str]) -> web.Response:
-        """The page itself. It may ask only its own agent, and whether those at the addresses
-        `others` are there."""
+        """Return the page. It may connect only to its own agent and to the addresses in `others`,
+        which it probes when its own agent is down."""
         return self._answer(_PAGE, policy(others))
 
     def routes(self) -> list[web.RouteDef]:
-        """The other files."""
+        """Return the route for the other files."""
         return reads("/ui/{file}", self._file)
 
     def _file(self, request: web.Request) -> web.Response:
@@ -57,7 +57,7 @@ class Files:
 
 
 def policy(others: Iterable[str]) -> str:
-    """The Content-Security-Policy. An address that would not fit into it is left out."""
+    """Return the Content-Security-Policy. Addresses that would break its syntax are omitted."""
     origins = {str(URL(address).origin()) for address in others}
     asked = ["'self'", *sorted(origin for origin in origins if _ORIGIN.fullmatch(origin))]
     return (

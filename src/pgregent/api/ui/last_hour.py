@@ -1,4 +1,4 @@
-"""How much was written and how far each standby was behind, over the last hour."""
+"""The WAL rate and each standby's replay lag over the last hour."""
 
 from collections import deque
 from typing import NamedTuple
@@ -8,13 +8,13 @@ from pgregent.core import explain
 from pgregent.core.publish import record_of
 
 EVERY = 5
-"""Seconds between two readings that are kept."""
+"""Seconds between two stored readings."""
 KEPT = 3600 // EVERY
 
 
 class Reading(NamedTuple):
-    """`at`: seconds since 1970. `written`: bytes of WAL a second. `lag`: the bytes that each
-    standby has yet to replay."""
+    """`at`: seconds since the epoch. `written`: bytes of WAL per second. `lag`: each standby's
+    replay lag in bytes."""
 
     at: int
     written: int | None
@@ -28,7 +28,7 @@ class _Look(NamedTuple):
 
 
 class Hour:
-    """Has to look once a second, whether a page is open or not."""
+    """The last hour's readings. Call `sample` once a second, even if no page is open."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -37,8 +37,8 @@ class Hour:
         self.readings = deque[Reading](maxlen=KEPT)
 
     def look(self) -> Reading:
-        """Read the cluster's positions; every fifth reading is kept. Members tell their positions
-        at moments of their own, so a reading is made from the last five seconds."""
+        """Take a reading, and store every fifth one. Members report their positions at different
+        times, so each reading covers the last five seconds."""
         node = self._node
         self._looks.append(_Look(node.clock(), node.primary_lsn, _lags(node)))
         first, last = self._looks[0], self._looks[-1]
@@ -58,7 +58,7 @@ class Hour:
 
 
 def _lags(node: Node) -> dict[str, int]:
-    """How many bytes each standby has yet to replay, as far as that is known."""
+    """Return each standby's replay lag in bytes, where it is known."""
     state, end = node.state, node.primary_lsn
     if end is None or state.register is None:
         return {}

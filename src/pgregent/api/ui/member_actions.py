@@ -1,4 +1,4 @@
-"""What the page asks of one member, whichever agent serves the page."""
+"""Forwards the web page's restart and reinitialize requests to the member's agent."""
 
 from aiohttp import web
 
@@ -14,17 +14,14 @@ from pgregent.core.types import Record
 
 
 class Upkeep:
-    """Two endpoints: a member's PostgreSQL is restarted, or gets a new copy of the primary's data.
-
-    Answers 202 once the work has begun, 409 with the member's reason for a refusal, and 503 if the
-    member does not answer.
-    """
+    """The routes. They return 202 once the operation has started, 409 with the member's reason if
+    it is rejected, and 503 if the member is unreachable."""
 
     def __init__(self, node: Node, forward: Forward) -> None:
         self._node, self._forward = node, forward
 
     def routes(self) -> list[web.RouteDef]:
-        """What the agent's web application mounts."""
+        """Return the routes."""
         return [
             web.post("/ui/restart", json_errors(self._restart)),
             web.post("/ui/reinitialize", json_errors(self._reinitialize)),
@@ -44,9 +41,9 @@ class Upkeep:
         return started_response()
 
     async def _member(self, request: web.Request) -> Record:
-        """The newest record of the member that the request names."""
+        """Return the newest record of the member that the request names."""
         if request.content_type != "application/json":
-            # A browser lets other sites' pages send only simpler types without asking.
+            # Browsers send this content type across origins only after a preflight request.
             raise web.HTTPUnsupportedMediaType(reason="expected application/json")
         name, state = (await read_object(request)).get("member"), self._node.state
         if name == state.me.name:

@@ -1,4 +1,4 @@
-"""The web page of the cluster, which every agent serves at /ui, and what it is made from."""
+"""The cluster's web page, which every agent serves at /ui."""
 
 import asyncio
 from collections.abc import Mapping
@@ -20,14 +20,14 @@ from pgregent.api.ui.streams import Streams
 from pgregent.api.ui.view import ui_address, view
 
 TICK_S = 0.1
-"""Seconds after which an open page learns of a change at the latest."""
+"""The longest delay, in seconds, before an open page is sent a change."""
 _TICKS = 10
-"""How many make a second."""
+"""Ticks per second."""
 
 
 class Site:
-    """Sends three events to the pages: `cluster` whenever something has changed, `now` with the
-    newest reading every second, and at the beginning `hour` with those of the last hour."""
+    """Sends three events to each page: `hour` with the last hour's readings when it connects, `now`
+    with the newest reading every second, and `cluster` after each change."""
 
     def __init__(self, node: Node, events: Events, forward: Forward) -> None:
         self._node, self._events, self._tls = node, events, forward.tls
@@ -38,14 +38,14 @@ class Site:
         self._changed = asyncio.Event()
 
     def routes(self) -> list[web.RouteDef]:
-        """What the agent's web application mounts."""
+        """Return the routes."""
         stream = web.get("/ui/stream", self._streams.answer, allow_head=False)
         page = reads("/ui", self._page)
         files, events = self._files.routes(), self._events.routes()
         return [*page, stream, *self._upkeep.routes(), *files, *events]
 
     async def run(self) -> None:
-        """Follow the cluster until cancelled; that ends the pages' connections."""
+        """Update the pages until cancelled, then close their connections."""
         asking = asyncio.create_task(self._ask())
         try:
             while True:
@@ -59,7 +59,7 @@ class Site:
             self._streams.close()
 
     async def _ask(self) -> None:
-        """Ask the other members what they did: when something has changed, and every second."""
+        """While a page is open, query the other members after each change and every second."""
         while True:
             if self._streams:
                 await asyncio.gather(self._events.ask(), self._fetch_versions())

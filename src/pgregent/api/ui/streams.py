@@ -1,4 +1,4 @@
-"""Server-sent events for the pages that are open. A browser that reads slowly misses some."""
+"""Server-sent events for open pages. A browser that reads slowly skips some events."""
 
 import asyncio
 import json
@@ -9,7 +9,7 @@ from aiohttp import web
 
 MAX_STREAMS = 32
 WRITE_S = 5.0
-"""Seconds after which a browser that does not read is cut off."""
+"""Seconds after which a browser that does not read is disconnected."""
 _HEADERS = {
     "Content-Type": "text/event-stream",
     "Cache-Control": "no-store",
@@ -18,7 +18,7 @@ _HEADERS = {
 
 
 class _Stream:
-    """What one browser has not been sent yet: of each kind of event only the newest."""
+    """The unsent events for one browser. Only the newest of each kind is kept."""
 
     def __init__(self, first: Mapping[str, str]) -> None:
         self._unsent = dict(first)
@@ -54,7 +54,7 @@ class Streams:
         return bool(self._open)
 
     def send(self, event: str, data: Any) -> bool:
-        """Send the event to all pages; False if it is the same as before, and was not sent."""
+        """Send the event to all pages. Returns False, and sends nothing, if it is unchanged."""
         text = json.dumps(data)
         if self._last.get(event) == text:
             return False
@@ -64,10 +64,11 @@ class Streams:
         return True
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
-        """Answer a page until it or the agent ends. Raises HTTPServiceUnavailable (503) if too many
-        pages are open."""
+        """Stream events until the page closes or the agent exits. Raises HTTPServiceUnavailable
+        (503) if too many pages are open."""
         if len(self._open) >= MAX_STREAMS or self._closed:
-            why = "it is stopping" if self._closed else f"it serves {MAX_STREAMS} pages already"
+            full = f"too many open pages (limit {MAX_STREAMS})"
+            why = "the agent is shutting down" if self._closed else full
             raise web.HTTPServiceUnavailable(reason=why)
         response = web.StreamResponse(headers=_HEADERS)
         stream = _Stream({name: json.dumps(data) for name, data in self._first().items()})
@@ -81,13 +82,13 @@ class Streams:
             if request.transport is not None:
                 request.transport.abort()
         except ConnectionError:
-            pass  # The browser has left.
+            pass  # The browser has disconnected.
         finally:
             self._open.discard(stream)
         return response
 
     def close(self) -> None:
-        """End all streams, and begin no more."""
+        """End all streams and reject new ones."""
         self._closed = True
         for stream in self._open:
             stream.end()

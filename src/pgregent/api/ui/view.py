@@ -1,4 +1,4 @@
-"""What the web page shows of the cluster, as this member sees it."""
+"""Builds the data that the web page shows."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -16,7 +16,7 @@ OUTAGES = 20
 
 
 def view(node: Node, events: Sequence[Event], versions: Mapping[str, str]) -> dict[str, Any]:
-    """The whole page but for its charts. Nothing in it changes while nothing happens."""
+    """Return the data for the page, except for its charts. It is constant while nothing happens."""
     state, register = node.state, node.state.register
     found = status(node, dict)
     primary = found["primary"]
@@ -37,7 +37,7 @@ def view(node: Node, events: Sequence[Event], versions: Mapping[str, str]) -> di
 
 
 def ui_address(api_url: str) -> str | None:
-    """Where the agent with this REST address serves the page."""
+    """Return the URL of the web page of the agent with this REST address."""
     try:
         url = URL(api_url)
         return str(url.origin() / "ui") if url.scheme in ("http", "https") else None
@@ -46,7 +46,8 @@ def ui_address(api_url: str) -> str | None:
 
 
 def _commits(rule: Rule | None) -> dict[str, Any] | None:
-    """Which standbys a commit waits for: `k` of `members`. None if there is no primary yet."""
+    """Return which standbys a commit waits for: `k` of `members`. None if there is no primary
+    yet."""
     if rule is None:
         return None
     members = sorted(member.name for member in rule.members)
@@ -79,6 +80,6 @@ def _member(
 
 
 def _moment(node: Node, at: float) -> float | None:
-    """A time of the core's clock in seconds since 1970; None if it never was."""
+    """Convert a time on the core's clock to seconds since the epoch; None for "never"."""
     state = node.state
     return round(state.epoch - (state.now - at), 1) if at > float("-inf") else None

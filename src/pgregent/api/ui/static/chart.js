@@ -1,7 +1,7 @@
 // Lines over time. The legend shows the newest values, or those under the pointer.
 
 import { draw, make } from "./dom.js";
-import { clock } from "./words.js";
+import { clock } from "./format.js";
 
 const HEIGHT = 190;
 const LEFT = 64;
@@ -11,15 +11,15 @@ const WINDOWS = [300, 900, 3600];
 const GAP = 20;
 
 export class Chart {
-  // `least`: the smallest value that the axis ends with, so that small ones do not look big.
+  // `least`: the lowest top of the y axis, so that small values do not look big.
   constructor(place, { title, format, least }) {
     Object.assign(this, { title, format, least, width: 0, readings: [], lines: [], marks: [], at: null });
     this.legend = make("p", { class: "legend" });
     this.svg = draw("svg", { class: "chart", height: HEIGHT, role: "img", tabindex: 0 });
     place.append(make("figcaption", {}, make("span", {}, title), this.legend), this.svg);
     this.svg.addEventListener("pointermove", (event) => this.point(event.offsetX));
-    this.svg.addEventListener("pointerleave", () => this.look(null));
-    this.svg.addEventListener("blur", () => this.look(null));
+    this.svg.addEventListener("pointerleave", () => this.moveCursor(null));
+    this.svg.addEventListener("blur", () => this.moveCursor(null));
     this.svg.addEventListener("keydown", (event) => this.step(event));
     new ResizeObserver(([{ contentRect }]) => {
       this.width = Math.floor(contentRect.width);
@@ -27,13 +27,13 @@ export class Chart {
     }).observe(place);
   }
 
-  // `lines`: [{name, value(reading)}]. `marks`: the times of outages.
+  // `lines`: [{name, value(reading)}]. `marks`: the times of failovers.
   update(readings, lines, marks) {
     Object.assign(this, { readings, lines, marks });
     this.paint();
   }
 
-  look(at) {
+  moveCursor(at) {
     this.at = at;
     this.paint();
   }
@@ -42,7 +42,7 @@ export class Chart {
     const at = this.from + ((x - LEFT) / (this.width - LEFT)) * (this.to - this.from);
     const distance = (reading) => Math.abs(reading[0] - at);
     const nearest = this.readings.reduce((a, b) => (distance(b) < distance(a) ? b : a), [0]);
-    this.look(nearest[0] || null);
+    this.moveCursor(nearest[0] || null);
   }
 
   step(event) {
@@ -50,7 +50,7 @@ export class Chart {
     if (!by) return;
     event.preventDefault();
     const now = this.readings.findLastIndex((reading) => this.at === null || reading[0] <= this.at);
-    this.look(this.readings[Math.min(this.readings.length - 1, Math.max(0, now + by))]?.[0] ?? null);
+    this.moveCursor(this.readings[Math.min(this.readings.length - 1, Math.max(0, now + by))]?.[0] ?? null);
   }
 
   paint() {
@@ -62,8 +62,8 @@ export class Chart {
     const values = seen.flatMap((reading) => this.lines.map((line) => line.value(reading) ?? 0));
     this.top = round(Math.max(this.least, ...values));
     this.svg.setAttribute("width", this.width);
-    this.svg.replaceChildren(...this.grid(), ...this.outages(), ...this.lines.flatMap((line, n) => this.line(line, n, seen)), ...this.cursor());
-    this.tell();
+    this.svg.replaceChildren(...this.grid(), ...this.failoverMarks(), ...this.lines.flatMap((line, n) => this.line(line, n, seen)), ...this.cursor());
+    this.updateLegend();
   }
 
   x = (at) => LEFT + ((at - this.from) / (this.to - this.from)) * (this.width - LEFT - 2);
@@ -81,7 +81,7 @@ export class Chart {
     return [...across.flat(), ...along];
   }
 
-  outages() {
+  failoverMarks() {
     const seen = this.marks.filter((at) => at > this.from && at < this.to);
     return seen.map((at) => draw("line", { class: "outage-mark", x1: this.x(at), x2: this.x(at), y1: TOP, y2: HEIGHT - BOTTOM },
       draw("title", {}, `failover at ${clock(at)}`)));
@@ -112,7 +112,7 @@ export class Chart {
     return [draw("line", { class: "cursor", x1: this.x(this.at), x2: this.x(this.at), y1: TOP, y2: HEIGHT - BOTTOM })];
   }
 
-  tell() {
+  updateLegend() {
     const reading = this.readings.find((one) => one[0] === this.at) ?? this.readings.at(-1);
     const parts = this.lines.map((line, number) => {
       const found = line.value(reading);
@@ -126,7 +126,7 @@ export class Chart {
   }
 }
 
-// The next number of the form 1, 2 or 5 with zeros.
+// Rounds up to 1, 2 or 5 times a power of ten.
 function round(value) {
   const power = 10 ** Math.floor(Math.log10(value));
   return power * [1, 2, 5, 10].find((factor) => factor * power >= value);

@@ -1,61 +1,62 @@
-// Asks an operator before anything changes, and for a login if the agent wants one.
+// Asks the operator to confirm each action, and to log in if the agent requires it.
 
 import { make } from "./dom.js";
 
-// In this page's memory alone: a browser that kept the login would send it for other sites' pages.
+// Kept only in this page's memory: a browser that stored the login would send it for other sites'
+// pages.
 let login = null;
 
-export function button(text, key, deed) {
+export function button(text, key, action) {
   const made = make("button", { type: "button", "data-key": key }, text);
-  made.addEventListener("click", () => open(deed()));
+  made.addEventListener("click", () => open(action()));
   return made;
 }
 
-export async function ask(method, path, body) {
+export async function send(method, path, body) {
   const headers = login ? { Authorization: login } : {};
   if (body) headers["Content-Type"] = "application/json";
   try {
     const answer = await fetch(path, { method, headers, body: body && JSON.stringify(body), credentials: "omit", cache: "no-store" });
     return { code: answer.status, text: await answer.text() };
   } catch {
-    return { code: 0, text: "This agent does not answer any more: look who is the primary, and try again." };
+    return { code: 0, text: "The agent is not responding. Check which member is the primary, then try again." };
   }
 }
 
-// `tells`: what will happen, in sentences. `request()`: method, path and body. `field`: an element in
-// which the operator chooses something.
-function open({ title, tells, label, request, field }) {
+// `explanation`: sentences about what will happen. `request()`: method, path and body. `field`: an
+// element for the operator's input.
+function open({ title, explanation, label, request, field }) {
   const user = make("input", { autocomplete: "username", required: "" });
   const password = make("input", { type: "password", autocomplete: "current-password", required: "" });
-  const who = make(
+  const loginFields = make(
     "fieldset",
     { hidden: "", disabled: "" },
     make("legend", {}, "Log in"),
     make("label", {}, "User", user),
     make("label", {}, "Password", password),
-    make("p", { class: "facts" }, "They stand in the agent's configuration, as restapi.authentication."),
+    make("p", { class: "facts" }, "Use the user and password from restapi.authentication in the agent's configuration."),
   );
   const answer = make("p", { role: "alert", class: "refusal" });
   const cancel = make("button", { type: "button" }, "Cancel");
   const go = make("button", { class: "go" }, label);
   const heading = make("h2", { id: "dialog-title" }, title);
-  const form = make("form", {}, heading, ...tells.map((text) => make("p", {}, text)), field, who, answer, make("p", { class: "choice" }, cancel, go));
+  const form = make("form", {}, heading, ...explanation.map((text) => make("p", {}, text)), field, loginFields, answer, make("p", { class: "choice" }, cancel, go));
   const dialog = make("dialog", { "aria-labelledby": "dialog-title" }, form);
 
-  const wantLogin = () => {
-    answer.textContent = login ? "The agent knows no such user and password." : "";
+  const showLogin = () => {
+    answer.textContent = login ? "Wrong user or password." : "";
     login = null;
-    who.hidden = who.disabled = false;
+    loginFields.hidden = loginFields.disabled = false;
     user.focus();
   };
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
-    if (!who.disabled) login = basic(user.value, password.value);
+    if (!loginFields.disabled) login = basic(user.value, password.value);
     go.disabled = true;
     answer.textContent = "";
-    const { code, text } = await ask(...request());
+    const { code, text } = await send(...request());
     go.disabled = false;
-    if (code === 401) wantLogin();
+    if (code === 401) showLogin();
     else if (code >= 200 && code < 300) dialog.close();
     else answer.textContent = reason(text);
   });

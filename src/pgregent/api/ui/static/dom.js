@@ -1,8 +1,8 @@
-// Makes elements. Text is only ever put in as text, so names and reasons cannot become markup.
+// Creates elements. Text is always inserted as text, so names and reasons cannot become markup.
 
 const SVG = "http://www.w3.org/2000/svg";
 
-function grow(element, attributes, children) {
+function populate(element, attributes, children) {
   for (const [name, value] of Object.entries(attributes)) {
     if (value !== null && value !== undefined && value !== false) element.setAttribute(name, value);
   }
@@ -11,10 +11,10 @@ function grow(element, attributes, children) {
 }
 
 export const make = (tag, attributes = {}, ...children) =>
-  grow(document.createElement(tag), attributes, children);
+  populate(document.createElement(tag), attributes, children);
 
 export const draw = (tag, attributes = {}, ...children) =>
-  grow(document.createElementNS(SVG, tag), attributes, children);
+  populate(document.createElementNS(SVG, tag), attributes, children);
 
 const SHAPES = {
   crown: "M3 8l5 3.800 4-7 4 7 5-3.800-2 9.500H5zM5 19h14v2H5z",
@@ -29,8 +29,8 @@ export const icon = (name) =>
 
 const drawn = new Map();
 
-// Replaces what is in the element `id`, but only if `data` has changed since the last time. What had
-// the keyboard's focus keeps it, if it has a data-key.
+// Replaces the contents of the element `id` if `data` has changed. An element with a data-key keeps
+// the keyboard focus.
 export function show(id, data, contents) {
   const text = JSON.stringify(data);
   if (drawn.get(id) === text) return;

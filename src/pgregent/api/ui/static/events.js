@@ -1,10 +1,10 @@
-// The members' own words, newest first.
+// The members' events, newest first.
 
 import { make } from "./dom.js";
-import { moment } from "./words.js";
+import { moment } from "./format.js";
 
 const SAME_S = 2;
-const MOODS = {
+const SEVERITY = {
   postgres_exited: "bad",
   failed: "bad",
   fenced: "bad",
@@ -22,12 +22,12 @@ export const events = (list) =>
       {},
       make("time", {}, moment(event.ts)),
       make("span", { class: "who" }, event.members.join(", ")),
-      make("span", { class: `kind ${MOODS[event.event] ?? ""}` }, event.event.replaceAll("_", " ")),
+      make("span", { class: `kind ${SEVERITY[event.event] ?? ""}` }, event.event.replaceAll("_", " ")),
       make("span", { class: "what" }, event.why),
     ),
   );
 
-// One entry for what several members said at about the same time, with the time of the first.
+// Merges an event that several members reported at about the same time, keeping the earliest time.
 function merged(list) {
   const found = [];
   for (const event of list) {

@@ -1,26 +1,27 @@
-// The primary, and what streams from it.
+// The primary and its standbys.
 
-import { forMember } from "./deeds.js";
+import { forMember } from "./actions.js";
 import { icon, make } from "./dom.js";
-import { clock, sentence } from "./words.js";
+import { clock, sentence } from "./format.js";
 
 const STATES = {
   absent: "no data yet",
-  "not answering": "missing",
+  "not answering": "not responding",
   running: "waiting",
-  unknown: "no answer",
+  unknown: "state unknown",
 };
 
 export const isUp = (member) => ["running", "streaming"].includes(member.state);
 
-// `settled`: whether a primary serves. Until then nobody can say what another failure would do.
+// `settled`: whether a primary accepts writes. Until then, the effect of another failure is
+// unknown.
 export function members({ list, settled }) {
   const names = list.map((member) => member.name);
   const primary = list.find((member) => member.primary);
   const standbys = list.filter((member) => !member.primary);
-  const throne = primary ? card(primary, names, primary.name, settled) : make("p", { class: "card vacant" }, "No primary yet");
+  const primaryCard = primary ? card(primary, names, primary.name, settled) : make("p", { class: "card vacant" }, "No primary yet");
   return [
-    make("div", { class: "throne" }, throne),
+    make("div", { class: "throne" }, primaryCard),
     make("ul", { class: "standbys" }, ...standbys.map((member) => make("li", {}, wire(member), card(member, names, primary?.name, settled)))),
   ];
 }
@@ -30,22 +31,22 @@ function wire(member) {
   return make(
     "p",
     { class: streams ? "wire streams" : "wire" },
-    make("span", { "data-lag": streams ? member.name : null }, streams ? "streams" : "no stream"),
+    make("span", { "data-lag": streams ? member.name : null }, streams ? "streaming" : "not streaming"),
     make("span", { class: "line" }),
-    make("span", {}, streams && member.waited_for ? "commits wait for it" : ""),
+    make("span", {}, streams && member.waited_for ? "synchronous" : ""),
   );
 }
 
 function card(member, names, primary, settled) {
   const role = title(member);
-  const heard = member.heard_at ? ` It was last heard at ${clock(member.heard_at)}.` : "";
+  const lastSeen = member.heard_at ? ` Last heartbeat at ${clock(member.heard_at)}.` : "";
   const facts = [member.address, member.timeline && `timeline ${member.timeline}`, member.version && `pgregent ${member.version}`].filter(Boolean);
   return make(
     "article",
-    { class: `card ${mood(member)}`, "aria-label": `${member.name}, ${role}` },
+    { class: `card ${severity(member)}`, "aria-label": `${member.name}, ${role}` },
     make("h3", {}, member.serving ? icon("crown") : null, member.name, make("span", { class: "state" }, role)),
-    make("p", {}, sentence(member.why, names) + heard),
-    settled ? make("p", { class: "fate" }, make("span", {}, "If it died now: "), `${member.if_dies}.`) : null,
+    make("p", {}, sentence(member.why, names) + lastSeen),
+    settled ? make("p", { class: "fate" }, make("span", {}, "If this member failed now: "), `${member.if_dies}.`) : null,
     make("p", { class: "facts" }, facts.join(" · ")),
     forMember(member, primary, settled),
   );
@@ -57,7 +58,7 @@ function title(member) {
   return STATES[member.state] ?? member.state;
 }
 
-function mood(member) {
+function severity(member) {
   if (member.silent) return "bad";
   if (member.primary) return member.serving ? "reigns" : "bad";
   return member.streams_from ? "ok" : "warn";

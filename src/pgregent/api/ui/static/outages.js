@@ -1,25 +1,25 @@
-// Each failover, taken apart: how long every part of it kept writes waiting.
+// Each failover, with the write downtime of each of its phases.
 
 import { make } from "./dom.js";
-import { moment, sentence, took } from "./words.js";
+import { moment, sentence, took } from "./format.js";
 
-const PARTS = {
+const PHASES = {
   detected: ["Detected", ({ from }) => `a member noticed that ${from} had failed`],
-  agreed: ["Agreed", () => "enough members agreed: an election began"],
-  sealed: ["Sealed", ({ from, to }) => `${to} took no more WAL from ${from}, and voted`],
-  appointed: ["Appointed", ({ from, to, parts }) =>
-    `${parts.agreed === undefined ? `${from} stopped in good order, and ` : ""}the register named ${to} as the primary`],
+  agreed: ["Election started", () => "enough members agreed on the failure"],
+  sealed: ["Sealed", ({ from, to }) => `${to} stopped receiving WAL from ${from} and voted`],
+  appointed: ["Elected", ({ from, to, parts }) =>
+    `${parts.agreed === undefined ? `${from} shut down cleanly, and ` : ""}the register named ${to} as the primary`],
   promoted: ["Promoted", ({ to }) => `PostgreSQL on ${to} became a primary`],
-  committed: ["First commit", () => "a first commit was acknowledged"],
-  opened: ["Clients let in", ({ to }) => `${to} took writes`],
+  committed: ["First commit", () => "the first commit was acknowledged"],
+  opened: ["Accepting writes", ({ to }) => `clients could connect to ${to}`],
 };
 
-// Which ones the reader has opened or closed.
+// The entries that the user has expanded or collapsed.
 const opened = new Map();
 
 export function outages(list) {
   if (!list.length) {
-    return [make("p", { class: "card vacant" }, "None so far. The next one appears here, with the time that each of its parts took.")];
+    return [make("p", { class: "card vacant" }, "None so far. The next one will appear here, with the duration of each phase.")];
   }
   return list.map((outage, index) => entry(outage, index === 0));
 }
@@ -27,7 +27,7 @@ export function outages(list) {
 function entry(outage, isNewest) {
   const { from, to, at, ms } = outage;
   const key = `${outage.term} ${at}`;
-  const title = from === to ? `${to} was started again` : `${to} took over from ${from}`;
+  const title = from === to ? `${to} was restarted` : `${to} took over from ${from}`;
   const summary = make(
     "summary",
     { "data-key": key },
@@ -39,18 +39,18 @@ function entry(outage, isNewest) {
     "details",
     { class: "card outage", open: (opened.get(key) ?? isNewest) ? "" : null },
     summary,
-    make("p", {}, `${sentence(outage.why, [from, to])}${ms === null ? "" : ` Writes were out for ${took(ms)}.`}`),
-    Object.keys(outage.parts).length ? parts(outage) : null,
-    outage.start ? make("p", { class: "facts" }, beginning(outage)) : null,
+    make("p", {}, `${sentence(outage.why, [from, to])}${ms === null ? "" : ` Write downtime: ${took(ms)}.`}`),
+    Object.keys(outage.parts).length ? phases(outage) : null,
+    outage.start ? make("p", { class: "facts" }, termStart(outage)) : null,
   );
   summary.addEventListener("click", () => opened.set(key, !details.open));
   return details;
 }
 
-function parts(outage) {
+function phases(outage) {
   let before = 0;
   const rows = Object.entries(outage.parts).map(([name, ms]) => {
-    const [title, explain] = PARTS[name] ?? [name, () => ""];
+    const [title, explain] = PHASES[name] ?? [name, () => ""];
     const bar = make("span", { class: `bar ${name}` });
     bar.style.left = `${(100 * before) / outage.ms}%`;
     bar.style.width = `${(100 * ms) / outage.ms}%`;
@@ -67,7 +67,7 @@ function parts(outage) {
   return make("ol", { class: "parts" }, ...rows);
 }
 
-function beginning({ term, start, ended, lossy }) {
-  const loss = lossy ? " It may lack the last commits of the term before." : "";
-  return `Term ${term} began at ${start}, where it left timeline ${ended}.${loss}`;
+function termStart({ term, start, ended, lossy }) {
+  const loss = lossy ? " The last commits of the previous term may be lost." : "";
+  return `Term ${term} began at ${start}, branching from timeline ${ended}.${loss}`;
 }

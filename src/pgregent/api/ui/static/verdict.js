@@ -1,25 +1,25 @@
-// The answer to the first question: does the cluster take writes, and would it survive a failure?
+// The summary at the top: does the cluster accept writes, and would it survive a failure?
 
 import { icon, make } from "./dom.js";
 import { isUp } from "./members.js";
-import { among, sentence } from "./words.js";
+import { joinNames, sentence } from "./format.js";
 
-export const takesWrites = (cluster) => !cluster.electing && cluster.members.some((member) => member.serving);
+export const acceptsWrites = (cluster) => !cluster.electing && cluster.members.some((member) => member.serving);
 
 export function verdict(cluster) {
-  const [mood, title] = state(cluster);
+  const [level, title] = state(cluster);
   const lines = [commits(cluster), sentence(cluster.succession, names(cluster))];
-  const troubles = found(cluster);
-  const shown = mood === "ok" && troubles.length ? "warn" : mood;
+  const problems = findProblems(cluster);
+  const shown = level === "ok" && problems.length ? "warn" : level;
   return {
-    mood: shown,
+    severity: shown,
     title,
     contents: [
       make("h1", { id: "verdict-title" }, icon(shown), title),
-      mood === "ok" ? null : make("p", {}, sentence(cluster.why, names(cluster))),
-      cluster.served_at && make("p", {}, "Nobody has taken writes for ", make("b", { role: "timer", "data-since": cluster.served_at }), "."),
-      ...(mood === "ok" ? lines.filter(Boolean).map((line) => make("p", {}, line)) : []),
-      troubles.length ? make("ul", { class: "troubles" }, ...troubles.map((t) => make("li", {}, t))) : null,
+      level === "ok" ? null : make("p", {}, sentence(cluster.why, names(cluster))),
+      cluster.served_at && make("p", {}, "No member has accepted writes for ", make("b", { role: "timer", "data-since": cluster.served_at }), "."),
+      ...(level === "ok" ? lines.filter(Boolean).map((line) => make("p", {}, line)) : []),
+      problems.length ? make("ul", { class: "troubles" }, ...problems.map((t) => make("li", {}, t))) : null,
     ].filter(Boolean),
   };
 }
@@ -29,33 +29,33 @@ const names = (cluster) => cluster.members.map((member) => member.name);
 function state(cluster) {
   const primary = cluster.members.find((member) => member.primary);
   if (!cluster.term) return ["warn", "The cluster has no primary yet"];
-  if (cluster.electing) return ["bad", "The members are choosing a new primary"];
-  if (cluster.switchover) return ["warn", `${cluster.primary} hands over to another member`];
-  if (primary?.serving) return ["ok", `${cluster.primary} takes writes`];
-  if (!primary || primary.silent) return ["bad", `${cluster.primary} is the primary, but does not answer`];
-  return ["bad", isUp(primary) ? `${cluster.primary} is taking over` : `${cluster.primary} does not take writes`];
+  if (cluster.electing) return ["bad", "Failover in progress: electing a new primary"];
+  if (cluster.switchover) return ["warn", `Switchover from ${cluster.primary} in progress`];
+  if (primary?.serving) return ["ok", `${cluster.primary} accepts writes`];
+  if (!primary || primary.silent) return ["bad", `${cluster.primary} is the primary, but is not responding`];
+  return ["bad", isUp(primary) ? `${cluster.primary} is taking over` : `${cluster.primary} does not accept writes`];
 }
 
-function commits({ commits: rule, primary }) {
-  if (!rule) return "";
-  if (rule.strict) return "Commits wait for a standby that is missing.";
-  if (rule.asynchronous) return "Commits wait for no standby (asynchronous replication): a failover can lose the last ones.";
-  if (!rule.k) return `Commits wait for no standby, since none streams: only ${primary} has the newest ones.`;
-  if (rule.k === rule.members.length) return `Each commit waits until ${among(rule.members, "and")} ${rule.k > 1 ? "have" : "has"} it, too.`;
-  if (rule.k === 1) return `Each commit waits until ${among(rule.members, "or")} has it, too.`;
-  return `Each commit waits until ${rule.k} of ${among(rule.members, "and")} have it, too.`;
+function commits({ commits: syncSet, primary }) {
+  if (!syncSet) return "";
+  if (syncSet.strict) return "Commits are blocked: no synchronous standby is available (synchronous_mode_strict).";
+  if (syncSet.asynchronous) return "Replication is asynchronous: a failover can lose the latest commits.";
+  if (!syncSet.k) return `No synchronous standby is streaming: only ${primary} has the latest commits.`;
+  if (syncSet.k === syncSet.members.length) return `Each commit waits for confirmation from ${joinNames(syncSet.members, "and")}.`;
+  if (syncSet.k === 1) return `Each commit waits for confirmation from ${joinNames(syncSet.members, "or")}.`;
+  return `Each commit waits for confirmation from ${syncSet.k} of ${joinNames(syncSet.members, "and")}.`;
 }
 
-function found(cluster) {
-  const troubles = [];
-  if (cluster.paused) troubles.push("The cluster is paused: no member takes over by itself until somebody runs pgregent resume.");
-  if (cluster.dcs.lost) troubles.push(`The DCS has lost the cluster's register: ${cluster.dcs.lost}.`);
-  else if (!cluster.dcs.ok) troubles.push(`The DCS does not answer ${cluster.name}: ${cluster.dcs.why}. Writes go on without it, but no member can take over.`);
+function findProblems(cluster) {
+  const problems = [];
+  if (cluster.paused) problems.push("The cluster is paused: there is no automatic failover until you run pgregent resume.");
+  if (cluster.dcs.lost) problems.push(`The DCS has lost the cluster's register: ${cluster.dcs.lost}.`);
+  else if (!cluster.dcs.ok) problems.push(`${cluster.name} cannot reach the DCS: ${cluster.dcs.why}. Writes continue, but failover is not possible.`);
   for (const member of cluster.members) {
-    for (const text of member.problems ?? []) troubles.push(`${member.name}: ${text}.`);
+    for (const text of member.problems ?? []) problems.push(`${member.name}: ${text}.`);
     if (member.primary) continue;
-    if (member.silent) troubles.push(`${member.name} is missing: its agent does not answer.`);
-    else if (!member.streams_from && !cluster.electing && cluster.term) troubles.push(`${member.name} does not stream.`);
+    if (member.silent) problems.push(`${member.name}: the agent is not responding.`);
+    else if (!member.streams_from && !cluster.electing && cluster.term) problems.push(`${member.name} is not streaming.`);
   }
-  return troubles;
+  return problems;
 }

@@ -1,4 +1,4 @@
-// Numbers, times and sentences for people.
+// Formats numbers, times and sentences.
 
 const UNITS = ["B", "kB", "MB", "GB", "TB"];
 
@@ -22,17 +22,17 @@ const DATE = new Intl.DateTimeFormat(undefined, { dateStyle: "medium" });
 
 export const clock = (at) => TIME.format(at * 1000);
 
-// The time; before it the date, unless that is today.
+// The time, preceded by the date unless that is today.
 export function moment(at) {
   const date = DATE.format(at * 1000);
   return date === DATE.format(Date.now()) ? clock(at) : `${date}, ${clock(at)}`;
 }
 
-export function among(names, word) {
+export function joinNames(names, word) {
   return names.length < 2 ? names.join("") : `${names.slice(0, -1).join(", ")} ${word} ${names.at(-1)}`;
 }
 
-// A sentence of the agents', which have neither a capital nor a full stop. A member's name stays.
+// Gives an agent's message a capital letter and a full stop. A member's name keeps its case.
 export function sentence(text, names) {
   if (!text) return "";
   const word = text.match(/^[^\s:,;']+/)?.[0];

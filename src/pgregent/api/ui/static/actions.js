@@ -1,6 +1,6 @@
-// What an operator can have the cluster do, and what each of these things will bring about.
+// The operator's actions, each with an explanation of what it will do.
 
-import { ask, button } from "./dialog.js";
+import { button, send } from "./dialog.js";
 import { make } from "./dom.js";
 
 export function forMember(member, primary, settled) {
@@ -8,8 +8,8 @@ export function forMember(member, primary, settled) {
   if (member.silent) return null;
   const found = [button("Restart", `restart ${name}`, () => restart(member))];
   if (!member.primary && member.streams_from && settled) {
-    found.unshift(button("Make it the primary", `promote ${name}`, () => switchover(primary, name)));
-    found.push(button("Clone again", `clone ${name}`, () => reinitialize(primary, name)));
+    found.unshift(button("Switch over to this member", `promote ${name}`, () => switchover(primary, name)));
+    found.push(button("Reinitialize", `clone ${name}`, () => reinitialize(primary, name)));
   }
   return make("p", { class: "deeds" }, ...found);
 }
@@ -21,9 +21,9 @@ export const forCluster = ({ paused }) => [
 
 const switchover = (from, to) => ({
   title: `Make ${to} the primary?`,
-  tells: [
-    `${from} makes a checkpoint and shuts down. ${to} has every commit then, and is promoted; ${from} comes back as a standby.`,
-    "Open sessions end. The entry point holds new connections until the new primary takes writes.",
+  explanation: [
+    `${from} runs a checkpoint and shuts down. ${to} receives all WAL and is promoted. ${from} restarts as a standby.`,
+    "Open sessions are disconnected. The entry point holds new connections until the new primary accepts writes.",
   ],
   label: "Switch over",
   request: () => ["POST", "/switchover", { leader: from, candidate: to }],
@@ -31,30 +31,30 @@ const switchover = (from, to) => ({
 
 const restart = ({ name, primary }) => ({
   title: `Restart PostgreSQL on ${name}?`,
-  tells: primary
+  explanation: primary
     ? [
-        `${name} makes a checkpoint first. Its sessions end, and the entry point holds new connections until it is back.`,
-        "If that takes more than about 5 s, a standby may take over.",
+        `${name} runs a checkpoint first. Open sessions are disconnected, and the entry point holds new connections until the restart is complete.`,
+        "If the restart takes more than about 5 s, a standby may take over.",
       ]
-    : [`Its sessions end. Commits that wait for ${name} take longer until it streams again, or another standby confirms them.`],
+    : [`Open sessions on ${name} are disconnected. Commits that wait for ${name} are delayed until it streams again or another standby confirms them.`],
   label: "Restart",
   request: () => ["POST", "/ui/restart", { member: name }],
 });
 
 const reinitialize = (primary, name) => ({
-  title: `Clone ${name} again?`,
-  tells: [
-    `${name} gets a new copy of ${primary}'s data. It goes on with its old data until the copy is complete.`,
-    "The old data directory is set aside then, not deleted.",
+  title: `Reinitialize ${name}?`,
+  explanation: [
+    `${name} is recloned from ${primary}. It keeps running on its old data until the base backup is complete.`,
+    "The old data directory is then renamed, not deleted.",
   ],
-  label: "Clone again",
+  label: "Reinitialize",
   request: () => ["POST", "/ui/reinitialize", { member: name }],
 });
 
 const pause = () => ({
   title: "Pause automatic failover?",
-  tells: [
-    "Until you resume it, no member takes over by itself. Replication goes on, and a server that crashes is started again in place.",
+  explanation: [
+    "There is no automatic failover until you resume it. Replication continues, and a server that crashes is restarted in place.",
     "A server that you shut down stays down.",
   ],
   label: "Pause",
@@ -63,7 +63,7 @@ const pause = () => ({
 
 const resume = () => ({
   title: "Resume automatic failover?",
-  tells: ["Members take over again if the primary fails. Servers that you have shut down start."],
+  explanation: ["A standby will take over if the primary fails. Servers that you have shut down are started."],
   label: "Resume",
   request: () => ["PATCH", "/config", { pause: null }],
 });
@@ -72,42 +72,42 @@ function configure() {
   const text = make("textarea", { rows: 16, spellcheck: "false", disabled: "", "aria-label": "Configuration as JSON" });
   const changes = make("ul", { class: "changes", "aria-live": "polite" });
   let before = null;
-  let wanted = {};
-  const look = () => {
+  let patch = {};
+  const preview = () => {
     let after;
     try {
       after = JSON.parse(text.value);
     } catch (error) {
-      text.setCustomValidity(`This is not JSON: ${error.message}`);
+      text.setCustomValidity(`Invalid JSON: ${error.message}`);
       changes.replaceChildren(make("li", { class: "refusal" }, text.validationMessage));
       return;
     }
     const isObject = isMap(after);
-    wanted = isObject ? difference(before, after) : {};
-    const found = isObject ? [...told(before, wanted)] : [];
+    patch = isObject ? difference(before, after) : {};
+    const found = isObject ? [...describeChanges(before, patch)] : [];
     text.setCustomValidity(found.length ? "" : "Nothing has changed yet.");
     changes.replaceChildren(...found.map((line) => make("li", {}, line)));
   };
-  text.addEventListener("input", look);
-  ask("GET", "/config").then((answer) => {
+  text.addEventListener("input", preview);
+  send("GET", "/config").then((answer) => {
     if (answer.code !== 200) return changes.replaceChildren(make("li", { class: "refusal" }, answer.text));
     before = JSON.parse(answer.text);
     text.value = JSON.stringify(before, null, 2);
     text.disabled = false;
-    look();
+    preview();
   });
   return {
     title: "Change the configuration of all members",
-    tells: ["An agent checks the new values before it stores them. Parameters that need a restart wait for it."],
+    explanation: ["The new values are validated before they are stored. Parameters that need a restart take effect at the next restart."],
     field: make("div", {}, text, changes),
     label: "Change",
-    request: () => ["PATCH", "/config", wanted],
+    request: () => ["PATCH", "/config", patch],
   };
 }
 
 const isMap = (value) => value !== null && typeof value === "object" && !Array.isArray(value);
 
-// What PATCH /config needs to make `after` of `before`: null removes a key.
+// The body of PATCH /config that turns `before` into `after`: null removes a key.
 function difference(before, after) {
   const found = {};
   for (const key of new Set([...Object.keys(before), ...Object.keys(after)])) {
@@ -118,12 +118,12 @@ function difference(before, after) {
   return found;
 }
 
-function* told(before, wanted, path = []) {
-  for (const [key, value] of Object.entries(wanted)) {
+function* describeChanges(before, patch, path = []) {
+  for (const [key, value] of Object.entries(patch)) {
     const [old, name] = [before?.[key], [...path, key]];
-    if (isMap(old) && isMap(value)) yield* told(old, value, name);
-    else yield `${name.join(".")}: ${shown(old)} → ${shown(value)}`;
+    if (isMap(old) && isMap(value)) yield* describeChanges(old, value, name);
+    else yield `${name.join(".")}: ${formatValue(old)} → ${formatValue(value)}`;
   }
 }
 
-const shown = (value) => (value === undefined || value === null ? "not set" : JSON.stringify(value));
+const formatValue = (value) => (value === undefined || value === null ? "not set" : JSON.stringify(value));
