@@ -5,6 +5,7 @@ import contextlib
 import json
 import subprocess
 import sys
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path
 
@@ -28,6 +29,9 @@ NOW = started_at(primary())
 def postmaster() -> Iterator[int]:
     """A process with a child, as a postmaster has them."""
     process = subprocess.Popen([sys.executable, "-c", PARENT])
+    # A child that appeared only during the teardown would be left behind.
+    while not descendants(process.pid) and process.poll() is None:
+        time.sleep(0.01)
     yield process.pid
     faults.kill_at_once([*descendants(process.pid), process.pid])
     process.wait()
