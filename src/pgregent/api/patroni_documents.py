@@ -210,7 +210,7 @@ def _state(node: Node, record: Record) -> str:
 def _tags(node: Node, record: Record) -> dict[str, object]:
     if record.incarnation == node.state.me:
         return node.tags_set
-    # If its agent does not answer, there are only the effects of these tags in the peer's record.
+    # Fallback for an agent that does not respond: its record shows the effects of these tags.
     flags = {
         "nofailover": not record.eligible,
         "noloadbalance": not record.balanced,

@@ -7,7 +7,7 @@ const PHASES = {
   detected: ["Detected", ({ from }) => `a member noticed that ${from} had failed`],
   agreed: ["Election started", () => "enough members agreed on the failure"],
   sealed: ["Sealed", ({ from, to }) => `${to} stopped receiving WAL from ${from} and voted`],
-  appointed: ["Elected", ({ from, to, parts }) =>
+  "appointed": ["Elected", ({ from, to, parts }) =>
     `${parts.agreed === undefined ? `${from} shut down cleanly, and ` : ""}the register named ${to} as the primary`],
   promoted: ["Promoted", ({ to }) => `PostgreSQL on ${to} became a primary`],
   committed: ["First commit", () => "the first commit was acknowledged"],
