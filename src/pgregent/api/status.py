@@ -116,7 +116,8 @@ def _member(state: State, record: Record, register: Register | None, end: int) -
         "replay_lsn": lsn_text(replay),
         "replay_lag": _lag(replay, end),
         "serving": record.serving and not silent,
-        "why": "the agent is not responding" if silent else record.why,
+        # `pgregent list` compares this text, also in 0.1.0.
+        "why": "its agent does not answer" if silent else record.why,
         "problems": [] if silent else [{"kind": p.kind, "text": p.text} for p in record.problems],
         "heard_ms_ago": int(ago * 1000) if ago < float("inf") else None,
     }
