@@ -1,10 +1,15 @@
 """The rows of `pgregent list`, from what the agents say."""
 
+import json
 from pathlib import Path
 from typing import Any
 
+import pytest
+from click.testing import CliRunner
+
 from pgregent.api.client import Statuses
 from pgregent.cli.list import SILENT, columns_of, member_rows
+from pgregent.cli.main import main
 from pgregent.cli.operate import ROLES, has_role
 from pgregent.cli.target import Target
 
@@ -19,7 +24,7 @@ N1: dict[str, Any] = {
     "scheduled_restart": {"schedule": "2130-01-01T00:00:00+01:00", "postgres_version": "15.9"},
     "pending_restart": {"max_connections": ["200", "201"], "wal_level": ["replica", "logical"]},
 }
-ALWAYS = 11
+ALWAYS = 12
 TARGET = Target("demo", Path("/a.yml"), {"n1": ("pg1", 8008), "n2": ("pg2", 8008)}, lambda: "")
 
 
@@ -36,7 +41,7 @@ def test_what_a_member_tells_of_itself_is_shown_where_there_is_any():
     assert [row["Scheduled restart"] for row in rows] == [scheduled, ""]
     assert [row["Tags"] for row in rows] == [{"zone": "b"}, ""]
     assert rows[1]["Why"] == f"{SILENT}; it streams"
-    assert columns_of(rows)[-5:-1] == (
+    assert columns_of(rows)[-6:-2] == (
         *("Pending restart", "Pending restart reason", "Scheduled restart", "Tags"),
     )
 
@@ -54,6 +59,29 @@ def test_columns_without_a_value_are_shown_when_they_are_asked_for():
     rows = member_rows(TARGET, Statuses({"n1": {**N1, **empty}}))
     assert len(columns_of(rows)) == ALWAYS
     assert len(columns_of(rows, extended=True)) == ALWAYS + 4
+
+
+def test_versions_are_shown_last_during_a_rolling_upgrade(monkeypatch: pytest.MonkeyPatch):
+    """n1 is upgraded, n2 still runs 0.1.0, and the agent of n3 is stopped."""
+    n1 = {"name": "n1", "version": "0.2.0", "primary": "n1", "members": [{"name": "n3"}]}
+    statuses = Statuses({"n1": n1, "n2": {"name": "n2"}, "n3": None})
+    monkeypatch.setattr("pgregent.cli.target.find_target", lambda *_: TARGET)
+    monkeypatch.setattr("pgregent.cli.list.ask", lambda _: statuses)
+
+    def output(*arguments: str) -> str:
+        result = CliRunner().invoke(main, arguments)
+        assert result.exit_code == 0, result.output
+        return result.stdout
+
+    rows = json.loads(output("list", "-f", "json"))
+    assert [row.get("Version") for row in rows] == ["0.2.0", "0.1.0", None]
+    expected = ["Version", "0.2.0", "0.1.0", ""]
+    tsv = [line.split("\t") for line in output("list", "-f", "tsv").splitlines()]
+    assert [cells[-1] for cells in tsv] == expected
+    assert tsv[0][-2] == "Why"
+    for command in ("list", "topology"):
+        table = [line for line in output(command).splitlines() if line.startswith("| ")]
+        assert [line.split("|")[-2].strip() for line in table] == expected
 
 
 def test_roles():

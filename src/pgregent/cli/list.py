@@ -29,6 +29,8 @@ _ALWAYS = (
 )
 _WHERE_THERE_ARE_ANY = ("Pending restart", "Pending restart reason", "Scheduled restart", "Tags")
 SILENT = "its agent does not answer"
+_UNREPORTED_VERSION = "0.1.0"
+"""The only release whose agents do not report their version."""
 
 
 @click.command("list")
@@ -43,8 +45,9 @@ def list_members(
 ) -> None:
     """List the members with their roles, states and lags.
 
-    Lags are in MB, and one sentence explains each member. json, yaml and tsv have patronictl's keys
-    and units. Exit code 1 if no agent answers.
+    Lags are in MB. Version is the pgregent version of the member's agent, and is empty if the agent
+    does not answer. Below the table, one line explains the state of each member. The formats json,
+    yaml and tsv use patronictl's keys and units. Exit code 1 if no agent answers.
     """
 
     def show() -> bool:
@@ -61,11 +64,10 @@ def list_members(
 
 def _print(target: Target, statuses: "Statuses", form: str, extended: bool) -> None:
     rows = member_rows(target, statuses)
-    columns = columns_of(rows, extended)
     if form != "pretty":
-        print_rows(form, columns, rows)
+        print_rows(form, columns_of(rows, extended), rows)
         return
-    print_table(f"Cluster: {target.scope}", columns[1:-1], rows)
+    _print_members(target, rows, extended)
     for row in rows:
         click.echo(f"{row['Member']}: {row['Why']}")
     for name, why in forgotten_members(statuses).items():
@@ -83,10 +85,15 @@ def _print(target: Target, statuses: "Statuses", form: str, extended: bool) -> N
         click.echo(sentence or "", nl=bool(sentence))
 
 
+def _print_members(target: Target, rows: Rows, extended: bool = False) -> None:
+    columns = [c for c in columns_of(rows, extended) if c not in ("Cluster", "Why")]
+    print_table(f"Cluster: {target.scope}", columns, rows)
+
+
 def columns_of(rows: Rows, extended: bool = False) -> Sequence[str]:
-    """The columns that are shown: the cluster's name, patronictl's, and why."""
+    """Return the columns to show. New ones go last, because scripts read them by position."""
     some = (c for c in _WHERE_THERE_ARE_ANY if extended or any(row[c] for row in rows))
-    return (*_ALWAYS, *some, "Why")
+    return (*_ALWAYS, *some, "Why", "Version")
 
 
 def member_rows(target: Target, statuses: "Statuses") -> list[dict[str, Any]]:
@@ -128,6 +135,7 @@ def _row(target: Target, statuses: "Statuses", name: str, member: dict[str, Any]
         "Scheduled restart": _scheduled(own.get("scheduled_restart") or {}),
         "Tags": own.get("tags") or "",
         "Why": why,
+        "Version": own.get("version", _UNREPORTED_VERSION) if own else "",
     }
 
 
@@ -167,7 +175,7 @@ def _show_tree(target: Target) -> bool:
             {**row, "Member": f"{'  ' * (depth - 1)}+ {row['Member']}" if depth else row["Member"]}
             for depth, row in _below(first, {row["Member"]: row for row in rows}, above)
         ]
-    print_table(f"Cluster: {target.scope}", columns_of(rows)[1:-1], rows)
+    _print_members(target, rows)
     if statuses.best is None:
         click.echo(target.silence, err=True)
     return statuses.best is not None

@@ -25,7 +25,7 @@ _OF_ALL = ("suspect", "election", "register")
 """Every member tells these events."""
 _BAR = 40
 _COLOURS = ("red", "yellow", "blue", "cyan", "magenta", "green", "white")
-_MEMBERS = ("Member", "Role", "State", "TL", "Replay Lag", "Why")
+_MEMBERS = ("Member", "Role", "State", "TL", "Replay Lag", "Version", "Why")
 
 
 @click.command("top")
