@@ -13,7 +13,7 @@ from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.postmaster import postmaster_of, remember_pid_file
 from pgregent.adapters.postgres.process.guard_client import guard_runs
 from pgregent.agent.state_file import Store
-from pgregent.cli.patroni import write
+from pgregent.cli.patroni import adopt
 from pgregent.core.codec import encode
 from pgregent.core.types import NOBODY, Stage
 from tests.cluster.command import COMMAND, clean_environment, run_cli
@@ -27,14 +27,14 @@ __all__ = ["etcd", "host", "servers"]
 
 async def test_two_at_once_on_one_host(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     """The state of the one that the register names is not written over by the other."""
-    keep = write.keep_files
+    keep = adopt.keep_files
 
     def after_another(*arguments: Any) -> None:
         done = run_cli("adopt", str(host.file))
         assert done.code == 0, done.message
         keep(*arguments)
 
-    monkeypatch.setattr(write, "keep_files", after_another)
+    monkeypatch.setattr(adopt, "keep_files", after_another)
     done = await host.run("adopt")
     assert done.code == 2 and "run this again" in done.err, done.message
     register, durable = host.register(), Store(host.state_dir).load("a")
@@ -46,16 +46,16 @@ async def test_interrupted_after_the_register_was_written(
     host: Host, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The members are introduced all the same: by that the slots of standbys are kept."""
-    introduce = write.introduce
+    introduce = adopt.introduce
 
     async def killed(*_: object) -> None:
         raise SystemExit(9)
 
-    monkeypatch.setattr(write, "introduce", killed)
+    monkeypatch.setattr(adopt, "introduce", killed)
     assert (await host.run("adopt")).code == 9
     first = host.register()
     assert first is not None and host.value("pgregent/members/a") is None
-    monkeypatch.setattr(write, "introduce", introduce)
+    monkeypatch.setattr(adopt, "introduce", introduce)
     done = await host.run("adopt")
     assert done.code == 0 and "a is adopted as the primary" in done.out, done.message
     assert host.value("pgregent/members/a") is not None

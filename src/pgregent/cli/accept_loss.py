@@ -6,7 +6,9 @@ from typing import Any
 
 import click
 
-from pgregent.cli.operate import Progress, follow, own_why
+from pgregent.api.signing import ACCEPT_LOSS
+from pgregent.cli.operate import Progress, ask_agent, follow, own_why
+from pgregent.cli.options import confirm
 from pgregent.cli.target import Target, ask_or_fail
 from pgregent.core.errors import Refused, Unavailable
 
@@ -33,8 +35,7 @@ def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
     missing = [str(member["name"]) for member in loss["missing"]]
     names = " and ".join(missing)
     question = f"Is {names} stopped, or cut off, until {candidate} serves, and may this be lost?"
-    if not force and not click.confirm(question):
-        raise SystemExit(1)
+    confirm(question, force)
     _make_primary(target, candidate, {"seq": status["register"]["seq"], "missing": missing})
 
 
@@ -66,8 +67,6 @@ def _what_it_has(member: Mapping[str, Any], candidate: str) -> str:
 
 
 def _make_primary(target: Target, candidate: str, asked: Mapping[str, object]) -> None:
-    from pgregent.api.signing import ACCEPT_LOSS
-    from pgregent.cli.operate import ask_agent
 
     ask_agent(target, candidate, ACCEPT_LOSS, asked)
     click.echo(f"{candidate}: requested")

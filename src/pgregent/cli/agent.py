@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import click
 
 from pgregent.cli.options import dir_option
+from pgregent.core.errors import Refused, Unavailable
 
 if TYPE_CHECKING:
     from pgregent.up.cluster_dir import ClusterDir
@@ -56,7 +57,6 @@ def agent_restart(name: str, directory: str | None) -> None:
     """
     from pgregent.config.load import load
     from pgregent.config.lockfile import lock_holder
-    from pgregent.core.errors import Refused
     from pgregent.up import processes
     from pgregent.up.cluster_dir import open_cluster, resolve_dir
 
@@ -75,20 +75,15 @@ def agent_restart(name: str, directory: str | None) -> None:
     click.echo(f"agent {name}: process {before} is replaced by process {after}")
 
 
-def _answers(cluster: "ClusterDir", name: str) -> bool:
-    from pgregent.api.client import fetch_statuses
-
-    return asyncio.run(fetch_statuses({name: cluster.agents[name]})).by_node[name] is not None
-
-
 def _wait_for_another(cluster: "ClusterDir", name: str, before: int) -> int:
+    from pgregent.api.client import fetch_statuses
     from pgregent.config.lockfile import lock_holder
-    from pgregent.core.errors import Unavailable
 
+    agents = {name: cluster.agents[name]}
     deadline = time.monotonic() + _TIMEOUT_S
     while time.monotonic() < deadline:
         holder = lock_holder(cluster.agent_lock(name))
-        if holder not in (None, before) and _answers(cluster, name):
+        if holder not in (None, before) and not asyncio.run(fetch_statuses(agents)).silent:
             return holder
         time.sleep(_POLL_S)
     raise Unavailable(

@@ -1,14 +1,14 @@
 """`pgregent dcs`: the store that agents agree through."""
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
+from pgregent.api.client import Statuses
+from pgregent.api.signing import RESTORE_DCS
+from pgregent.cli.operate import ask_agent
 from pgregent.cli.target import Target, ask_or_fail, target_options
 from pgregent.core.errors import Refused
-
-if TYPE_CHECKING:
-    from pgregent.api.client import Statuses
 
 
 @click.group("dcs")
@@ -41,10 +41,11 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
     _explain(chosen, status, _silent(register, statuses))
     if not accept_loss:
         raise Refused("nothing was changed; with --accept-loss this copy is written again")
-    _restore(target, chosen, register["seq"])
+    ask_agent(target, chosen, RESTORE_DCS, {"seq": register["seq"]})
+    click.echo(f"{chosen} writes its copy again; see `pgregent list`")
 
 
-def _silent(register: Any, statuses: "Statuses") -> list[str]:
+def _silent(register: Any, statuses: Statuses) -> list[str]:
     """The members that do not answer. Some may be named only in this copy of the register: their
     addresses were lost with the DCS."""
     named = {register["primary"]["name"]}
@@ -67,11 +68,3 @@ def _explain(chosen: str, status: Any, silent: list[str]) -> None:
         )
     else:
         click.echo("all members that are known answer: nothing that they acknowledged can be lost")
-
-
-def _restore(target: Target, chosen: str, seq: int) -> None:
-    from pgregent.api.signing import RESTORE_DCS
-    from pgregent.cli.operate import ask_agent
-
-    ask_agent(target, chosen, RESTORE_DCS, {"seq": seq})
-    click.echo(f"{chosen} writes its copy again; see `pgregent list`")

@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING
 
 import click
 
+from pgregent.api.signing import SWITCHOVER
+from pgregent.cli.operate import ask_agent
 from pgregent.cli.options import print_table
 from pgregent.cli.target import Target, ask, target_options
 from pgregent.core.errors import Refused
@@ -89,8 +91,6 @@ def _possible(target: Target) -> list[str]:
 
 
 def _cluster(target: Target) -> "LocalCluster | StagingCluster":
-    from pgregent.api.signing import SWITCHOVER
-    from pgregent.cli.operate import ask_agent
     from pgregent.drill.local import LocalCluster
     from pgregent.drill.remote import StagingCluster
 

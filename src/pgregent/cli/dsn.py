@@ -1,15 +1,11 @@
 """`pgregent dsn`: how applications connect."""
 
-from typing import TYPE_CHECKING
-
 import click
 
+from pgregent.api.client import Statuses
 from pgregent.cli.operate import has_role, role_option
 from pgregent.cli.target import Target, ask_or_fail, cluster_argument, target_options
 from pgregent.core.errors import Refused
-
-if TYPE_CHECKING:
-    from pgregent.api.client import Statuses
 
 
 @click.command("dsn")
@@ -43,7 +39,7 @@ def command(
         click.echo(_of_members(ask_or_fail(target), read_only))
 
 
-def _of_member(statuses: "Statuses", role: str, wanted: str | None) -> str:
+def _of_member(statuses: Statuses, role: str, wanted: str | None) -> str:
     members = [m for m in (statuses.best or {}).get("members") or () if m.get("host")]
     for member in members:
         name = member["name"]
@@ -56,7 +52,7 @@ def _of_member(statuses: "Statuses", role: str, wanted: str | None) -> str:
     raise Refused(f"{asked}: no such member; known: {known}, primary: {statuses.primary}")
 
 
-def _of_members(statuses: "Statuses", read_only: bool) -> str:
+def _of_members(statuses: Statuses, read_only: bool) -> str:
     members = [m for m in (statuses.best or {}).get("members") or () if m.get("host")]
     hosts = ",".join(str(m["host"]) for m in members)
     ports = ",".join(str(m["port"]) for m in members)

@@ -10,7 +10,9 @@ from typing import Any, cast
 
 import click
 
-from pgregent.cli.options import as_yaml
+from pgregent.api.signing import EDIT_CONFIG, SHOW_CONFIG
+from pgregent.cli.operate import TIMEOUT_S, ask_agent
+from pgregent.cli.options import as_yaml, confirm, force_option
 from pgregent.cli.target import Target, ask_or_fail, cluster_argument, target_options
 from pgregent.core.errors import Refused
 
@@ -37,8 +39,6 @@ class StoredConfig:
 
 def read_stored(target: Target) -> StoredConfig:
     """Ask an agent that reaches the DCS. Raises Refused, Unavailable."""
-    from pgregent.api.signing import SHOW_CONFIG
-    from pgregent.cli.operate import ask_agent
 
     statuses = ask_or_fail(target)
     reaching = (n for n, s in statuses.by_node.items() if s is not None and s["dcs"]["ok"])
@@ -79,7 +79,7 @@ def read_stored(target: Target) -> StoredConfig:
     help="Replace the configuration by this YAML file; - is standard input.",
 )
 @click.option("-q", "--quiet", is_flag=True, help="Do not show the changes.")
-@click.option("--force", is_flag=True, help="Do not ask.")
+@force_option
 def edit_config(
     target: Target,
     *,
@@ -111,12 +111,10 @@ def edit_config(
         return
     if not quiet:
         click.echo(difference(stored.config, after), nl=False)
-    if not force:
-        if "-" in (apply_file, replace_file):
-            raise Refused("nothing was changed: stdin has the file, and no answer; add --force")
-        if not click.confirm("Apply these changes?"):
-            raise SystemExit(1)
-    _store(target, stored, after)
+    if not force and "-" in (apply_file, replace_file):
+        raise Refused("nothing was changed: stdin has the file, and no answer; add --force")
+    confirm("Apply these changes?", force)
+    store_config(target, stored, after, _TIMEOUT_S)
     click.echo("Configuration changed")
 
 
@@ -128,12 +126,12 @@ def _in_editor(config: Mapping[str, Any]) -> dict[str, Any]:
     return parse_mapping(text or "", "the edited text")
 
 
-def _store(target: Target, stored: StoredConfig, after: Mapping[str, Any]) -> None:
-    from pgregent.api.signing import EDIT_CONFIG
-    from pgregent.cli.operate import ask_agent
-
-    asked = {"config": after, "version": stored.version}
-    ask_agent(target, stored.agent, EDIT_CONFIG, asked, _TIMEOUT_S)
+def store_config(
+    target: Target, stored: StoredConfig, config: Mapping[str, Any], limit: float = TIMEOUT_S
+) -> None:
+    """Replace the configuration, unless it has changed since `stored` was read."""
+    request = {"config": config, "version": stored.version}
+    ask_agent(target, stored.agent, EDIT_CONFIG, request, limit)
 
 
 def with_settings(config: Mapping[str, Any], pairs: Iterable[str]) -> dict[str, Any]:

@@ -1,25 +1,16 @@
 """`pgregent list` and `topology`: the members, in the columns of patronictl and our own."""
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any
 
 import click
 
-from pgregent.cli.options import (
-    FORMATS,
-    format_option,
-    print_rows,
-    print_table,
-    show_again,
-    watch_options,
-)
+from pgregent.api.client import Statuses
+from pgregent.cli.options import FORMATS, format_option, print_rows, print_table, watch_options
 from pgregent.cli.problems import warnings
 from pgregent.cli.target import Target, ask, cluster_argument, target_options
 from pgregent.up.cluster_dir import HOST
-
-if TYPE_CHECKING:
-    from pgregent.api.client import Statuses
 
 Rows = Sequence[dict[str, Any]]
 
@@ -50,19 +41,27 @@ def list_members(
     yaml and tsv use patronictl's keys and units. Exit code 1 if no agent answers.
     """
 
-    def show() -> bool:
-        statuses = ask(target)
+    def show(statuses: Statuses) -> None:
         if timestamp and form == "pretty":
             click.echo(time.strftime("%Y-%m-%d %H:%M:%S%z"))
         _print(target, statuses, form, extended)
+
+    _watch(target, every, show)
+
+
+def _watch(target: Target, every: float | None, show: Callable[[Statuses], None]) -> None:
+    """Call `show` every `every` seconds, or once: then exit with code 1 if no agent answers."""
+    while True:
+        show(statuses := ask(target))
         if statuses.best is None:
             click.echo(target.silence, err=True)
-        return statuses.best is not None
+        if every is None:
+            raise SystemExit(int(statuses.best is None))
+        time.sleep(every)
+        click.clear()
 
-    show_again(every, show)
 
-
-def _print(target: Target, statuses: "Statuses", form: str, extended: bool) -> None:
+def _print(target: Target, statuses: Statuses, form: str, extended: bool) -> None:
     rows = member_rows(target, statuses)
     if form != "pretty":
         print_rows(form, columns_of(rows, extended), rows)
@@ -96,7 +95,7 @@ def columns_of(rows: Rows, extended: bool = False) -> Sequence[str]:
     return (*_ALWAYS, *some, "Why", "Version")
 
 
-def member_rows(target: Target, statuses: "Statuses") -> list[dict[str, Any]]:
+def member_rows(target: Target, statuses: Statuses) -> list[dict[str, Any]]:
     """One row per member, whether its agent answers or not."""
     known = {m["name"]: m for m in (statuses.best or {}).get("members") or ()}
     forgotten = forgotten_members(statuses)
@@ -104,14 +103,14 @@ def member_rows(target: Target, statuses: "Statuses") -> list[dict[str, Any]]:
     return [_row(target, statuses, name, known.get(name) or {}) for name in names]
 
 
-def forgotten_members(statuses: "Statuses") -> dict[str, str]:
+def forgotten_members(statuses: Statuses) -> dict[str, str]:
     """The members that the table leaves out because they have been silent for `ttl`, as Patroni's
     tools do; and for each a sentence that says what its absence means."""
     told: dict[str, str] = (statuses.best or {}).get("forgotten") or {}
     return {name: why for name, why in told.items() if statuses.by_node.get(name) is None}
 
 
-def _row(target: Target, statuses: "Statuses", name: str, member: dict[str, Any]) -> dict[str, Any]:
+def _row(target: Target, statuses: Statuses, name: str, member: dict[str, Any]) -> dict[str, Any]:
     is_silent = name in statuses.silent
     # Only the member's own agent knows its tags, and the parameters that wait for a restart.
     own = statuses.by_node.get(name) or {}
@@ -163,11 +162,10 @@ def topology(target: Target, every: float | None) -> None:
 
     Before the first primary there is no tree. Exit code 1 if no agent answers.
     """
-    show_again(every, lambda: _show_tree(target))
+    _watch(target, every, lambda statuses: _show_tree(target, statuses))
 
 
-def _show_tree(target: Target) -> bool:
-    statuses = ask(target)
+def _show_tree(target: Target, statuses: Statuses) -> None:
     rows, best = member_rows(target, statuses), statuses.best or {}
     if (first := statuses.primary or statuses.standby_leader) is not None:
         above = {m["name"]: m.get("upstream") for m in best.get("members") or ()}
@@ -176,9 +174,6 @@ def _show_tree(target: Target) -> bool:
             for depth, row in _below(first, {row["Member"]: row for row in rows}, above)
         ]
     _print_members(target, rows)
-    if statuses.best is None:
-        click.echo(target.silence, err=True)
-    return statuses.best is not None
 
 
 def _below(

@@ -39,8 +39,8 @@ COMMANDS = {
     "config": "config.command",
     "haproxy": "haproxy",
     "dcs": "dcs",
-    "adopt": "patroni.adopt",
-    "release": "patroni.release",
+    "adopt": "patroni.command:adopt",
+    "release": "patroni.command:release",
     "wal-archive": "wal_archive",
     "gate": "gate",
 }

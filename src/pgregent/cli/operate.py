@@ -4,19 +4,16 @@ import asyncio
 import json
 import time
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import click
 
-from pgregent.api.client import request
+from pgregent.api.client import Statuses, request
 from pgregent.api.signing import HEADER, sign
 from pgregent.cli.target import Target, ask
 from pgregent.core.errors import Refused, Unavailable
 
-if TYPE_CHECKING:
-    from pgregent.api.client import Statuses
-
-POLL_S = 0.1
+_POLL_S = 0.1
 _BEGIN_S = 2.0
 """Seconds after which an agent has surely begun the requested action."""
 _LEFT_S = 10.0
@@ -41,8 +38,15 @@ def ask_agent(
     body = json.dumps(asked).encode()
     header = f"{HEADER}: {sign(target.key(), path, body)}\r\n"
     host, port = target.agents[name]
+
+    async def post() -> tuple[int, bytes]:
+        async with asyncio.timeout(limit):
+            return await request(
+                host, port, "POST", path, body=body, headers=header, tls=target.tls
+            )
+
     try:
-        code, answer = asyncio.run(_post(target, name, path, body=body, header=header, limit=limit))
+        code, answer = asyncio.run(post())
     except (OSError, TimeoutError, ValueError, asyncio.IncompleteReadError) as error:
         raise Unavailable(f"agent {name}", f"no answer from {host}:{port}: {error!r}") from None
     found = _object(answer)
@@ -56,14 +60,6 @@ def ask_agent(
     raise Refused(f"{name}: {reason}")
 
 
-async def _post(
-    target: Target, name: str, path: str, *, body: bytes, header: str, limit: float
-) -> tuple[int, bytes]:
-    host, port = target.agents[name]
-    async with asyncio.timeout(limit):
-        return await request(host, port, "POST", path, body=body, headers=header, tls=target.tls)
-
-
 def _object(answer: bytes) -> dict[str, Any]:
     try:
         found: Any = json.loads(answer)
@@ -73,7 +69,7 @@ def _object(answer: bytes) -> dict[str, Any]:
 
 
 def chosen_members(
-    target: Target, statuses: "Statuses", names: Sequence[str], role: str = "any"
+    target: Target, statuses: Statuses, names: Sequence[str], role: str = "any"
 ) -> list[str]:
     """The members that the arguments [CLUSTER] [MEMBER]... name, or all if they name none, as far
     as they have the role. Raises Refused."""
@@ -97,22 +93,38 @@ def follow(
     """Wait until `is_over` is true for the member's status; returns the seconds that this took.
     Prints each new state that the member reports. Raises Unavailable after `timeout` seconds, or if
     the member's agent stays silent."""
-    began = heard_at = time.monotonic()
-    last = ""
-    while (seconds := time.monotonic() - began) < timeout:
+    steps, heard_at = Steps(), time.monotonic()
+    while steps.seconds < timeout:
         status = ask(target).by_node.get(name)
         if status is not None:
             heard_at = time.monotonic()
             if is_over(status):
-                return seconds
-            why = str(status["register"] and own_why(status))
-            if why != last:
-                click.echo(f"{seconds:5.1f} s  {why}")
-                last = why
+                return steps.seconds
+            steps.say(str(status["register"] and own_why(status)))
         elif time.monotonic() - heard_at > _LEFT_S:
-            raise Unavailable(f"agent {name}", f"it does not answer any more; it said: {last}")
-        time.sleep(POLL_S)
-    raise Unavailable(f"member {name}", f"not over after {timeout:g} s: {last}")
+            raise Unavailable(
+                f"agent {name}", f"stopped answering; last state: {steps.last}"
+            )
+        time.sleep(_POLL_S)
+    raise Unavailable(f"member {name}", f"not over after {timeout:g} s: {steps.last}")
+
+
+class Steps:
+    """Prints each new step with the seconds since the request."""
+
+    def __init__(self) -> None:
+        self._began, self.last = time.monotonic(), ""
+
+    @property
+    def seconds(self) -> float:
+        """Seconds since the request."""
+        return time.monotonic() - self._began
+
+    def say(self, text: str) -> None:
+        """Print the step, unless it repeats the previous one."""
+        if text != self.last:
+            click.echo(f"{self.seconds:5.1f} s  {text}")
+            self.last = text
 
 
 class Progress:
@@ -128,10 +140,21 @@ class Progress:
         return not under_way and (self._begun or time.monotonic() - self._asked_at > _BEGIN_S)
 
 
+def find_member(status: Mapping[str, Any], name: str) -> Mapping[str, Any]:
+    """Return the entry for member `name` in an agent's status, or an empty one."""
+    return next((m for m in status.get("members") or () if m["name"] == name), dict[str, Any]())
+
+
 def own_why(status: Mapping[str, Any]) -> str:
     """The sentence in which the member explains its own state."""
-    own = (m["why"] for m in status["members"] if m["name"] == status["name"])
-    return str(next(own, ""))
+    return str(find_member(status, status["name"]).get("why", ""))
+
+
+def require_status(name: str, status: Mapping[str, Any] | None) -> Mapping[str, Any]:
+    """Return the member's status. Raises Unavailable if its agent did not answer."""
+    if status is None:
+        raise Unavailable(f"agent {name}", "it does not answer")
+    return status
 
 
 def role_option(help_text: str, default: str | None = None) -> Any:

@@ -1,7 +1,6 @@
 """What several commands share: the option -d, and printing rows in a format."""
 
 import json
-import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
@@ -18,6 +17,14 @@ dir_option = click.option(
     metavar="DIR",
     help="Directory of a cluster that `up` created [default: $PGREGENT_DIR, else ./pgregent-data].",
 )
+
+force_option = click.option("--force", is_flag=True, help="Do not ask.")
+
+
+def confirm(question: str, force: bool) -> None:
+    """Ask for confirmation, unless `force`. Exit with code 1 if the answer is no."""
+    if not force and not click.confirm(question):
+        raise SystemExit(1)
 
 
 def format_option(*formats: str, default: str = "pretty") -> Any:
@@ -43,17 +50,6 @@ def watch_options(command: Callable[..., Any]) -> Callable[..., Any]:
     )
     two = click.option("-W", "every", flag_value=2.0, help="Refresh every 2 seconds.")
     return seconds(two(command))
-
-
-def show_again(every: float | None, show: Callable[[], bool]) -> None:
-    """Call `show` once, with exit code 1 if it returns False; or call it every `every` seconds."""
-    shown = show()
-    while every is not None:
-        time.sleep(every)
-        click.clear()
-        show()
-    if not shown:
-        raise SystemExit(1)
 
 
 def as_yaml(value: object) -> str:

@@ -4,18 +4,19 @@ import time
 
 import click
 
-from pgregent.cli.edit_config import read_stored
+from pgregent.cli.edit_config import read_stored, store_config
 from pgregent.cli.target import Target, ask, cluster_argument, target_options
 from pgregent.core.errors import Refused, Unavailable
 
 _WAIT_S = 15.0
 _POLL_S = 0.1
+_wait_option = click.option("--wait", is_flag=True, help="Wait until all members that answer know.")
 
 
 @click.command("pause")
 @target_options
 @cluster_argument
-@click.option("--wait", is_flag=True, help="Wait until all members that answer know.")
+@_wait_option
 def pause(target: Target, wait: bool) -> None:
     """Suspend automatic failover. Servers that you shut down stay down.
 
@@ -29,7 +30,7 @@ def pause(target: Target, wait: bool) -> None:
 @click.command("resume")
 @target_options
 @cluster_argument
-@click.option("--wait", is_flag=True, help="Wait until all members that answer know.")
+@_wait_option
 def resume(target: Target, wait: bool) -> None:
     """End a pause. Stopped servers start again, and automatic failover works again."""
     set_paused(target, False, wait)
@@ -38,8 +39,6 @@ def resume(target: Target, wait: bool) -> None:
 def set_paused(target: Target, paused: bool, wait: bool) -> None:
     """Pause or resume the cluster; with `wait`, return only once all members that answer know.
     Raises Refused, Unavailable."""
-    from pgregent.api.signing import EDIT_CONFIG
-    from pgregent.cli.operate import ask_agent
 
     stored = read_stored(target)
     if bool(stored.config.get("pause")) == paused:
@@ -47,7 +46,7 @@ def set_paused(target: Target, paused: bool, wait: bool) -> None:
     config = {k: v for k, v in stored.config.items() if k != "pause"}
     if paused:
         config["pause"] = True
-    ask_agent(target, stored.agent, EDIT_CONFIG, {"config": config, "version": stored.version})
+    store_config(target, stored, config)
     if wait:
         _wait_for_all(target, paused)
     click.echo(f"Success: cluster management is {'paused' if paused else 'resumed'}")

@@ -1,12 +1,11 @@
 """The problems that members report with the archive, logical slots and lag."""
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from pgregent.api.client import Status, Statuses
+from pgregent.api.client import Status, Statuses
 
 
-def problems_by_member(statuses: "Statuses") -> dict[str, list[dict[str, str]]]:
+def problems_by_member(statuses: Statuses) -> dict[str, list[dict[str, str]]]:
     """Each member's problems, with `kind` and `text`. A member's own answer comes first: the agent
     with the best view may not hear it, or be of a release that does not pass problems on."""
     found = {name: m.get("problems", []) for name, m in _members(statuses.best).items()}
@@ -16,11 +15,11 @@ def problems_by_member(statuses: "Statuses") -> dict[str, list[dict[str, str]]]:
     return found
 
 
-def _members(status: "Status | None") -> dict[str, dict[str, Any]]:
+def _members(status: Status | None) -> dict[str, dict[str, Any]]:
     return {member["name"]: member for member in (status or {}).get("members") or ()}
 
 
-def warnings(statuses: "Statuses") -> list[str]:
+def warnings(statuses: Statuses) -> list[str]:
     """One line for each problem."""
     found = sorted(problems_by_member(statuses).items())
     return [f"warning: {name}: {one['text']}" for name, problems in found for one in problems]

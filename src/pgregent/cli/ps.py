@@ -2,14 +2,15 @@
 
 import asyncio
 from dataclasses import asdict
-from typing import TYPE_CHECKING
 
 import click
 
+from pgregent.adapters.processes import descendants
+from pgregent.api.client import fetch_statuses
 from pgregent.cli.options import dir_option, format_option, print_json, print_table
-
-if TYPE_CHECKING:
-    from pgregent.up.cluster_dir import ClusterDir
+from pgregent.core.errors import Unavailable
+from pgregent.up import processes
+from pgregent.up.cluster_dir import ClusterDir, open_cluster, resolve_dir
 
 
 @click.command("ps")
@@ -26,9 +27,6 @@ def command(directory: str | None, form: str, quiet: str | None) -> None:
 
     The list has agents, guards, PostgreSQL, the entry point and `up`. `null` means: not running.
     """
-    from pgregent.up import processes
-    from pgregent.up.cluster_dir import open_cluster, resolve_dir
-
     cluster = open_cluster(resolve_dir(None, directory))
     if quiet is not None:
         click.echo(" ".join(str(pid) for pid in _postgres_pids(cluster, quiet)))
@@ -47,12 +45,7 @@ def _titled(pids: dict[str, int | None]) -> dict[str, int | str]:
     return {key.title(): pid or "-" for key, pid in pids.items()}
 
 
-def _postgres_pids(cluster: "ClusterDir", which: str) -> list[int]:
-    from pgregent.adapters.processes import descendants
-    from pgregent.api.client import fetch_statuses
-    from pgregent.core.errors import Unavailable
-    from pgregent.up import processes
-
+def _postgres_pids(cluster: ClusterDir, which: str) -> list[int]:
     if which == "primary":
         statuses = asyncio.run(fetch_statuses(cluster.agents))
         if statuses.primary is None:

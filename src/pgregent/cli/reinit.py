@@ -5,7 +5,16 @@ from typing import Any
 
 import click
 
-from pgregent.cli.operate import chosen_members, follow, own_why
+from pgregent.api.signing import REINITIALIZE
+from pgregent.cli.operate import (
+    ask_agent,
+    chosen_members,
+    find_member,
+    follow,
+    own_why,
+    require_status,
+)
+from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import Target, ask_or_fail, target_options
 from pgregent.core.errors import Refused, Unavailable
 
@@ -25,7 +34,7 @@ _TIMEOUT_S = 7 * 86400.0
 @click.option(
     "--wait", is_flag=True, help="Wait until the copy is complete and the member replicates."
 )
-@click.option("--force", is_flag=True, help="Do not ask.")
+@force_option
 def command(
     target: Target, names: tuple[str, ...], *, from_leader: bool, wait: bool, force: bool
 ) -> None:
@@ -38,8 +47,7 @@ def command(
     if not names or names == (target.scope,):
         raise Refused("MEMBER: missing; name the standbys to rebuild")
     members = chosen_members(target, statuses, names)
-    if not force and not click.confirm(f"{target.scope}: rebuild {', '.join(members)}?"):
-        raise SystemExit(1)
+    confirm(f"{target.scope}: rebuild {', '.join(members)}?", force)
     for name in members:
         _reinitialize(target, name, statuses.by_node.get(name), from_leader, wait)
 
@@ -47,12 +55,8 @@ def command(
 def _reinitialize(
     target: Target, name: str, before: Mapping[str, Any] | None, from_leader: bool, wait: bool
 ) -> None:
-    from pgregent.api.signing import REINITIALIZE
-    from pgregent.cli.operate import ask_agent
 
-    if before is None:
-        raise Unavailable(f"agent {name}", "it does not answer")
-    old = incarnation(before)
+    old = incarnation(require_status(name, before))
     ask_agent(target, name, REINITIALIZE, {"incarnation": old, "from_leader": from_leader})
     click.echo(f"{name}: requested")
 
@@ -69,7 +73,7 @@ def _reinitialize(
         nonlocal source
         if status.get("reads_archive"):
             source = "reads the archive"
-        return not wait or source != "streams" or _own(status)["state"] == "streaming"
+        return not wait or source != "streams" or find_member(status, name)["state"] == "streaming"
 
     seconds = follow(target, name, is_over, _TIMEOUT_S)
     done = f"rebuilt, and {source}," if wait else "being rebuilt"
@@ -78,8 +82,4 @@ def _reinitialize(
 
 def incarnation(status: Mapping[str, Any]) -> str:
     """An identifier that is new after each new copy of the member's data."""
-    return str(_own(status)["incarnation"])
-
-
-def _own(status: Mapping[str, Any]) -> dict[str, Any]:
-    return next(m for m in status["members"] if m["name"] == status["name"])
+    return str(find_member(status, status["name"])["incarnation"])

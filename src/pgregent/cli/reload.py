@@ -2,7 +2,9 @@
 
 import click
 
-from pgregent.cli.operate import chosen_members, role_option
+from pgregent.api.signing import RELOAD
+from pgregent.cli.operate import ask_agent, chosen_members, role_option
+from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import Target, ask_or_fail, target_options
 from pgregent.core.errors import Refused, Unavailable
 
@@ -14,7 +16,7 @@ _TIMEOUT_S = 30.0
 @target_options
 @click.argument("names", nargs=-1, metavar="[CLUSTER] [MEMBER]...")
 @role_option("Only members with this role.", default="any")
-@click.option("--force", is_flag=True, help="Do not ask.")
+@force_option
 def command(target: Target, names: tuple[str, ...], role: str, force: bool) -> None:
     """Have agents read their configuration files again.
 
@@ -23,16 +25,13 @@ def command(target: Target, names: tuple[str, ...], role: str, force: bool) -> N
     """
     statuses = ask_or_fail(target)
     members = chosen_members(target, statuses, names, role)
-    if not force and not click.confirm(f"{target.scope}: reload {', '.join(members)}?"):
-        raise SystemExit(1)
+    confirm(f"{target.scope}: reload {', '.join(members)}?", force)
     failed = [name for name in members if not _reload(target, name)]
     if failed:
         raise SystemExit(1)
 
 
 def _reload(target: Target, name: str) -> bool:
-    from pgregent.api.signing import RELOAD
-    from pgregent.cli.operate import ask_agent
 
     try:
         remarks = ask_agent(target, name, RELOAD, {}, _TIMEOUT_S)["remarks"]

@@ -5,7 +5,9 @@ from typing import Any
 
 import click
 
-from pgregent.cli.operate import Progress, follow, own_why
+from pgregent.api.signing import REMOVE
+from pgregent.cli.operate import Progress, ask_agent, find_member, follow, own_why
+from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import Target, ask_or_fail, target_options
 from pgregent.core.errors import Refused, Unavailable
 
@@ -15,7 +17,7 @@ _TIMEOUT_S = 30.0
 @click.command("remove")
 @target_options
 @click.argument("name", metavar="MEMBER")
-@click.option("--force", is_flag=True, help="Do not ask.")
+@force_option
 def command(target: Target, name: str, *, force: bool) -> None:
     """Remove MEMBER from the cluster for good. Stop its agent first.
 
@@ -30,32 +32,19 @@ def command(target: Target, name: str, *, force: bool) -> None:
     status = statuses.by_node.get(primary) if primary is not None else None
     if primary is None or status is None:
         raise Unavailable("primary", "it does not answer, and only the primary removes members")
-    member = _member(status, name)
-    if member is None:
+    member = find_member(status, name)
+    if not member:
         known = ", ".join(m["name"] for m in status["members"])
         raise Refused(f"no member {name!r}; {target.scope} has {known}")
     if "beat" not in member:
         raise Refused(f"{primary}: its release cannot remove members; upgrade it first")
-    if not force and not click.confirm(f"{target.scope}: remove {name} for good?"):
-        raise SystemExit(1)
-    _remove(target, primary, {"name": name, "beat": member["beat"]})
-
-
-def _member(status: Mapping[str, Any], name: str) -> Mapping[str, Any] | None:
-    return next((m for m in status["members"] if m["name"] == name), None)
-
-
-def _remove(target: Target, primary: str, asked: Mapping[str, object]) -> None:
-    from pgregent.api.signing import REMOVE
-    from pgregent.cli.operate import ask_agent
-
-    name = str(asked["name"])
-    ask_agent(target, primary, REMOVE, asked)
+    confirm(f"{target.scope}: remove {name} for good?", force)
+    ask_agent(target, primary, REMOVE, {"name": name, "beat": member["beat"]})
     click.echo(f"{name}: requested of {primary}")
     progress = Progress()
 
     def is_over(status: Mapping[str, Any]) -> bool:
-        if _member(status, name) is None:
+        if not find_member(status, name):
             return True
         if progress.has_ended(name in status["removing"]):
             raise Unavailable(f"member {name}", f"it was not removed: {own_why(status)}")

@@ -1,12 +1,22 @@
 """`pgregent restart`: PostgreSQL stopped and started again, by its agent."""
 
 import random
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import click
 
-from pgregent.cli.operate import chosen_members, follow, own_why, role_option
+from pgregent.api.signing import RESTART, SHOW_CONFIG
+from pgregent.cli.operate import (
+    ask_agent,
+    chosen_members,
+    find_member,
+    follow,
+    own_why,
+    require_status,
+    role_option,
+)
+from pgregent.cli.options import confirm, force_option
 from pgregent.cli.schedule import later, schedule_restarts, scheduled_option
 from pgregent.cli.target import Target, ask_or_fail, target_options
 from pgregent.config.types import duration, version_number
@@ -39,7 +49,7 @@ Pending = Mapping[str, Sequence[str]]
     default=_TIMEOUT,
     help=f"Seconds to wait for each member [default: {_TIMEOUT}].",
 )
-@click.option("--force", is_flag=True, help="Do not ask.")
+@force_option
 def command(
     target: Target,
     names: tuple[str, ...],
@@ -64,8 +74,8 @@ def command(
     With --scheduled, all chosen members restart at once when the time has come, if --pending and
     --pg-version hold then. A member has one scheduled restart, which --force replaces.
     """
-    at, limit = later(scheduled), _seconds(timeout)
-    below = None if pg_version is None else _version(pg_version)
+    at, limit = later(scheduled), _parse("--timeout", timeout, duration)
+    below = None if pg_version is None else _parse("--pg-version", pg_version, version_number)
     statuses = ask_or_fail(target)
     members = chosen_members(target, statuses, names, role)
     told = {name: statuses.by_node.get(name) for name in members}
@@ -84,8 +94,7 @@ def command(
         asked = {key: value for key, value in filters.items() if value}
         schedule_restarts(target, {name: told[name] for name in members}, at, asked, force)
         return
-    if not force and not click.confirm(f"{target.scope}: restart {', '.join(members)}?"):
-        raise SystemExit(1)
+    confirm(f"{target.scope}: restart {', '.join(members)}?", force)
     standbys = members[:-1] if members[-1] == statuses.primary else []
     later_on = [name for name in standbys if _lowered(waiting[name])]
     for name in members:
@@ -95,21 +104,14 @@ def command(
         _restart(target, name, _after_replay(target, name, members[-1], limit), limit)
 
 
-def _seconds(timeout: str) -> float:
+def _parse(option: str, text: str, parser: Callable[[str], float]) -> float:
     try:
-        return duration(timeout)
+        return parser(text)
     except ValueError as error:
-        raise Refused(f"--timeout {timeout}: expected {error}") from None
+        raise Refused(f"{option} {text}: expected {error}") from None
 
 
-def _version(text: str) -> int:
-    try:
-        return version_number(text)
-    except ValueError as error:
-        raise Refused(f"--pg-version {text}: expected {error}") from None
-
-
-def _is_older(status: Mapping[str, Any] | None, below: int | None) -> bool:
+def _is_older(status: Mapping[str, Any] | None, below: float | None) -> bool:
     """Whether the member passes --pg-version. An unknown version does not pass."""
     version = (status or {}).get("server_version")
     return below is None or (version is not None and version < below)
@@ -119,8 +121,6 @@ def _pending(target: Target, name: str, status: Mapping[str, Any] | None, needed
     """What waits for the member's restart. Its status may be older than the last change of the
     configuration, so it counts only if the agent cannot be asked, or is of an older release. Raises
     Refused and Unavailable if the answer is `needed`."""
-    from pgregent.api.signing import SHOW_CONFIG
-    from pgregent.cli.operate import ask_agent
 
     known: Pending = (status or {}).get("pending_restart") or {}
     if status is None or status["state"] != "running" or not status["dcs"]["ok"]:
@@ -148,7 +148,7 @@ def _after_replay(target: Target, name: str, primary: str, limit: float) -> Mapp
 
     def has_replayed(status: Mapping[str, Any]) -> bool:
         seen[:] = [status]
-        own = next(member for member in status["members"] if member["name"] == name)
+        own = find_member(status, name)
         leader = status["primary"] == primary and status["serving"]
         if not leader or own["replay_lag"] is None:
             return status["primary"] != primary
@@ -162,11 +162,8 @@ def _after_replay(target: Target, name: str, primary: str, limit: float) -> Mapp
 
 
 def _restart(target: Target, name: str, before: Mapping[str, Any] | None, limit: float) -> None:
-    from pgregent.api.signing import RESTART
-    from pgregent.cli.operate import ask_agent
 
-    if before is None:
-        raise Unavailable(f"agent {name}", "it does not answer")
+    before = require_status(name, before)
     ask_agent(target, name, RESTART, {"started_at": before["started_at"]})
     old = before["processes"]["postmaster"]
     click.echo(f"{name}: requested")

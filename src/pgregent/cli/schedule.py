@@ -2,15 +2,16 @@
 
 from collections.abc import Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
+from pgregent.api.client import Statuses
+from pgregent.api.signing import SCHEDULE
+from pgregent.cli.operate import ask_agent, require_status
+from pgregent.cli.options import confirm
 from pgregent.cli.target import Target
-from pgregent.core.errors import Refused, Unavailable
-
-if TYPE_CHECKING:
-    from pgregent.api.client import Statuses
+from pgregent.core.errors import Refused
 
 Told = Mapping[str, Any] | None
 """What a member's agent says of itself; None if it does not answer."""
@@ -52,22 +53,15 @@ def schedule_restarts(
             raise Refused(
                 f"{name}: another restart is scheduled for {other['schedule']}; --force replaces it"
             )
-    if not force and not click.confirm(f"{target.scope}: restart {', '.join(told)} at {when}?"):
-        raise SystemExit(1)
+    confirm(f"{target.scope}: restart {', '.join(told)} at {when}?", force)
     for name, status in told.items():
         _schedule(target, name, status, "restart", {**asked, "schedule": when})
         click.echo(f"{name}: restart scheduled for {when}")
 
 
-def schedule_switchover(
-    target: Target, statuses: "Statuses", at: datetime, candidate: str, force: bool
-) -> None:
+def schedule_switchover(target: Target, statuses: Statuses, at: datetime, candidate: str) -> None:
     """Have the primary hand over at that time. Raises Refused, Unavailable."""
     when, primary = at.isoformat(), str(statuses.primary or statuses.standby_leader)
-    to = candidate or "the best standby"
-    question = f"{target.scope}: switch over from {primary} to {to} at {when}?"
-    if not force and not click.confirm(question):
-        raise SystemExit(1)
     asked = {"leader": primary, "candidate": candidate, "scheduled_at": when}
     _schedule(target, primary, statuses.by_node.get(primary), "switchover", asked)
     click.echo(f"{target.scope}: switchover scheduled for {when}")
@@ -76,10 +70,7 @@ def schedule_switchover(
 def _schedule(
     target: Target, name: str, status: Told, action: str, asked: Mapping[str, object]
 ) -> None:
-    from pgregent.api.signing import SCHEDULE
-    from pgregent.cli.operate import ask_agent
 
-    if status is None:
-        raise Unavailable(f"agent {name}", "it does not answer")
+    status = require_status(name, status)
     seen = {key: status[key] for key in ("started_at", "schedules")}
     ask_agent(target, name, SCHEDULE, {"action": action, "asked": asked, **seen})

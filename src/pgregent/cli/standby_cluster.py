@@ -6,7 +6,9 @@ from typing import Any
 
 import click
 
-from pgregent.cli.edit_config import read_stored
+from pgregent.cli.edit_config import read_stored, store_config
+from pgregent.cli.operate import find_member
+from pgregent.cli.options import confirm, force_option
 from pgregent.cli.problems import warnings
 from pgregent.cli.target import Target, ask, cluster_argument, target_options
 from pgregent.core.errors import Refused, Unavailable
@@ -14,13 +16,12 @@ from pgregent.core.errors import Refused, Unavailable
 KEY = "standby_cluster"
 _WAIT_S = 60.0
 _POLL_S = 0.2
-_force = click.option("--force", is_flag=True, help="Do not ask.")
 
 
 @click.command("promote-cluster")
 @target_options
 @cluster_argument
-@_force
+@force_option
 def promote_cluster(target: Target, force: bool) -> None:
     """Let a standby cluster write, independently of the cluster that it follows.
 
@@ -32,7 +33,7 @@ def promote_cluster(target: Target, force: bool) -> None:
         raise Refused(f"{target.scope} is no standby cluster")
     for line in warnings(statuses):
         click.echo(line, err=True)
-    _confirm(f"Promote {target.scope}, so that it accepts writes?", force)
+    confirm(f"Promote {target.scope}, so that it accepts writes?", force)
     _change(target, {})
     _wait(target, "primary")
 
@@ -46,7 +47,7 @@ def promote_cluster(target: Target, force: bool) -> None:
 @click.option(
     "--primary-slot-name", help="A physical slot that the other cluster keeps for this cluster."
 )
-@_force
+@force_option
 def demote_cluster(target: Target, force: bool, **options: object) -> None:
     """Make this a standby cluster, which only reads, and follows another cluster.
 
@@ -63,23 +64,15 @@ def demote_cluster(target: Target, force: bool, **options: object) -> None:
         )
     if read_stored(target).config.get(KEY):
         raise Refused(f"{target.scope} is a standby cluster already: see `pgregent edit-config`")
-    _confirm(f"Demote {target.scope}, so that it accepts no writes?", force)
+    confirm(f"Demote {target.scope}, so that it accepts no writes?", force)
     _change(target, given)
     _wait(target, "standby_leader")
 
 
-def _confirm(question: str, force: bool) -> None:
-    if not force and not click.confirm(question):
-        raise SystemExit(1)
-
-
 def _change(target: Target, section: dict[str, Any]) -> None:
-    from pgregent.api.signing import EDIT_CONFIG
-    from pgregent.cli.operate import ask_agent
 
     stored = read_stored(target)
-    config = {**stored.config, KEY: section}
-    ask_agent(target, stored.agent, EDIT_CONFIG, {"config": config, "version": stored.version})
+    store_config(target, stored, {**stored.config, KEY: section})
 
 
 def _wait(target: Target, role: str) -> None:
@@ -88,8 +81,7 @@ def _wait(target: Target, role: str) -> None:
     while time.monotonic() < until:
         best = ask(target).best or {}
         name, why = best.get(role), str(best.get("why") or "")
-        members = {m["name"]: m for m in best.get("members") or ()}
-        runs = members.get(name, {}).get("state") in ("running", "streaming")
+        runs = find_member(best, name or "").get("state") in ("running", "streaming")
         if name and runs and (best.get("serving") or role != "primary"):
             register: dict[str, Any] = best.get("register") or {}
             click.echo(register.get("why", ""))

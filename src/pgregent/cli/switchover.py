@@ -1,34 +1,19 @@
 """`pgregent switchover` and `failover`: another primary, followed step by step until it serves."""
 
 import time
-from dataclasses import dataclass, field
 from typing import Any
 
 import click
 
+from pgregent.api.signing import SWITCHOVER
+from pgregent.cli.operate import Steps, ask_agent, find_member
+from pgregent.cli.options import confirm, force_option
 from pgregent.cli.schedule import later, schedule_switchover, scheduled_option
 from pgregent.cli.target import Target, ask, ask_or_fail, cluster_argument, target_options
 from pgregent.core.errors import Refused, Unavailable
 
 _TIMEOUT_S = 60.0
 _POLL_S = 0.05
-
-
-@dataclass
-class _Steps:
-    """Prints each new step with the seconds since the request."""
-
-    began: float = field(default_factory=time.monotonic)
-    last: str = ""
-
-    @property
-    def seconds(self) -> float:
-        return time.monotonic() - self.began
-
-    def say(self, text: str) -> None:
-        if text != self.last:
-            click.echo(f"{self.seconds:5.1f} s  {text}")
-            self.last = text
 
 
 @click.command("switchover")
@@ -42,7 +27,7 @@ class _Steps:
 )
 @click.option("--leader", "--primary", metavar="NAME", help="Refuse unless this is the primary.")
 @scheduled_option("switchover")
-@click.option("--force", is_flag=True, help="Do not ask.")
+@force_option
 def switchover(
     target: Target, *, candidate: str, leader: str | None, scheduled: str | None, force: bool
 ) -> None:
@@ -66,13 +51,12 @@ def switchover(
         raise Refused(f"--leader {leader}: the primary is {primary}")
     if candidate and candidate == primary:
         raise Refused(f"--candidate {candidate}: it is the primary already")
-    to = candidate or "the best standby"
-    if at is not None:
-        schedule_switchover(target, statuses, at, candidate, force)
-        return
-    if not force and not click.confirm(f"{target.scope}: switch over from {primary} to {to}?"):
-        raise SystemExit(1)
-    hand_over(target, status, candidate, "switched over")
+    to, when = candidate or "the best standby", "" if at is None else f" at {at.isoformat()}"
+    confirm(f"{target.scope}: switch over from {primary} to {to}{when}?", force)
+    if at is None:
+        hand_over(target, status, candidate, "switched over")
+    else:
+        schedule_switchover(target, statuses, at, candidate)
 
 
 @click.command("failover")
@@ -84,7 +68,7 @@ def switchover(
     help="The new primary. The command asks for it if it is missing.",
 )
 @click.option("--accept-loss", is_flag=True, help="The candidate may lack commits.")
-@click.option("--force", is_flag=True, help="Do not ask.")
+@force_option
 def failover(target: Target, candidate: str | None, *, accept_loss: bool, force: bool) -> None:
     """Make a standby of your choice the primary.
 
@@ -114,19 +98,16 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
         candidate = str(click.prompt(f"Candidate ({', '.join(standbys)})"))
     if candidate == primary:
         raise Refused(f"--candidate {candidate}: it is the primary already")
-    if not force and not click.confirm(f"{target.scope}: fail over from {primary} to {candidate}?"):
-        raise SystemExit(1)
+    confirm(f"{target.scope}: fail over from {primary} to {candidate}?", force)
     hand_over(target, status, candidate, "failed over")
 
 
 def hand_over(target: Target, status: Any, candidate: str, done: str) -> None:
     """Have the primary of `status` hand over to `candidate` ("": the best standby),
     and wait; `done` is as in "switched over". Raises Refused and Unavailable with the reason."""
-    from pgregent.api.signing import SWITCHOVER
-    from pgregent.cli.operate import ask_agent
 
     primary, term = str(status["primary"] or status["standby_leader"]), int(status["term"])
-    steps = _Steps()
+    steps = Steps()
     answer = ask_agent(target, primary, SWITCHOVER, {"term": term, "candidate": candidate})
     steps.say(f"requested of {primary}")
     ended = answer.get("switchovers_ended", 0)
@@ -136,9 +117,7 @@ def hand_over(target: Target, status: Any, candidate: str, done: str) -> None:
     click.echo(f"Successfully {done} to {new!r} after {steps.seconds:.1f} s")
 
 
-def _wait_until_it_serves(
-    target: Target, primary: str, term: int, ended: int, steps: _Steps
-) -> str:
+def _wait_until_it_serves(target: Target, primary: str, term: int, ended: int, steps: Steps) -> str:
     """The new primary, once it serves, or a standby cluster's new leader. `ended`: how many
     switchovers had ended before this one."""
     while steps.seconds < _TIMEOUT_S:
@@ -167,5 +146,4 @@ def _wait_until_it_serves(
 
 
 def _why(status: Any, primary: str) -> str:
-    of_primary = (m["why"] for m in status.get("members") or () if m["name"] == primary)
-    return next(of_primary, "") or status.get("why") or "no agent answers"
+    return find_member(status, primary).get("why") or status.get("why") or "no agent answers"

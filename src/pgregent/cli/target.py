@@ -3,6 +3,7 @@
 import asyncio
 import functools
 import os
+import ssl
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -10,14 +11,13 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from pgregent.api.client import Statuses, fetch_statuses
+from pgregent.cli.options import dir_option
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.up.cluster_dir import ClusterDir, open_cluster, resolve_dir
 
 if TYPE_CHECKING:
-    import ssl
-
-    from pgregent.api.client import Statuses
     from pgregent.config.schema import AgentConfig
-    from pgregent.up.cluster_dir import ClusterDir
 
 CONFIG_VARIABLE = "PGREGENT_CONFIG_FILE"
 Agents = Mapping[str, tuple[str, int]]
@@ -26,7 +26,6 @@ Agents = Mapping[str, tuple[str, int]]
 
 def target_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """The options -d and -c: the command gets the Target that they mean."""
-    from pgregent.cli.options import dir_option
 
     @functools.wraps(command)
     def with_target(directory: str | None, config_file: str | None, **others: Any) -> Any:
@@ -67,8 +66,8 @@ class Target:
     agents: Agents
     secret: Callable[[], str]
     """Reads what the cluster's key is derived from."""
-    directory: "ClusterDir | None" = None
-    tls: "ssl.SSLContext | None" = None
+    directory: ClusterDir | None = None
+    tls: ssl.SSLContext | None = None
     """The context for connections to the agents; None if they do not use TLS."""
 
     @property
@@ -90,21 +89,13 @@ class Target:
 
 def find_target(directory: str | None, config_file: str | None) -> Target:
     """The cluster that -d, -c or the environment names. Raises Refused."""
-    from pgregent.up.cluster_dir import open_cluster, resolve_dir
-
     if directory and config_file:
         raise Refused(f"two clusters: -d {directory} and -c {config_file}; give one")
     chosen = config_file or (None if directory else os.environ.get(CONFIG_VARIABLE))
     if chosen:
         return _of_file(Path(chosen).absolute())
     cluster = open_cluster(resolve_dir(None, directory))
-    return Target(
-        cluster.scope,
-        cluster.path,
-        cluster.agents,
-        cluster.cluster_secret,
-        directory=cluster,
-    )
+    return Target(cluster.scope, cluster.path, cluster.agents, cluster.cluster_secret, cluster)
 
 
 def _of_file(path: Path) -> Target:
@@ -147,9 +138,8 @@ async def _in_dcs(config: "AgentConfig") -> Agents:
     return found
 
 
-async def _told_by(agents: Agents, tls: "ssl.SSLContext | None") -> Agents:
+async def _told_by(agents: Agents, tls: ssl.SSLContext | None) -> Agents:
     """The members that these agents know of. Takes at most a second."""
-    from pgregent.api.client import fetch_statuses
     from pgregent.core.codec import api_address
 
     answers = (await fetch_statuses(agents, tls)).by_node.values()
@@ -158,14 +148,13 @@ async def _told_by(agents: Agents, tls: "ssl.SSLContext | None") -> Agents:
     return {name: address for name, address in found.items() if address is not None}
 
 
-def ask(target: Target) -> "Statuses":
+def ask(target: Target) -> Statuses:
     """Ask all agents at once. Takes at most a second."""
-    from pgregent.api.client import fetch_statuses
 
     return asyncio.run(fetch_statuses(target.agents, target.tls))
 
 
-def ask_or_fail(target: Target) -> "Statuses":
+def ask_or_fail(target: Target) -> Statuses:
     """As `ask`; raises Unavailable when no agent answers."""
     statuses = ask(target)
     if statuses.best is None:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from pgregent.api.client import Event, Statuses, fetch_events
 from pgregent.cli.list import member_rows
 from pgregent.cli.target import Target, ask, target_options
 
@@ -16,7 +17,6 @@ if TYPE_CHECKING:
     from rich.table import Table
     from rich.text import Text
 
-    from pgregent.api.client import Event, Statuses
 
 _EVERY_S = 0.5
 _OUTAGES = 3
@@ -54,8 +54,6 @@ def command(target: Target) -> None:
 def _page(target: Target) -> "Group":
     from rich.console import Group
 
-    from pgregent.api.client import fetch_events
-
     statuses = ask(target)
     events = asyncio.run(fetch_events(target.agents, target.tls))
     return Group(
@@ -66,7 +64,7 @@ def _page(target: Target) -> "Group":
     )
 
 
-def _head(target: Target, statuses: "Statuses") -> "Iterator[Text]":
+def _head(target: Target, statuses: Statuses) -> "Iterator[Text]":
     """Who takes writes, and what commits wait for."""
     from rich.text import Text
 
@@ -81,7 +79,7 @@ def _head(target: Target, statuses: "Statuses") -> "Iterator[Text]":
         yield Text(_clean(sentence or ""))
 
 
-def _members(target: Target, statuses: "Statuses") -> "Table":
+def _members(target: Target, statuses: Statuses) -> "Table":
     from rich import box
     from rich.table import Table
     from rich.text import Text
@@ -96,12 +94,12 @@ def _members(target: Target, statuses: "Statuses") -> "Table":
     return table
 
 
-def _outages(events: "Sequence[Event]") -> "Sequence[Event]":
+def _outages(events: Sequence[Event]) -> Sequence[Event]:
     """The last times when writes stopped, the newest first."""
     return [e for e in events if e["event"] == "primary" and e.get("outage_ms")][:_OUTAGES]
 
 
-def _without_echoes(events: "Sequence[Event]") -> "Sequence[Event]":
+def _without_echoes(events: Sequence[Event]) -> Sequence[Event]:
     """The events; of what every member tells, one."""
     seen = set[tuple[str, str, int]]()
     found: list[Event] = []
@@ -113,7 +111,7 @@ def _without_echoes(events: "Sequence[Event]") -> "Sequence[Event]":
     return found
 
 
-def _parts(outage: "Event") -> "Iterator[Text]":
+def _parts(outage: Event) -> "Iterator[Text]":
     """An outage as a bar whose colours are its parts, and their milliseconds below."""
     from rich.text import Text
 
@@ -129,7 +127,7 @@ def _parts(outage: "Event") -> "Iterator[Text]":
     yield from (bar, legend, Text()) if parts else (Text(),)
 
 
-def _event(event: "Event") -> "Text":
+def _event(event: Event) -> "Text":
     from rich.text import Text
 
     kind = _clean(event["event"]).replace("_", " ")

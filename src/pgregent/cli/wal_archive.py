@@ -5,6 +5,8 @@ from typing import Any
 
 import click
 
+from pgregent.core.errors import Refused
+
 _EXIT_FAILED = 1
 _EXIT_ABSENT = 1
 # PostgreSQL takes up to 125 for "not in the archive", and ends a recovery there; above, recovery
@@ -61,7 +63,6 @@ def push(archive: str, system_id: int | None, path: str) -> None:
     archived, and PostgreSQL tries again.
     """
     from pgregent.adapters.postgres.archive import directory as wal_archive
-    from pgregent.core.errors import Refused
 
     try:
         note = wal_archive.push(archive, path, system_id)
@@ -91,8 +92,6 @@ def fetch(archive: str, system_id: int | None, name: str, path: str) -> None:
         if wal_archive.fetch(archive, name, path, system_id):
             return
     except Exception as error:  # No error may look like the end of the archive.
-        from pgregent.core.errors import Refused
-
         what = str(error) if isinstance(error, Refused) else f"cannot fetch {name}: {error!r}"
         _say(f"error: {what}")
         retried = wal_archive.is_standby(path)

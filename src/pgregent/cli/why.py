@@ -1,15 +1,13 @@
 """`pgregent why`: how the cluster is, what it waits for, what a failure would do."""
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
+from pgregent.api.client import Statuses
 from pgregent.cli.options import format_option, print_json
 from pgregent.cli.problems import problems_by_member, warnings
 from pgregent.cli.target import Target, ask_or_fail, target_options
-
-if TYPE_CHECKING:
-    from pgregent.api.client import Statuses
 
 
 @click.command("why")
@@ -25,7 +23,7 @@ def command(target: Target, form: str) -> None:
         click.echo(line)
 
 
-def _summary(statuses: "Statuses") -> dict[str, Any]:
+def _summary(statuses: Statuses) -> dict[str, Any]:
     best = statuses.best or {}
     keys = ("primary", "serving", "term", "why", "succession", "if_dies", "dcs")
     problems = problems_by_member(statuses)
@@ -41,7 +39,7 @@ def _summary(statuses: "Statuses") -> dict[str, Any]:
     }
 
 
-def _lines(statuses: "Statuses") -> list[str]:
+def _lines(statuses: Statuses) -> list[str]:
     summary = _summary(statuses)
     lines = [summary["why"] or "nothing is known yet", summary["succession"] or "", ""]
     for name, member in summary["members"].items():

@@ -15,6 +15,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
+from pgregent.adapters.postgres.atomic_files import fsync_dir
 from pgregent.config.suggest import did_you_mean
 from pgregent.core.errors import Refused
 
@@ -262,8 +263,4 @@ def write_file(path: Path, content: str, mode: int = 0o600) -> None:
     except OSError:
         new.unlink(missing_ok=True)
         raise
-    directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(directory)
-    finally:
-        os.close(directory)
+    fsync_dir(path.parent)

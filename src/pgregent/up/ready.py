@@ -45,22 +45,14 @@ async def make_ready(cluster: ClusterDir, statuses: Statuses) -> str | None:
 async def _make_app(cluster: ClusterDir, primary: str) -> None:
     server = sql.Server(HOST, cluster.node(primary).port)
     superuser = sql.Credentials(SUPERUSER, cluster.secret("superuser"))
-    conn = await sql.connect(server, superuser, timeout=_CONNECT_TIMEOUT_S)
-    try:
+    async with sql.session(server, superuser, timeout=_CONNECT_TIMEOUT_S) as conn:
         await role_queries.ensure_role(conn, sql.Credentials(APP, cluster.secret(APP)))
         await role_queries.ensure_database(conn, APP, APP)
-    finally:
-        await sql.close(conn)
 
 
 async def _write_as_app(cluster: ClusterDir) -> None:
-    conn = await sql.connect(
-        sql.Server(HOST, cluster.entry_port),
-        sql.Credentials(APP, cluster.secret(APP)),
-        timeout=_CONNECT_TIMEOUT_S,
-        dbname=APP,
-    )
-    try:
+    server, app = sql.Server(HOST, cluster.entry_port), sql.Credentials(APP, cluster.secret(APP))
+    async with sql.session(server, app, timeout=_CONNECT_TIMEOUT_S, dbname=APP) as conn:
         write = asyncio.ensure_future(conn.execute(_WRITE))
         # A write that waits for standbys is left alone: cancelling it would wait as well.
         done, _ = await asyncio.wait({write}, timeout=_WRITE_TIMEOUT_S)
@@ -71,5 +63,3 @@ async def _write_as_app(cluster: ClusterDir) -> None:
         except psycopg.Error as error:
             reason = str(error).strip().partition("\n")[0]
             raise Unavailable("entry", f"a write failed: {reason}") from None
-    finally:
-        await sql.close(conn)

@@ -37,12 +37,9 @@ def run_cluster(cluster: ClusterDir, printer: Printer, program: tuple[str, ...] 
 
 def agent_spec(cluster: ClusterDir, name: str, program: tuple[str, ...]) -> Spec:
     """How to run one agent."""
-    return Spec(
-        name=f"agent {name}",
-        argv=(*program, "agent", str(cluster.agent_file(name))),
-        log=cluster.log_dir(name) / "agent.log",
-        lock=cluster.agent_lock(name),
-    )
+    argv = (*program, "agent", str(cluster.agent_file(name)))
+    log = cluster.log_dir(name) / "agent.log"
+    return Spec(f"agent {name}", argv, log, cluster.agent_lock(name))
 
 
 def gate_spec(cluster: ClusterDir, program: tuple[str, ...]) -> Spec:
@@ -115,8 +112,8 @@ class Running:
             why = "PostgreSQL does not run as root, and its user cannot enter that directory"
             self._progress(f"the nodes are in {cluster.nodes_dir}: {why}")
 
-    def _progress(self, why: str, **fields: object) -> None:
-        self._printer.show(own_event("progress", why, **fields))
+    def _progress(self, why: str) -> None:
+        self._printer.show(own_event("progress", why))
 
     async def _tail(self) -> None:
         while True:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from pgregent.adapters.processes import pidfd_open, pidfd_send_signal
 from pgregent.config.lockfile import Lock, hand_on, lock_holder, take_free_lock
-from pgregent.up.event_log import Emit, own_event
+from pgregent.up.event_log import Emit, Event, own_event
 
 EXIT_BAD_INPUT = 2
 _YOUNG_S = 2.0
@@ -178,9 +178,8 @@ class Supervised:
         lines = text.strip().splitlines()
         return lines[-1].strip() if lines else f"no message in {self.spec.log}"
 
-    def _event(self, kind: str, why: str, **fields: object) -> "dict[str, object]":
-        event = own_event(kind, why, process=self.spec.name, pid=self.pid, **fields)
-        return dict(event)
+    def _event(self, kind: str, why: str, **fields: object) -> Event:
+        return own_event(kind, why, process=self.spec.name, pid=self.pid, **fields)
 
 
 def _environment() -> dict[str, str]:

@@ -1,80 +1,116 @@
-"""`pgregent adopt`: a cluster comes over from Patroni, or a server that runs alone, with its
-data."""
+"""What an adoption writes, on disk and in the DCS."""
 
-import asyncio
+import json
+from collections.abc import Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import Any
 
 import click
 
+from pgregent.adapters.postgres import conf_format, tablespaces
+from pgregent.adapters.postgres.adoption import patroni_files
+from pgregent.adapters.postgres.conf.auto_conf import in_auto_conf
+from pgregent.adapters.postgres.datadir import roles
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.agent.patroni_keys.reader import word
+from pgregent.cli.patroni.plan import planned
+from pgregent.cli.patroni.scope import Scope, open_scope
+from pgregent.config.schema import AgentConfig
+from pgregent.core.codec import encode
 from pgregent.core.errors import Refused
+from pgregent.core.migration.adoption import Nothing, TakeOver
+from pgregent.core.types import Incarnation, PgState, Record
+from pgregent.ports.patroni_keys import HasPatroniKeys
 
-if TYPE_CHECKING:
-    from pgregent.config.schema import AgentConfig
-
-
-@click.command("adopt")
-@click.argument("file", metavar="FILE")
-@click.option(
-    "--check", is_flag=True, help="Only show what an adoption changes. Patroni may still run."
-)
-@click.option(
-    "--standalone",
-    is_flag=True,
-    help="Make a server that runs alone, without Patroni, the first member of a new cluster. FILE "
-    "is its agent's.",
-)
-def command(file: str, check: bool, standalone: bool) -> None:
-    """Take over this host's PostgreSQL from Patroni. FILE is Patroni's configuration file.
-
-    Pause Patroni (`patronictl pause`) and stop it on all hosts. Run this command on the primary's
-    host, and start its agent (`pgregent agent FILE`). Then do the same on each standby's. Data,
-    roles and slots stay; each agent restarts its PostgreSQL once.
-
-    If commits could be lost, the command refuses and changes nothing. If it was interrupted, run it
-    again. `pgregent release` is the way back.
-    """
-    from pgregent.cli.patroni.scope import member_config, patronis_config
-
-    if check and standalone:
-        raise Refused("--check is for clusters of Patroni: leave out --standalone, or --check")
-    if check:
-        from pgregent.cli.patroni.check import show_changes
-
-        asyncio.run(show_changes(file))
-    elif standalone:
-        from pgregent.cli.patroni.standalone import adopt_standalone
-
-        asyncio.run(adopt_standalone(member_config(file)))
-    else:
-        asyncio.run(_adopt(patronis_config(file)))
+KEYS_S = 10
+"""Seconds for which keys of this command's own would stay. It writes none."""
 
 
-async def _adopt(config: "AgentConfig") -> None:
-    from pgregent.adapters.postgres.datadir import roles
-    from pgregent.cli.patroni.plan import planned
-    from pgregent.cli.patroni.scope import named, open_scope
-    from pgregent.cli.patroni.write import forget, introduce, keep_files, take_register
-    from pgregent.core.migration.adoption import Nothing, TakeOver
+async def adopt_host(config: AgentConfig) -> None:
+    """Take over this host from Patroni. Raises Refused, Unavailable."""
 
     async with open_scope(config) as scope:
-        with named(scope):
-            found = await planned(scope)
-            plan = found.plan
-            if isinstance(plan, Nothing):
-                click.echo(f"nothing to be done: {plan.why}")
-                return
-            keep_files(scope, found.server)
-            scope.store.save(plan.durable)
-            if isinstance(plan, TakeOver) and not plan.register.follows:
-                roles.set_due(found.server.data_dir, found.server.owner)
-            if isinstance(plan, TakeOver):
-                await take_register(scope, plan, found.changes)
-            # The key `leader` may be all that shows who was the primary: it goes last.
-            await forget(scope, found.ended)
-            await introduce(scope, plan.durable.incarnation, found.standbys)
-            if isinstance(plan, TakeOver):
-                # Saved last: once the register is on disk, a repeated `adopt` has nothing to do.
-                scope.store.save(replace(plan.durable, register=plan.register))
+        found = await planned(scope)
+        plan = found.plan
+        if isinstance(plan, Nothing):
+            click.echo(f"nothing to be done: {plan.why}")
+            return
+        keep_files(scope, found.server)
+        scope.store.save(plan.durable)
+        if isinstance(plan, TakeOver) and not plan.register.follows:
+            roles.set_due(found.server.data_dir, found.server.owner)
+        if isinstance(plan, TakeOver):
+            await take_register(scope, plan, found.changes)
+        # The key `leader` may be all that shows who was the primary: it goes last.
+        await forget(scope, found.ended)
+        await introduce(scope, plan.durable.incarnation, found.standbys)
+        if isinstance(plan, TakeOver):
+            # Saved last: once the register is on disk, a repeated `adopt` has nothing to do.
+            scope.store.save(replace(plan.durable, register=plan.register))
         others = ", then do the same on the other hosts" if isinstance(plan, TakeOver) else ""
         click.echo(f"{config.name} is adopted as {found.role}: start its agent{others}")
+
+
+def keep_files(scope: Scope, server: ServerConfig) -> None:
+    """Lock the state directory, and keep what the agent will write over. Raises Refused."""
+    if not scope.locked:
+        scope.lock()
+        if scope.store.is_there():
+            raise Refused("another `adopt`, or an agent, was here meanwhile: run this again")
+    if found := tablespaces.irreplaceable(server.data_dir):
+        click.echo(f"warning: {found}")
+    kept = patroni_files.keep(server)
+    click.echo(f"PostgreSQL's configuration files: copies are in {kept}")
+    for name, value in in_auto_conf(server.data_dir, conf_format.CLUSTER_WIDE):
+        click.echo(
+            f"ALTER SYSTEM has set {name} = {value}, which has no effect: the dynamic "
+            f"configuration sets {name} for all members"
+        )
+
+
+async def forget(scope: Scope, gone: frozenset[str]) -> None:
+    """Remove the keys of Patronis that have ended: beside them no agent starts."""
+    if not gone or not isinstance(scope.dcs, HasPatroniKeys):
+        return
+    names = ", ".join(sorted(gone))
+    click.echo(
+        f"Patroni has ended on {names}: nobody listens at its REST port; its keys are removed"
+    )
+    keys, leader = scope.dcs.patroni_keys(KEYS_S), f"{scope.base}/leader"
+    members = (f"{scope.base}/members/{name}" for name in gone)
+    for key, found in (await keys.read((leader, *members))).items():
+        # A Patroni that was started meanwhile has written its key again.
+        theirs = key != leader or found.value.decode(errors="replace") in gone
+        if theirs and key in scope.entries and found.value == scope.entries[key].value:
+            await keys.remove(key, found)
+
+
+async def take_register(scope: Scope, plan: TakeOver, changed: Mapping[str, Any]) -> None:
+    """Name the primary in Patroni's keys, for a second run and for agents that start, and write the
+    register."""
+    await scope.dynamic.change(changed)
+    if plan.register.follows:
+        # From now on, a line in this key means that Patroni has promoted a member again.
+        await scope.dcs.put(f"{scope.base}/history", b"[]")
+    elif word(scope.entries, scope.base).primary != plan.register.primary.name:
+        sync = {"leader": plan.register.primary.name, "sync_standby": None, "quorum": 0}
+        await scope.dcs.put(f"{scope.base}/sync", json.dumps(sync).encode())
+    if scope.register != plan.register:
+        await scope.exchange(plan.expected, plan.register)
+
+
+async def introduce(scope: Scope, me: Incarnation, standbys: tuple[str, ...]) -> None:
+    """Store the members' keys before their agents run, so that the primary keeps their slots."""
+    for name in standbys:
+        unknown = Record(Incarnation(name, ""), 0, PgState.UNKNOWN)
+        await scope.dcs.cas(scope.keys.member(name), 0, encode(unknown))
+    address, api = scope.config.postgresql.address, scope.config.restapi
+    record = Record(
+        me,
+        1,
+        PgState.UNKNOWN,
+        host=address.host,
+        port=address.port,
+        api_url=f"{api.scheme}://{api.address}/patroni",
+    )
+    await scope.dcs.put(scope.keys.member(me.name), encode(record))

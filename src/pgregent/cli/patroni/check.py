@@ -9,11 +9,9 @@ import click
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.adoption import parameter_changes, patroni_files, standby_lag
 from pgregent.cli.patroni.plan import Planned, planned
-from pgregent.cli.patroni.scope import named, open_scope, patronis_config
+from pgregent.cli.patroni.scope import open_scope, patronis_config
 from pgregent.config.load import read
 from pgregent.core.migration.adoption import Nothing
-
-_SAME = "nothing"
 
 
 async def show_changes(file: str) -> None:
@@ -22,13 +20,12 @@ async def show_changes(file: str) -> None:
     remarks = tuple(remark.worded(file) for remark in read(Path(file), os.environ).warnings)
     config = patronis_config(file)
     async with open_scope(config) as scope:
-        with named(scope):
-            plan = await planned(scope, patroni_runs=True)
-            if isinstance(plan.plan, Nothing):
-                click.echo(f"nothing to be done: {plan.plan.why}")
-                return
-            changed = await parameter_changes.changes(plan.server)
-            lag = None if plan.maximum_lag is None else await standby_lag.least(plan.server)
+        plan = await planned(scope, patroni_runs=True)
+        if isinstance(plan.plan, Nothing):
+            click.echo(f"nothing to be done: {plan.plan.why}")
+            return
+        changed = await parameter_changes.changes(plan.server)
+        lag = None if plan.maximum_lag is None else await standby_lag.least(plan.server)
         click.echo(f"{config.name} can be adopted as {plan.role}; nothing was changed")
         for title, lines in {
             "PostgreSQL's parameters that change": _parameters(changed),
@@ -37,7 +34,7 @@ async def show_changes(file: str) -> None:
             "also": _others(plan),
         }.items():
             click.echo(f"{title}:")
-            for line in tuple(lines) or (_SAME,):
+            for line in tuple(lines) or ("nothing",):
                 click.echo(f"  {line}")
         for line in _lag_warnings(plan.maximum_lag, lag):
             click.echo(f"warning: {line}")

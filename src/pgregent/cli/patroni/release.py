@@ -1,83 +1,59 @@
 """`pgregent release`: a cluster goes back to Patroni, with its data."""
 
-import asyncio
 import json
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
+from pgregent.adapters.postgres.adoption import patroni_files
+from pgregent.adapters.postgres.atomic_files import fsync_dir
+from pgregent.adapters.postgres.postmaster import postmaster_of
+from pgregent.adapters.postgres.process.guard_client import guard_runs
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
+from pgregent.agent.patroni_keys.reader import agents, word
+from pgregent.cli.patroni.scope import Scope, open_scope
+from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused
-
-if TYPE_CHECKING:
-    from pgregent.adapters.postgres.server_config import ServerConfig
-    from pgregent.adapters.postgres.wal.control_file import ControlData
-    from pgregent.cli.patroni.scope import Scope
-    from pgregent.config.schema import AgentConfig
-    from pgregent.core.migration.release import GiveBack, Stopped
+from pgregent.core.migration.release import GiveBack, Stopped, release
+from pgregent.core.types import Stage
 
 
-@click.command("release")
-@click.argument("file", metavar="FILE")
-def command(file: str) -> None:
-    """Give this host's PostgreSQL back to Patroni. FILE is the agent's configuration file.
-
-    Stop all agents with SIGTERM, the standbys' first. Run this command on the primary's host, then
-    on each standby's. Then start Patroni, on the primary's host first. Data, roles and the dynamic
-    configuration stay.
-
-    The agent's state directory is set aside. An agent that is started by mistake ends with exit
-    code 2. If the command was interrupted, run it again. `pgregent adopt` is the way back.
-    """
-    from pgregent.cli.patroni.scope import patronis_config
-
-    asyncio.run(_release(patronis_config(file)))
-
-
-async def _release(config: "AgentConfig") -> None:
-    from pgregent.adapters.postgres.adoption import patroni_files
-    from pgregent.adapters.postgres.postmaster import postmaster_of
-    from pgregent.adapters.postgres.process.guard_client import guard_runs
-    from pgregent.agent.patroni_keys.reader import agents, word
-    from pgregent.cli.patroni.scope import named, open_scope
-    from pgregent.core.migration.release import release
+async def release_host(config: AgentConfig) -> None:
+    """Return this host to Patroni. Raises Refused, Unavailable."""
 
     async with open_scope(config) as scope:
-        with named(scope):
-            if scope.register is not None and scope.register.given_back and not scope.locked:
-                click.echo("nothing to be done: this host was given back to Patroni already")
-                return
-            if guard_runs(scope.state_dir):
-                raise Refused(
-                    "PostgreSQL still runs under its guard: its agent was killed, or ended by "
-                    "SIGUSR1; start the agent again, and stop it by SIGTERM"
-                )
-            postmaster = postmaster_of(scope.data_dir)
-            own_files = scope.server(config.bootstrap.dcs)
-            if postmaster is not None and patroni_files.in_force(own_files):
-                raise Refused(f"PostgreSQL runs there (process {postmaster}): stop it first")
-            control = _control(scope)
-            plan = release(
-                scope.store.load(config.name),
-                _stopped(scope, control),
-                scope.register,
-                live=agents(scope.entries, scope.base),
-                word=word(scope.entries, scope.base),
+        if scope.register is not None and scope.register.given_back and not scope.locked:
+            click.echo("nothing to be done: this host was given back to Patroni already")
+            return
+        if guard_runs(scope.state_dir):
+            raise Refused(
+                "PostgreSQL still runs under its guard: its agent was killed, or ended by "
+                "SIGUSR1; start the agent again, and stop it by SIGTERM"
             )
-            dynamic = await scope.dynamic.load(click.echo)
-            server = scope.server(dynamic)
-            if plan is not None:
-                await _give_back(scope, plan, control)
-            _clear(scope, server)
-            if dynamic.pause:
-                click.echo(
-                    "the cluster is paused: Patroni starts nothing before `patronictl resume`"
-                )
+        postmaster = postmaster_of(scope.data_dir)
+        own_files = scope.server(config.bootstrap.dcs)
+        if postmaster is not None and patroni_files.in_force(own_files):
+            raise Refused(f"PostgreSQL runs there (process {postmaster}): stop it first")
+        control = _control(scope)
+        plan = release(
+            scope.store.load(config.name),
+            _stopped(scope, control),
+            scope.register,
+            live=agents(scope.entries, scope.base),
+            word=word(scope.entries, scope.base),
+        )
+        dynamic = await scope.dynamic.load(click.echo)
+        server = scope.server(dynamic)
+        if plan is not None:
+            await _give_back(scope, plan, control)
+        _clear(scope, server)
+        if dynamic.pause:
+            click.echo("the cluster is paused: Patroni starts nothing before `patronictl resume`")
 
 
-def _stopped(scope: "Scope", control: "ControlData | None") -> "Stopped":
-    from pgregent.core.migration.release import Stopped
+def _stopped(scope: Scope, control: ControlData | None) -> Stopped:
 
     if control is None:
         return Stopped(0, clean=False, was_primary=False)
@@ -85,15 +61,14 @@ def _stopped(scope: "Scope", control: "ControlData | None") -> "Stopped":
     return Stopped(control.timeline, control.shut_down, primary)
 
 
-def _control(scope: "Scope") -> "ControlData | None":
-    from pgregent.adapters.postgres.wal.control_file import controldata
+def _control(scope: Scope) -> ControlData | None:
 
     if not (scope.data_dir / "PG_VERSION").exists():
         return None
     return controldata(scope.bin_dir, scope.data_dir)
 
 
-async def _give_back(scope: "Scope", plan: "GiveBack", control: "ControlData | None") -> None:
+async def _give_back(scope: Scope, plan: GiveBack, control: ControlData | None) -> None:
     """Write Patroni's keys, then release the register: from then on, Patroni may be started.
 
     By these keys, only this host can become Patroni's first primary. Patroni would promote any
@@ -108,11 +83,9 @@ async def _give_back(scope: "Scope", plan: "GiveBack", control: "ControlData | N
     await scope.exchange(plan.expected, plan.register)
 
 
-def _clear(scope: "Scope", server: "ServerConfig") -> None:
+def _clear(scope: Scope, server: ServerConfig) -> None:
     """Give back the files, and set the state directory aside last: until then, an interrupted
     command can be run again."""
-    from pgregent.adapters.postgres.adoption import patroni_files
-    from pgregent.core.types import Stage
 
     name, stage = scope.config.name, scope.store.load(scope.config.name).stage
     there = (scope.data_dir / "PG_VERSION").exists()
@@ -131,7 +104,6 @@ def _clear(scope: "Scope", server: "ServerConfig") -> None:
 
 
 def _set_aside(path: Path, word: str) -> Path:
-    from pgregent.adapters.postgres.atomic_files import fsync_dir
 
     aside = path.with_name(f"{path.name}.{word}-{time.strftime('%Y%m%dT%H%M%S')}")
     path.rename(aside)

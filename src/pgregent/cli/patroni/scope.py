@@ -1,8 +1,8 @@
 """What `adopt` and `release` share: a member's host, and its scope in the DCS."""
 
 import os
-from collections.abc import AsyncGenerator, Generator
-from contextlib import ExitStack, asynccontextmanager, contextmanager
+from collections.abc import AsyncGenerator
+from contextlib import ExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -15,6 +15,8 @@ from pgregent.agent.patroni_keys.reader import Entries
 from pgregent.agent.settings import custom_conf_of, make_dir, server_of
 from pgregent.agent.state_file import Store
 from pgregent.config.dynamic import Dcs as Dynamic
+from pgregent.config.environment import forget_secrets
+from pgregent.config.load import load
 from pgregent.config.lockfile import hold_lock, lock_holder
 from pgregent.config.schema import AgentConfig
 from pgregent.core.codec import Keys, decode, encode
@@ -116,19 +118,13 @@ async def open_scope(config: AgentConfig) -> AsyncGenerator[Scope]:
                 if (pid := lock_holder(scope.state_dir / "agent.lock")) is not None:
                     raise Refused(f"an agent runs here (process {pid}): stop it first")
                 scope.lock()
-            yield scope
+            try:
+                yield scope
+            except Refused as refused:
+                where = f"{config.name}, data in {scope.data_dir}, keys under {scope.base}"
+                raise Refused(f"{where}: {refused}") from None
     finally:
         await dcs.close()
-
-
-@contextmanager
-def named(scope: Scope) -> Generator[None]:
-    """Prefix a refusal with member, directory and keys."""
-    try:
-        yield
-    except Refused as refused:
-        where = f"{scope.config.name}, data in {scope.data_dir}, keys under {scope.base}"
-        raise Refused(f"{where}: {refused}") from None
 
 
 def patronis_config(file: str) -> AgentConfig:
@@ -141,9 +137,6 @@ def patronis_config(file: str) -> AgentConfig:
 
 def member_config(file: str) -> AgentConfig:
     """A member's configuration. Raises Refused."""
-    from pgregent.config.environment import forget_secrets
-    from pgregent.config.load import load
-
     config = load(Path(file).absolute(), dict(os.environ)).config
     forget_secrets(os.environ)
     return config

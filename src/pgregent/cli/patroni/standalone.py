@@ -12,9 +12,9 @@ from pgregent.adapters.postgres.server_config import ServerConfig, cluster_wide
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.agent.dynamic_config import merged
 from pgregent.agent.patroni_keys.reader import word
+from pgregent.cli.patroni.adopt import introduce, keep_files
 from pgregent.cli.patroni.plan import changes, examined
-from pgregent.cli.patroni.scope import named, open_scope
-from pgregent.cli.patroni.write import introduce, keep_files
+from pgregent.cli.patroni.scope import open_scope
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.migration.adoption import DataDir, Nothing, first_member
@@ -23,28 +23,27 @@ from pgregent.core.migration.adoption import DataDir, Nothing, first_member
 async def adopt_standalone(config: AgentConfig) -> None:
     """Make this host's server the first member. Raises Refused, Unavailable."""
     async with open_scope(config) as scope:
-        with named(scope):
-            document = merged(scope.dynamic.document, changes(scope.dynamic.document))
-            dynamic = await scope.dynamic.examine(document)
-            server = await examined(scope, dynamic)
-            _find_settings(server)
-            document = merged(_as_it_runs(server), document)
-            data = await _look(server)
-            own, told = scope.store.load(config.name), word(scope.entries, scope.base)
-            strict = dynamic.synchronous_mode_strict
-            plan = first_member(own, data, told, scope.register, now=time.time(), strict=strict)
-            if isinstance(plan, Nothing):
-                click.echo(f"nothing to be done: {plan.why}")
-                return
-            keep_files(scope, server)
-            roles.set_due(server.data_dir, server.owner)
-            scope.store.save(plan.durable)
-            await scope.dynamic.replace(document)
-            if scope.register != plan.register:
-                await scope.exchange(plan.expected, plan.register)
-            await introduce(scope, own.incarnation, ())
-            # Saved last: once the register is on disk, a repeated command has nothing to do.
-            scope.store.save(replace(plan.durable, register=plan.register))
+        document = merged(scope.dynamic.document, changes(scope.dynamic.document))
+        dynamic = await scope.dynamic.examine(document)
+        server = await examined(scope, dynamic)
+        _find_settings(server)
+        document = merged(_as_it_runs(server), document)
+        data = await _look(server)
+        own, told = scope.store.load(config.name), word(scope.entries, scope.base)
+        strict = dynamic.synchronous_mode_strict
+        plan = first_member(own, data, told, scope.register, now=time.time(), strict=strict)
+        if isinstance(plan, Nothing):
+            click.echo(f"nothing to be done: {plan.why}")
+            return
+        keep_files(scope, server)
+        roles.set_due(server.data_dir, server.owner)
+        scope.store.save(plan.durable)
+        await scope.dynamic.replace(document)
+        if scope.register != plan.register:
+            await scope.exchange(plan.expected, plan.register)
+        await introduce(scope, own.incarnation, ())
+        # Saved last: once the register is on disk, a repeated command has nothing to do.
+        scope.store.save(replace(plan.durable, register=plan.register))
     click.echo(f"{config.name} is the first member of the cluster {config.scope}")
     click.echo("now start its agent, which restarts PostgreSQL, and then the other members' agents")
 
