@@ -7,17 +7,17 @@ BIN = $(VENV)/bin
 .NOTPARALLEL:
 
 help:
-	@echo "make up             run a cluster of three nodes here (Ctrl-C stops it)"
-	@echo "make test           run the tests that need no more than make up does"
-	@echo "make test-all       install Debian's packages for the other tests, and run all (as root or by sudo)"
-	@echo "make check          lint, types, import rules, links and commands in the manual"
+	@echo "make up             run a three-node cluster on this machine (Ctrl-C stops it)"
+	@echo "make test           run the tests that need no system packages"
+	@echo "make test-all       install the Debian packages for all tests, and run them (needs root or sudo)"
+	@echo "make check          check lint, types, import rules, and the manual's links, commands and words"
 	@echo "make bench          measure failover times"
-	@echo "make race           the same beside Patroni, pg_auto_failover and repmgr, as root (ROUNDS=3)"
-	@echo "make sim            schedules of the core in a simulated world (SEEDS=1-500)"
-	@echo "make sim-nightly    more of them, until there are SCHEDULES=300000; Ctrl-C to go on later"
-	@echo "make mutants        plant mistakes in a copy of the source, and see each caught"
-	@echo "make chaos          real faults on clusters in network namespaces, as root (ROUNDS=20)"
-	@echo "make scenario       backups, subscribers and a second site under random operations, as root"
+	@echo "make race           compare failover times with Patroni, pg_auto_failover and repmgr, as root (ROUNDS=3)"
+	@echo "make sim            run the failover logic in the simulator, with random faults (SEEDS=1-500)"
+	@echo "make sim-nightly    run the simulator up to SCHEDULES=300000 runs; resumes after Ctrl-C"
+	@echo "make mutants        insert bugs into a copy of the source, and check that the tests catch each"
+	@echo "make chaos          inject real faults into clusters in network namespaces, as root (ROUNDS=20)"
+	@echo "make scenario       run random operations with backups, subscribers and a standby cluster, as root"
 	@echo "                    (POSTGRESQL=15 MODE=sync SEED=1 OPERATIONS=100)"
 
 install: $(VENV)/.installed

@@ -1,4 +1,4 @@
-"""Directories and clusters for the command line's tests, with everything removed afterwards."""
+"""Temporary directories and clusters for the command-line tests."""
 
 import shutil
 from collections.abc import Iterator
@@ -22,7 +22,7 @@ def place() -> Iterator[Path]:
 
 @pytest.fixture
 def cluster(place: Path) -> ClusterDir:
-    """Three nodes on free ports; nothing is made on disk."""
+    """Three nodes on free ports; nothing is created on disk."""
     ports = pick_free(8, set())
     return ClusterDir(
         path=place / "cluster",

@@ -1,7 +1,7 @@
 """Processes for `up` to supervise: `agent FILE` and `gate DIR` with their locks, REST and signals.
 
 `python standin.py up DIR [options]` is `pgregent up --json` with these in place of the real ones.
-An agent whose directory has a file `refuse` exits with code 2; `die` makes it exit at once.
+A file `refuse` in an agent's directory makes it exit with code 2, and a file `die` with code 7.
 """
 
 import json

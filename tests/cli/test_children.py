@@ -17,7 +17,7 @@ TELL = "import json, os, sys; json.dump(dict(os.environ), sys.stdout); sys.exit(
 async def test_no_setting_of_the_environment_reaches_every_agent(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Each of them would be called PATRONI_NAME, and listen where the others do."""
+    """Otherwise all agents would have the same name and listen on the same port."""
     for name in SETTINGS:
         monkeypatch.setenv(name, "meant for one")
     monkeypatch.setenv("LANG_OF_THE_USER", "kept")

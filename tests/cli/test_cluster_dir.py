@@ -20,7 +20,7 @@ def test_another_format_is_refused(cluster: ClusterDir) -> None:
     save_cluster(cluster)
     file = cluster.path / "cluster.json"
     file.write_text(json.dumps(json.loads(file.read_text()) | {"format": 2}))
-    with pytest.raises(Refused, match=r"format 2, this pgregent knows format 1"):
+    with pytest.raises(Refused, match=r"format 2, but this pgregent supports format 1"):
         open_cluster(cluster.path)
 
 

@@ -1,4 +1,4 @@
-"""What deploy/compose holds is what pgregent itself would write, and accepts."""
+"""The files in deploy/compose match what pgregent generates, and pass its checks."""
 
 import json
 from pathlib import Path

@@ -35,7 +35,7 @@ def test_the_seeds_files_are_fine() -> None:
     assert f"{SEED / 'postgres0.yml'}: member postgresql0 of my_cluster\n" in done.stdout
     assert f"{SEED / 'postgres1.yml'}: member postgresql1 of my_cluster\n" in done.stdout
     assert "ZooKeeper zoo:2181, keys under /service/my_cluster" in done.stdout
-    assert done.stdout.count("typical write outage") == 2
+    assert done.stdout.count("typical write downtime") == 2
     assert done.stdout.count("  warning: ") == 12
     assert "rep-pass" not in done.output
 
@@ -78,7 +78,7 @@ def test_what_an_agent_would_refuse_is_refused(tmp_path: Path) -> None:
 def test_asynchronous_replication_is_accepted_and_its_price_said(tmp_path: Path, new: str) -> None:
     done = check(variant(tmp_path, "synchronous_mode: true", new))
     assert done.exit_code == 0
-    assert "commits     wait for no standby" in done.stdout
+    assert "commits     asynchronous: the latest commits can be lost" in done.stdout
     assert "`synchronous_mode: on` prevents" in done.stdout
 
 
@@ -105,7 +105,7 @@ def test_a_data_directory_that_no_clone_can_replace(monkeypatch: pytest.MonkeyPa
 
 
 def test_a_copied_file_has_the_address_of_another_member(tmp_path: Path) -> None:
-    """The same file under two names is one member's."""
+    """One file under two names is not reported as two members."""
     copied = variant(tmp_path, "name: postgresql0", "name: postgresql2")
     link = tmp_path / "link.yml"
     link.symlink_to(SEED / "postgres0.yml")
@@ -119,7 +119,7 @@ def test_a_copied_file_has_the_address_of_another_member(tmp_path: Path) -> None
 
 @pytest.mark.needs("postgresql-15")
 def test_everything_is_said_at_once_the_worst_first(tmp_path: Path) -> None:
-    """Also what only PostgreSQL, or an agent at its start, would find."""
+    """Includes errors that only PostgreSQL or an agent's startup checks find."""
     file = variant(tmp_path, "   wal_level: replica", "   fsync: off\n       work_mem: much")
     text = file.read_text().replace("ttl: 30", "ttl: fast")
     text = text.replace("tags:", "consul: {host: a}\ntags:")
@@ -138,7 +138,7 @@ def test_everything_is_said_at_once_the_worst_first(tmp_path: Path) -> None:
         assert [one for one in said if one.startswith(f"{lines[place]}: {words}")], (words, said)
     warnings = [n for n, line in enumerate(said) if line.startswith("warning: ")]
     assert warnings == list(range(min(warnings), len(said)))
-    assert "unix_sokket: no effect: the installed PostgreSQL does not know it" in done.stderr
+    assert "unix_sokket: no effect: the installed PostgreSQL does not recognize" in done.stderr
     assert "archive_command: `test ! -f … && cp` has two faults" in done.stderr
 
 
@@ -151,4 +151,4 @@ def test_postgresql_is_started_without_parameters_that_it_does_not_know(tmp_path
     assert done.exit_code == 0, done.stderr
     assert "would start with these settings" in done.stdout
     (warning,) = [line for line in done.stdout.splitlines() if "  warning: " in line]
-    assert "stats_temp_directory: no effect: the installed PostgreSQL does not know" in warning
+    assert "stats_temp_directory: no effect: the installed PostgreSQL does not recognize" in warning

@@ -1,4 +1,4 @@
-"""What a new directory holds, who may read it, and what is kept when it is resumed."""
+"""The files of a new cluster directory, their permissions, and what a resume preserves."""
 
 import shutil
 from dataclasses import replace
@@ -120,5 +120,5 @@ def test_nodes_live_elsewhere_where_postgres_cannot_enter(cluster: ClusterDir) -
         assert complete_cluster(made) == made
     finally:
         shutil.rmtree(made.nodes_dir.parent)
-    with pytest.raises(Refused, match="which is gone"):
+    with pytest.raises(Refused, match="which does not exist"):
         complete_cluster(made)

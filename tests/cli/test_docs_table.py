@@ -1,4 +1,4 @@
-"""docs/commands.md says what `--help` says."""
+"""docs/commands.md matches `--help`."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""`pgregent edit-config`: what it makes of KEY=VALUE and of files, before any agent is asked."""
+"""`pgregent edit-config`: parsing of KEY=VALUE and of files, without any agent."""
 
 import io
 from pathlib import Path
@@ -69,8 +69,8 @@ def test_what_is_no_setting(pair: str):
         ("- ttl", "f.yml:1: found a list, expected a mapping of sections"),
         ("", "f.yml: the file is empty"),
         ("ttl: 1\nttl: 2", "f.yml:2: ttl: given twice"),
-        ("ttl: 2024-01-01", "f.yml: found a date or another value that JSON does not have"),
-        ("ttl: .nan", "f.yml: found a date or another value that JSON does not have"),
+        ("ttl: 2024-01-01", "f.yml: found a date or another value that JSON cannot store"),
+        ("ttl: .nan", "f.yml: found a date or another value that JSON cannot store"),
         ("a: &a [*a]", "f.yml: "),
     ],
 )
@@ -88,7 +88,7 @@ def test_files_and_standard_input(place: Path, monkeypatch: pytest.MonkeyPatch):
     assert read_mapping("-") == {"ttl": 20}
     file.write_bytes(b"\xff")
     for wrong in (file, place / "none.yml", place):
-        with pytest.raises(Refused, match=f"{wrong}: cannot read it"):
+        with pytest.raises(Refused, match=f"could not read YAML file {wrong}: "):
             read_mapping(str(wrong))
 
 

@@ -87,12 +87,12 @@ def test_people_get_the_connection_strings_and_what_to_try(
     printer = PrettyPrinter()
     for member in ("n1", "n3"):
         printer.show(own_event("election", "n1 is gone", member=member))
-    appointed = own_event("primary", "n2 was appointed [term 4]", member="n2", outage_ms=123)
-    printer.show(appointed)
+    elected = own_event("primary", "n2 was elected [term 4]", member="n2", outage_ms=123)
+    printer.show(elected)
     printer.show(own_event("ready", "writes are accepted", members=members, **ready))
     printer.close()
     out = capsys.readouterr().out
-    assert "n2 was appointed [term 4] (writes were out for 123 ms)" in out
+    assert "n2 was elected [term 4] (write downtime 123 ms)" in out
     assert out.count("n1 is gone") == 1
     assert 'psql "host=h port=1"' in out
     assert "host=h port=2" in out

@@ -1,4 +1,4 @@
-"""`pgregent failover` that does not come about: what it says. The agents' side is played here."""
+"""The messages of a `pgregent failover` that does not succeed, against a mock agent."""
 
 import json
 import threading
@@ -47,7 +47,7 @@ SERVING = {
 
 
 class Agent(ThreadingHTTPServer):
-    """Says one after the other of what it is told to, the last again and again; counts requests."""
+    """Returns the given statuses in order, and repeats the last one. Counts POST requests."""
 
     statuses: list[Any]
     asked = 0
@@ -86,7 +86,7 @@ def agent() -> Iterator[Agent]:
 
 
 def failover(agent: Agent, place: Path, *statuses: Any) -> Result:
-    """To n3, while the agent says this."""
+    """Fail over to n3 while the agent reports these statuses."""
     agent.statuses = list(statuses)
     file = place / "agent.yml"
     file.write_text(FILE.format(place=place, port=agent.server_port))
@@ -97,13 +97,13 @@ def failover(agent: Agent, place: Path, *statuses: Any) -> Result:
 def test_there_is_no_primary(agent: Agent, place: Path, status: Any):
     result = failover(agent, place, status)
     assert (result.exit_code, agent.asked) == (1, 0), result.output
-    assert "there is none now; the members elect one: an election is" in result.stderr
+    assert "waiting for a primary to be elected: an election is" in result.stderr
     assert "nobody could take over from n2: that takes 2 of n1, n3" in result.stderr
 
 
 def test_the_primary_gives_it_up(agent: Agent, place: Path):
     under_way = {**SERVING, "switchover": True}
-    # Who the members are is asked first, and whether there is a primary.
+    # The first requests discover the members and the primary.
     given_up = {**SERVING, "switchovers_ended": 1, "switchover_failure": "n3 has left"}
     result = failover(agent, place, SERVING, SERVING, SERVING, under_way, given_up)
     assert (result.exit_code, agent.asked) == (1, 1), result.output
@@ -115,7 +115,7 @@ def test_another_took_over(agent: Agent, place: Path):
     after = {**SERVING, "primary": "n2", "term": 4}
     result = failover(agent, place, SERVING, SERVING, after)
     assert (result.exit_code, agent.asked) == (1, 1), result.output
-    assert "n2 took over, instead of n3" in result.stderr
+    assert "n2 became the primary instead of n3" in result.stderr
 
 
 def test_nobody_knows_where_the_primary_is(agent: Agent, place: Path):

@@ -89,7 +89,7 @@ def test_files_that_do_not_fit_together(place: Path):
 
 @pytest.mark.parametrize("key", ["postgresql.connect_address", "restapi.connect_address"])
 def test_two_members_with_one_address(place: Path, key: str):
-    """HAProxy would take one server for two."""
+    """HAProxy would treat one server as two."""
     a, b = write(place, "a"), write(place, "b")
     port = {"postgresql": 5432, "restapi": 8008}[key.partition(".")[0]]
     Path(b).write_text(Path(b).read_text().replace(f"b:{port}", f"a:{port}"))
@@ -116,7 +116,7 @@ def with_tls(file: str, section: str) -> str:
         (
             "certfile: /a.pem, keyfile_password: open, cafile: /ca.pem",
             "certfile: /b.pem, cafile: /ca.pem, verify_client: required",
-            "a-demo-rep-secret.yml: restapi.keyfile_password: HAProxy would ask for it",
+            "a-demo-rep-secret.yml: restapi.keyfile_password: HAProxy would prompt for",
         ),
         (
             "certfile: /a.pem, keyfile: /a.key, cafile: /ca.pem, verify_client: required",
@@ -140,7 +140,7 @@ def test_tls_that_haproxy_cannot_use(place: Path, one: str, two: str, why: str):
 def test_an_output_that_cannot_be_written(place: Path):
     refused = run("config", write(place, "a"), "-o", str(place / "no" / "h.cfg")).exception
     assert isinstance(refused, Refused)
-    assert "--output: cannot write" in str(refused)
+    assert "--output: could not write" in str(refused)
 
 
 def test_watch_without_anybody_there_says_so_and_ends_on_sigterm(place: Path):

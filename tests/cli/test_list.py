@@ -1,4 +1,4 @@
-"""The rows of `pgregent list`, from what the agents say."""
+"""The rows of `pgregent list`, built from the agents' statuses."""
 
 import json
 from pathlib import Path
@@ -64,9 +64,15 @@ def test_columns_without_a_value_are_shown_when_they_are_asked_for():
 def test_versions_are_shown_last_during_a_rolling_upgrade(monkeypatch: pytest.MonkeyPatch):
     """n1 is upgraded, n2 still runs 0.1.0, and the agent of n3 is stopped."""
     n1 = {"name": "n1", "version": "0.2.0", "primary": "n1", "members": [{"name": "n3"}]}
-    statuses = Statuses({"n1": n1, "n2": {"name": "n2"}, "n3": None})
-    monkeypatch.setattr("pgregent.cli.target.find_target", lambda *_: TARGET)
-    monkeypatch.setattr("pgregent.cli.list.ask", lambda _: statuses)
+
+    def find_target(*_: object) -> Target:
+        return TARGET
+
+    async def fetch_statuses(*_: object) -> Statuses:
+        return Statuses({"n1": n1, "n2": {"name": "n2"}, "n3": None})
+
+    monkeypatch.setattr("pgregent.cli.target.find_target", find_target)
+    monkeypatch.setattr("pgregent.cli.target.fetch_statuses", fetch_statuses)
 
     def output(*arguments: str) -> str:
         result = CliRunner().invoke(main, arguments)

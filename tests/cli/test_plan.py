@@ -57,7 +57,7 @@ def test_a_taken_port_names_its_process(cluster: ClusterDir) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", cluster.nodes[1].port))
         taken.listen()
-        with pytest.raises(Refused, match=rf"n2's PostgreSQL is taken by process {os.getpid()} "):
+        with pytest.raises(Refused, match=rf"n2's PostgreSQL is in use by process {os.getpid()} "):
             plan.check_ports(cluster)
     plan.check_ports(cluster)
 
@@ -80,7 +80,7 @@ def test_options_that_contradict_the_directory_are_refused(cluster: ClusterDir) 
     plan.check_resume(cluster, Wishes(bin_dir=Path("/opt/pg/bin"), entry_port=cluster.entry_port))
     with pytest.raises(Refused) as refused:
         plan.check_resume(cluster, Wishes(nodes=2, bin_dir=Path("/opt/other/bin"), scope="x"))
-    for words in ("--nodes 2 (it has 3)", "--bin-dir /opt/other/bin", "--scope x (it has demo)"):
+    for words in ("--nodes 2 (was 3)", "--bin-dir /opt/other/bin", "--scope x (was demo)"):
         assert words in str(refused.value)
 
 

@@ -1,4 +1,4 @@
-"""What `adopt` and `release` save is newer than what agents saved before."""
+"""The state that `adopt` and `release` save supersedes what an agent saved earlier."""
 
 from dataclasses import replace
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""One supervised process, for real: started, adopted, started again, given up, stopped."""
+"""A real supervised process: started, adopted, restarted, abandoned and stopped."""
 
 import asyncio
 import os
@@ -65,7 +65,7 @@ async def test_a_killed_process_is_started_again(tmp_path: Path) -> None:
         exited = next(e for e in events if e["event"] == "exited")
         assert exited["pid"] == first
         assert "SIGKILL" in exited["why"]
-        assert "started again" in exited["why"]
+        assert "restarting" in exited["why"]
 
 
 async def test_a_living_process_is_adopted_and_replaced_when_it_dies(tmp_path: Path) -> None:
@@ -103,7 +103,7 @@ SLOW = """
 
 
 async def test_one_that_is_just_starting_does_not_take_the_place_of_ours(tmp_path: Path) -> None:
-    """As an agent that an `up` had started a moment before both were to be killed."""
+    """For example, an agent that an earlier `up` started just before that `up` was killed."""
     one = spec(tmp_path, SLOW)
     other = subprocess.Popen(one.argv, start_new_session=True)  # noqa: ASYNC220
     try:
@@ -141,7 +141,7 @@ async def test_one_that_dies_at_once_is_started_more_and_more_slowly(tmp_path: P
         await until("three exits", lambda: len(exits()) >= 3)
         delays = ("in 0.1 s", "in 0.2 s", "in 0.4 s")
         for event, delay in zip(exits(), delays, strict=False):
-            assert event["why"].startswith("it exited with code 1: broken")
+            assert event["why"].startswith("process exited with code 1: broken")
             assert event["why"].endswith(delay)
 
 

@@ -128,7 +128,7 @@ def test_a_second_up_is_refused(ups: Callable[..., Up]) -> None:
     second = ups()
     assert second.process.wait(TIMEOUT_S) == 2
     assert second.process.stderr is not None
-    assert f"already (process {up.process.pid})" in second.process.stderr.read()
+    assert f"running for {up.path} (process {up.process.pid})" in second.process.stderr.read()
     assert up.end()[0] == 0
 
 
@@ -157,9 +157,9 @@ def test_killed_processes_are_started_again(ups: Callable[..., Up]) -> None:
         "gate",
     }
     until("all four run", lambda: len(living(up.path)) == 4)
-    # They may not have begun to listen for signals.
+    # They may not have installed their signal handlers yet.
     assert up.end()[0] == 0
-    assert [up.event("exited")["why"] for _ in range(4)] == ["it stopped"] * 4
+    assert [up.event("exited")["why"] for _ in range(4)] == ["process stopped"] * 4
 
 
 def test_agent_restart_replaces_one_agent(ups: Callable[..., Up]) -> None:
@@ -240,13 +240,13 @@ def test_a_refusal_changes_nothing(place: Path) -> None:
     (place / "letters").touch()
     refused = run("up", str(place), *FREE)
     assert refused.returncode == 2
-    assert "is not pgregent's" in refused.stderr
+    assert "is not empty and has no cluster.json" in refused.stderr
     assert [p.name for p in place.iterdir()] == ["letters"]
 
 
 @contextmanager
 def mounted(place: Path, options: str) -> Iterator[Path]:
-    """A file system of its own, for root only."""
+    """Mount a separate file system. Needs root."""
     path = place / "mounted"
     path.mkdir()
     argv = ["mount", "-t", "tmpfs", "-o", options, "tmpfs", str(path)]

@@ -1,5 +1,5 @@
-"""`pgregent adopt` and `release` on one host: a PostgreSQL started by hand, and what Patroni leaves
-in etcd. tests/patroni/test_adopt.py has Patroni itself."""
+"""`pgregent adopt` and `release` on one host, with a manually started PostgreSQL and Patroni's keys
+in etcd. tests/patroni/test_adopt.py uses a real Patroni."""
 
 import asyncio
 import json
@@ -41,14 +41,14 @@ THEIRS = {"api_url": "http://127.0.0.1:1/patroni", "state": "running"}
 
 
 def _at_once(*command: str) -> Finished:
-    """The same in this process, which is quicker."""
+    """Run the command in this process, which is faster."""
     done = CliRunner().invoke(program.main, command)
     assert isinstance(done.exception, SystemExit | None), done.exc_info
     return Finished(done.exit_code, done.stdout, done.stderr)
 
 
 class Host:
-    """A member's host: its server, its file, and the store."""
+    """A member's host: its server, its configuration file, and the DCS."""
 
     def __init__(self, etcd: EtcdServer, server: pg.Pg) -> None:
         self.etcd, self.server = etcd, server
@@ -95,7 +95,7 @@ class Host:
         return decode(Register, found, "the DCS") if found is not None else None
 
     def revision(self) -> str:
-        """Of the store: it grows with every write."""
+        """Return the DCS revision, which grows with every write."""
         return self.etcd.ask("kv/range", {"key": etcd_servers.text("x")})["header"]["revision"]
 
     async def run(self, *command: str) -> Finished:
@@ -106,7 +106,7 @@ class Host:
         return done
 
     async def refused(self, command: str, why: str) -> None:
-        """It says so, and nothing was touched."""
+        """Assert that the command fails with this reason and changes nothing."""
         before = self.revision(), self._files(), self.server.process and self.server.process.pid
         done = await self.run(command)
         assert (done.code, done.out) == (2, ""), done.message
@@ -115,7 +115,7 @@ class Host:
         assert self.server.process is None or self.server.process.poll() is None
 
     def _files(self) -> dict[Path, bytes]:
-        """What there is beside the server's own."""
+        """Return the files that do not belong to the server itself."""
         found: dict[Path, bytes] = {}
         for folder in (self.state_dir, self.data_dir):
             for path in folder.glob("*") if folder.exists() else ():
@@ -138,13 +138,13 @@ def servers(bin_dir: Path) -> Iterator[pg.Servers]:
             yield made
         finally:
             made.close()
-            # An agent that ought to have refused has a guard.
+            # An agent that started when it should not have leaves a guard behind.
             kill_all_of(made.root)
 
 
 @pytest.fixture
 async def host(etcd: EtcdServer, servers: pg.Servers) -> Host:
-    """Patroni's primary, after Patroni ended."""
+    """Patroni's primary, after Patroni was stopped."""
     made = Host(etcd, await servers.primary("a"))
     status = await made.server.status()
     made.put(
@@ -190,12 +190,12 @@ async def test_what_no_agent_could_run_with_is_refused(host: Host) -> None:
     host.write(consul={"host": "x"})
     await host.refused("adopt", f"{host.file}:1: consul")
     host.write(etcd3=None, local={"path": str(host.file.with_suffix(".sqlite"))})
-    await host.refused("adopt", "local: Patroni has no such DCS")
+    await host.refused("adopt", "local: Patroni does not support this DCS")
     assert not host.file.with_suffix(".sqlite").exists()
     host.write()
     host.server.stop()
     aside = host.data_dir.rename(host.data_dir.with_name("elsewhere"))
-    await host.refused("adopt", "no data directory there")
+    await host.refused("adopt", "no data directory to adopt")
     aside.rename(host.data_dir)
     host.server.signal_all(9)
 
@@ -255,9 +255,9 @@ async def test_adopted_released_and_adopted_again(host: Host) -> None:
     assert again.code == 0 and "nothing to be done: a is the primary" in again.out, again.message
     assert host.register() == first
     with_agent = hold_lock(host.state_dir / "agent.lock")
-    await host.refused("adopt", f"an agent runs here (process {os.getpid()})")
+    await host.refused("adopt", f"an agent is running on this host (process {os.getpid()})")
     with_agent.release()
-    await host.refused("release", "PostgreSQL runs there (process")
+    await host.refused("release", "PostgreSQL is still running (process")
     host.server.stop()
     host.put(members__b={**THEIRS, "pgregent": "1"})
     await host.refused("release", "agents of this cluster still run: b")
@@ -284,7 +284,7 @@ async def test_adopted_released_and_adopted_again(host: Host) -> None:
 
 
 async def test_patroni_was_started_again_before_the_agents(host: Host) -> None:
-    """And made b the primary: a's agent leaves what runs alone, and the adoption can be undone."""
+    """Patroni promoted b: a's agent does not touch the running server, and `release` works."""
     hba = "# by hand\nhost all,replication all 127.0.0.1/32 scram-sha-256\n"
     for name in ("pg_hba.conf", "postgresql.conf"):
         file = host.data_dir / name
@@ -324,7 +324,7 @@ async def test_interrupted_before_the_register_was_written(host: Host) -> None:
 
 
 async def test_no_agent_ends_a_server_of_which_it_knows_no_cluster(host: Host) -> None:
-    """Patroni's, for one, when an agent is started before `adopt`."""
+    """For example Patroni's server, when an agent is started before `adopt`."""
     for key in ("initialize", "sync", "status", "history"):
         host.remove(key)
     host.put(config={"synchronous_mode": True})

@@ -1,5 +1,5 @@
-"""`pgregent adopt` and `release` beside another of them, after one that was interrupted, and where
-an agent left something behind."""
+"""`pgregent adopt` and `release` when run concurrently, after an interruption, and with leftovers
+from an agent."""
 
 import json
 import subprocess
@@ -26,7 +26,7 @@ __all__ = ["etcd", "host", "servers"]
 
 
 async def test_two_at_once_on_one_host(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The state of the one that the register names is not written over by the other."""
+    """The second command does not overwrite the state of the one that wrote the register."""
     keep = adopt.keep_files
 
     def after_another(*arguments: Any) -> None:
@@ -34,9 +34,9 @@ async def test_two_at_once_on_one_host(host: Host, monkeypatch: pytest.MonkeyPat
         assert done.code == 0, done.message
         keep(*arguments)
 
-    monkeypatch.setattr(adopt, "keep_files", after_another)
+    monkeypatch.setattr(adopt, keep.__name__, after_another)
     done = await host.run("adopt")
-    assert done.code == 2 and "run this again" in done.err, done.message
+    assert done.code == 2 and "run this command again" in done.err, done.message
     register, durable = host.register(), Store(host.state_dir).load("a")
     assert register is not None and register.primary == durable.incarnation
     assert durable.register == register
@@ -45,17 +45,17 @@ async def test_two_at_once_on_one_host(host: Host, monkeypatch: pytest.MonkeyPat
 async def test_interrupted_after_the_register_was_written(
     host: Host, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The members are introduced all the same: by that the slots of standbys are kept."""
+    """The members' keys are still created, which keeps the standbys' slots."""
     introduce = adopt.introduce
 
     async def killed(*_: object) -> None:
         raise SystemExit(9)
 
-    monkeypatch.setattr(adopt, "introduce", killed)
+    monkeypatch.setattr(adopt, introduce.__name__, killed)
     assert (await host.run("adopt")).code == 9
     first = host.register()
     assert first is not None and host.value("pgregent/members/a") is None
-    monkeypatch.setattr(adopt, "introduce", introduce)
+    monkeypatch.setattr(adopt, introduce.__name__, introduce)
     done = await host.run("adopt")
     assert done.code == 0 and "a is adopted as the primary" in done.out, done.message
     assert host.value("pgregent/members/a") is not None
@@ -76,7 +76,7 @@ async def test_a_standby_that_was_being_cloned_is_released(host: Host, servers: 
     there = standby.data_dir.rename(standby.data_dir.with_name("moved"))
     assert (await host.run("release")).code == 0
     done = await standby.run("release")
-    assert done.code == 0 and "b is given back" in done.out, done.message
+    assert done.code == 0 and "b is released to Patroni" in done.out, done.message
     assert not standby.state_dir.exists()
     there.rename(standby.data_dir)
 
@@ -94,14 +94,14 @@ async def test_a_server_whose_guard_was_killed_is_not_given_back_while_it_runs(
     write_file(server.data_dir / "postgresql.conf", text, server.owner)
     assert server.process is not None
     remember_pid_file(server.data_dir, standby.state_dir, server.process.pid)
-    await standby.refused("release", "PostgreSQL runs there (process")
+    await standby.refused("release", "PostgreSQL is still running (process")
     server.stop()
     done = await standby.run("release")
     assert done.code == 0, done.message
 
 
 async def test_patroni_was_started_again_where_the_register_was_lost(host: Host) -> None:
-    """The agent does not write its copy again, on a log without what Patroni acknowledged."""
+    """The agent does not restore its register, because its WAL lacks commits made under Patroni."""
     assert (await host.run("adopt")).code == 0
     host.server.stop()
     host.remove("pgregent/register")
@@ -122,7 +122,7 @@ def spawn_agent(host: Host) -> subprocess.Popen[bytes]:
 
 
 async def test_an_agent_killed_before_the_release_still_ends_its_server(host: Host) -> None:
-    """Its guard keeps PostgreSQL, and `release` asks for the agent to be started for that."""
+    """The guard keeps PostgreSQL running, so `release` asks for the agent to be started again."""
     assert (await host.run("adopt")).code == 0
     agent = spawn_agent(host)
 
@@ -151,4 +151,4 @@ async def test_an_agent_killed_before_the_release_still_ends_its_server(host: Ho
     assert ended.code == 0, ended.message
     assert not guard_runs(host.state_dir) and postmaster_of(host.data_dir) is None
     done = await host.run("release")
-    assert done.code == 0 and "a is given back" in done.out, done.message
+    assert done.code == 0 and "a is released to Patroni" in done.out, done.message

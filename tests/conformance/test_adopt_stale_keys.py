@@ -1,4 +1,4 @@
-"""`pgregent adopt` where the DCS still has the keys of Patronis that have ended."""
+"""`pgregent adopt` when the DCS still has the keys of stopped Patroni processes."""
 
 import asyncio
 
@@ -38,7 +38,7 @@ async def test_a_standby_with_another_members_file(host: Host, servers: pg.Serve
     standby = Host(host.etcd, await servers.standby("b", host.server))
     assert (await host.run("adopt")).code == 0
     standby.write(name="c")
-    await standby.refused("adopt", "the data directory is that of b, by its primary_conninfo")
+    await standby.refused("adopt", "belongs to member b, according to its primary_conninfo")
 
 
 async def test_what_changes_at_a_standby_is_shown_before_the_primary_is_adopted(
@@ -48,7 +48,7 @@ async def test_what_changes_at_a_standby_is_shown_before_the_primary_is_adopted(
     done = await standby.run("adopt", "--check")
     assert done.code == 0, done.message
     assert done.out.startswith("b can be adopted as a standby; nothing was changed\n")
-    assert "pg_hba.conf that no longer count:\n  nothing\n" in done.out
+    assert "pg_hba.conf that will be dropped:\n  nothing\n" in done.out
     assert not standby.state_dir.exists()
 
 
@@ -62,6 +62,6 @@ async def test_what_changes_is_shown_while_patroni_runs(host: Host) -> None:
     shown = done.out.splitlines()
     assert shown[0] == "a can be adopted as the primary; nothing was changed"
     assert {"  work_mem: 4MB -> 8MB", "  shared_buffers: 16MB -> 128MB"} < set(shown), done.out
-    assert "failsave_mode" in shown[shown.index("without effect:") + 1], done.out
+    assert "failsave_mode" in shown[shown.index("settings that will be ignored:") + 1], done.out
     host.put(sync={"leader": "b"})
     await host.refused("adopt", "Patroni's last primary is b")

@@ -1,4 +1,4 @@
-"""`pgregent adopt --standalone`: a server that ran alone becomes the first member of a cluster."""
+"""`pgregent adopt --standalone`: a standalone server becomes the first member of a cluster."""
 
 import asyncio
 import signal
@@ -21,7 +21,7 @@ CLIENT = sql.Credentials("client", "c")
 
 @pytest.fixture
 def alone(bin_dir: Path, agents: Agents) -> Iterator[pg.Pg]:
-    """A server as somebody installed it, which nobody has started yet."""
+    """A freshly installed server that has not been started yet."""
     bin_dir, template, owner = pg.template_of(bin_dir)
     made = pg.Pg("alone", bin_dir, agents.root / "alone", owner)
     pg.copy_tree(template, made.data_dir)
@@ -78,7 +78,7 @@ async def test_what_is_no_server_that_runs_alone_is_refused(agents: Agents, alon
         assert why in done.err
         assert before == {path: path.stat().st_mtime_ns for path in alone.data_dir.glob("*.*")}
 
-    await refused("correct it, or give this role and password to the server")
+    await refused("correct that setting, or create the role with that password")
     alone.stop(signal.SIGKILL)
     await refused("PostgreSQL is neither running nor shut down cleanly")
     (alone.data_dir / "postgresql.conf").rename(alone.data_dir.parent / "postgresql.conf")

@@ -1,4 +1,4 @@
-"""`pgregent failover --accept-loss`: says what would be lost, asks, and makes the new primary."""
+"""`pgregent failover --accept-loss`: show the possible data loss, confirm, and promote."""
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
@@ -16,41 +16,47 @@ _TIMEOUT_S = 60.0
 
 
 def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
-    """Make `candidate` the primary though it may lack commits. Raises Refused and Unavailable with
-    the reason."""
+    """Promote `candidate` although it may lack commits. Raises Refused, Unavailable."""
     if candidate is None:
-        raise Refused("--accept-loss: name the member that is to be the primary with --candidate")
+        raise Refused("--accept-loss requires --candidate, the member to promote")
     statuses = ask_or_fail(target)
     if candidate not in statuses.by_node:
         raise Refused(f"--candidate {candidate}: expected one of {', '.join(statuses.by_node)}")
     status = statuses.by_node[candidate]
     if status is None:
-        raise Unavailable(f"agent {candidate}", "it does not answer, so it cannot take over")
+        raise Unavailable(f"agent {candidate}", f"no answer, so {candidate} cannot be promoted")
     loss = status.get("loss")
     if loss is None:
-        raise Refused(f"{candidate}: it knows no cluster, or its release cannot accept a loss")
+        raise Refused(
+            f"{candidate} has not joined a cluster, or its pgregent version lacks --accept-loss"
+        )
     if loss["refusal"]:
         raise Refused(f"{candidate}: {loss['refusal']}")
     _explain(candidate, loss)
     missing = [str(member["name"]) for member in loss["missing"]]
     names = " and ".join(missing)
-    question = f"Is {names} stopped, or cut off, until {candidate} serves, and may this be lost?"
+    question = (
+        f"Will {names} stay stopped or isolated until {candidate} is primary? Accept the loss?"
+    )
     confirm(question, force)
     _make_primary(target, candidate, {"seq": status["register"]["seq"], "missing": missing})
 
 
 def _explain(candidate: str, loss: Mapping[str, Any]) -> None:
-    click.echo(f"{candidate} would become the primary with its WAL, which ends at {_end(loss)}")
+    click.echo(f"{candidate} would become the primary; its WAL ends at {_end(loss)}")
     if loss["replayed_at"]:
         at = datetime.fromtimestamp(loss["replayed_at"], UTC)
-        click.echo(f"  its last commit was made at {at:%Y-%m-%d %H:%M:%S} UTC")
+        click.echo(f"  its last replayed commit is from {at:%Y-%m-%d %H:%M:%S} UTC")
     for member in loss["missing"]:
         click.echo(f"{member['name']} does not answer: {_what_it_has(member, candidate)}")
     for rule in loss["rules"]:
-        click.echo(f"perhaps no member that answers has the commits made under the rule of {rule}")
+        click.echo(
+            "all reachable members may lack commits confirmed by the synchronous standbys of "
+            f"{rule}"
+        )
     click.echo(
-        "Commits that only missing members have are lost to the cluster. A member that comes back "
-        "with such commits is cloned again, and its old data directory is set aside"
+        "Commits that exist only on unreachable members will be lost. If such a member returns, it "
+        "is recloned, and its old data directory is kept under another name"
     )
 
 
@@ -60,16 +66,16 @@ def _end(position: Mapping[str, Any]) -> str:
 
 def _what_it_has(member: Mapping[str, Any], candidate: str) -> str:
     if member["lsn"] is None:
-        return "nothing is known of its log"
+        return "its end of WAL is unknown"
     ago = "" if member["seconds"] is None else f", {member['seconds']:.0f} s ago"
-    more = f"{member['more']} bytes of WAL more than {candidate}, and what it wrote since"
-    return f"when it was last heard{ago}, its log ended at {_end(member)}: {more}"
+    more = f"{member['more']} bytes ahead of {candidate}, plus any WAL written since"
+    return f"at its last report{ago}, its WAL ended at {_end(member)}: {more}"
 
 
 def _make_primary(target: Target, candidate: str, asked: Mapping[str, object]) -> None:
 
     ask_agent(target, candidate, ACCEPT_LOSS, asked)
-    click.echo(f"{candidate}: requested")
+    click.echo(f"{candidate}: promotion requested")
     progress = Progress()
 
     def is_over(status: Mapping[str, Any]) -> bool:
@@ -77,7 +83,7 @@ def _make_primary(target: Target, candidate: str, asked: Mapping[str, object]) -
             return bool(status["serving"])
         if progress.has_ended(status["loss"]["under_way"]):
             why = status["loss"].get("given_up") or own_why(status)
-            raise Unavailable(f"member {candidate}", f"it gave up: {why}")
+            raise Unavailable(f"member {candidate}", f"promotion was canceled: {why}")
         return False
 
     seconds = follow(target, candidate, is_over, _TIMEOUT_S)

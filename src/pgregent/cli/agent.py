@@ -1,4 +1,4 @@
-"""`pgregent agent`, and `agent-restart` for an agent that `up` runs."""
+"""`pgregent agent`, and `agent-restart` for an agent that `up` supervises."""
 
 import asyncio
 import gc
@@ -23,16 +23,16 @@ _POLL_S = 0.1
 @click.command("agent")
 @click.argument("config", metavar="[CONFIG]", required=False)
 def agent(config: str | None) -> None:
-    """Run the agent of one PostgreSQL server, in the foreground.
+    """Run the agent of one PostgreSQL server in the foreground.
 
-    CONFIG is a YAML file in Patroni's format, or a directory whose *.yml and *.yaml are merged in
-    the order of their names. Environment variables (PGREGENT_…, PATRONI_…) override it.
+    CONFIG is a YAML file in Patroni's format, or a directory whose *.yml and *.yaml files are
+    merged in alphabetical order. Environment variables (PGREGENT_…, PATRONI_…) override it.
 
-    SIGHUP: the agent reads its configuration again. SIGTERM: PostgreSQL and the agent stop; a
-    primary hands over first. SIGINT: the same without a handover, for a stop of all agents.
-    SIGUSR1: only the agent ends, and PostgreSQL keeps running until the next agent takes it over.
+    SIGHUP reloads the configuration. SIGTERM stops PostgreSQL and the agent; a primary switches
+    over first. SIGINT stops both without a switchover: use it to stop the entire cluster. SIGUSR1
+    stops only the agent; PostgreSQL keeps running until the next agent takes it over.
     """
-    # Imports leave no garbage, and looking for some would take a sixth of an agent's start.
+    # Imports create no garbage, and collecting would take a sixth of the agent's startup time.
     gc.disable()
     from pgregent.config.environment import forget_secrets
     from pgregent.config.load import load
@@ -51,9 +51,10 @@ def agent(config: str | None) -> None:
 @click.argument("name")
 @dir_option
 def agent_restart(name: str, directory: str | None) -> None:
-    """Restart the agent of node NAME, as after an upgrade. PostgreSQL and its sessions stay.
+    """Restart the agent of node NAME in a cluster run by `up`.
 
-    The agent goes on if there is a mistake in its configuration file.
+    Use it after an upgrade. PostgreSQL keeps running, and sessions stay connected. If the agent's
+    configuration file has an error, the command fails and the agent is not restarted.
     """
     from pgregent.config.load import load
     from pgregent.config.lockfile import lock_holder
@@ -63,16 +64,14 @@ def agent_restart(name: str, directory: str | None) -> None:
     cluster = open_cluster(resolve_dir(None, directory))
     node = cluster.node(name)
     if processes.up_pid(cluster) is None:
-        raise Refused(
-            f"no `pgregent up` runs for {cluster.path}, so the agent would not be started again"
-        )
+        raise Refused(f"cannot restart the agent: `pgregent up` is not running for {cluster.path}")
     before = lock_holder(cluster.agent_lock(node.name))
     if before is None:
         raise Refused(f"the agent of {name} is not running")
     load(cluster.agent_file(name), os.environ)
     os.kill(before, signal.SIGUSR1)
     after = _wait_for_another(cluster, name, before)
-    click.echo(f"agent {name}: process {before} is replaced by process {after}")
+    click.echo(f"agent {name} restarted: process {after} replaced process {before}")
 
 
 def _wait_for_another(cluster: "ClusterDir", name: str, before: int) -> int:
@@ -88,6 +87,6 @@ def _wait_for_another(cluster: "ClusterDir", name: str, before: int) -> int:
         time.sleep(_POLL_S)
     raise Unavailable(
         f"agent {name}",
-        f"no other agent answered within {_TIMEOUT_S:g} s; see"
-        f" {cluster.log_dir(name) / 'agent.log'}",
+        f"the restarted agent did not answer within {_TIMEOUT_S:g} s; see "
+        f"{cluster.log_dir(name) / 'agent.log'}",
     )

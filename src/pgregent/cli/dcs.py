@@ -1,4 +1,4 @@
-"""`pgregent dcs`: the store that agents agree through."""
+"""`pgregent dcs restore`: recover from data loss in the DCS."""
 
 from typing import Any
 
@@ -13,20 +13,22 @@ from pgregent.core.errors import Refused
 
 @click.group("dcs")
 def command() -> None:
-    """Repair the DCS, the store through which agents agree."""
+    """Repair the cluster's state in etcd or ZooKeeper."""
 
 
 @command.command("restore")
 @target_options
 @click.option(
-    "--member", metavar="NAME", help="The member whose copy is written [default: the newest]."
+    "--member", metavar="NAME", help="Restore from this member [default: the most recent]."
 )
-@click.option("--accept-loss", is_flag=True, help="Write the copy.")
+@click.option("--accept-loss", is_flag=True, help="Restore even if commits may be lost.")
 def restore(target: Target, member: str | None, accept_loss: bool) -> None:
-    """Write the register back to a DCS that was wiped, from a member's copy.
+    """Restore the cluster's state after the DCS has lost its data.
 
-    The agents do this themselves if no commit can be lost by it. Otherwise they say what they wait
-    for, and this command shows what could be lost. It writes only with --accept-loss.
+    Every member keeps a copy of the register, the DCS key that names the primary. The agents
+    restore it automatically if that cannot lose a commit. Otherwise they report what they are
+    waiting for, and this command shows what could be lost. It changes nothing without
+    --accept-loss.
     """
     statuses = ask_or_fail(target)
     chosen = member or statuses.best_name or ""
@@ -35,19 +37,19 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
     status = statuses.by_node[chosen]
     register: dict[str, Any] | None = status.get("register") if status else None
     if status is None or register is None:
-        raise Refused(f"{chosen} has no copy of the register: name another with --member")
+        raise Refused(f"{chosen} has no copy of the register; choose another member with --member")
     if not status["dcs"].get("lost"):
-        raise Refused(f"{chosen}: the DCS has lost nothing that it has seen: nothing to restore")
+        raise Refused(f"nothing to restore: {chosen} has detected no data loss in the DCS")
     _explain(chosen, status, _silent(register, statuses))
     if not accept_loss:
-        raise Refused("nothing was changed; with --accept-loss this copy is written again")
+        raise Refused("nothing was changed; add --accept-loss to restore this copy")
     ask_agent(target, chosen, RESTORE_DCS, {"seq": register["seq"]})
-    click.echo(f"{chosen} writes its copy again; see `pgregent list`")
+    click.echo(f"{chosen} is restoring the register; check with `pgregent list`")
 
 
 def _silent(register: Any, statuses: Statuses) -> list[str]:
-    """The members that do not answer. Some may be named only in this copy of the register: their
-    addresses were lost with the DCS."""
+    """Return the members that do not answer, including those named only in this copy of the
+    register, whose addresses were lost with the DCS."""
     named = {register["primary"]["name"]}
     for rule in register["rules"]:
         named |= {m["name"] for m in (rule["writer"], *rule["members"])}
@@ -58,13 +60,13 @@ def _silent(register: Any, statuses: Statuses) -> list[str]:
 def _explain(chosen: str, status: Any, silent: list[str]) -> None:
     register = status["register"]
     primary = register["primary"]["name"]
-    click.echo(f"the copy of {chosen}: term {register['term']}, primary {primary}")
-    click.echo(f"the agents do not write this copy to the DCS yet: {status['dcs']['lost']}")
+    click.echo(f"register saved on {chosen}: term {register['term']}, primary {primary}")
+    click.echo(f"the agents have not restored it automatically: {status['dcs']['lost']}")
     if silent:
         names = " or ".join(silent)
         click.echo(
-            f"what can be lost: commits that only {names} has, from a later term than this copy "
-            f"knows, or acknowledged without a standby; make sure first that {names} is stopped"
+            f"possible data loss: commits that exist only on {names}, made in a later term or "
+            f"without a synchronous standby; first make sure that {names} is stopped"
         )
     else:
-        click.echo("all members that are known answer: nothing that they acknowledged can be lost")
+        click.echo("all known members answer: no commit that they acknowledged can be lost")

@@ -17,7 +17,7 @@ _SHARED = {"-c", "-d"}
 def commands(
     group: click.Group = main, around: click.Context | None = None
 ) -> Iterator[tuple[str, click.Context]]:
-    """The name and the context of every command for people, in the order of `pgregent --help`."""
+    """Yield the name and context of each visible command, in the order of `pgregent --help`."""
     context = around or click.Context(group, info_name="pgregent")
     for name in group.list_commands(context):
         command = group.get_command(context, name)
@@ -30,7 +30,7 @@ def commands(
 
 
 def tables() -> Mapping[str, str]:
-    """Each generated part by the name that its two marks in the page have."""
+    """Return each generated part of the page, by the name of the markers that enclose it."""
     overview = ["| command | what it does |", "|---|---|"]
     for name, context in commands():
         anchor = name.replace(" ", "-")

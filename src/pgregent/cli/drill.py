@@ -1,4 +1,4 @@
-"""`pgregent drill`: faults on a running cluster, and what its clients noticed."""
+"""`pgregent drill`: inject faults into a running cluster, and measure the effect on clients."""
 
 import os
 import time
@@ -35,7 +35,7 @@ _COLUMNS = ("Fault", "Rounds", "Writes out", "95 %", "Worst", "Last time", "Whol
     "faults",
     type=click.Choice(list(FAULTS)),
     multiple=True,
-    help="Only this fault; may be repeated [default: each but `partition`].",
+    help="Inject only this fault. Repeatable [default: all except `partition`].",
 )
 @click.option(
     "--rounds",
@@ -43,27 +43,28 @@ _COLUMNS = ("Fault", "Rounds", "Writes out", "95 %", "Worst", "Last time", "Whol
     default=1,
     metavar="N",
     show_default=True,
-    help="How often each fault strikes.",
+    help="How many times to inject each fault.",
 )
 def command(target: Target, faults: Sequence[str], rounds: int) -> None:
-    """Make the primary fail in several ways, and see what clients notice.
+    """Inject faults, and measure the write downtime they cause.
 
-    Clients insert rows through the entry point, while one fault after the other hits the primary.
-    At the end, every acknowledged row has to be there once. The rows are in a schema
-    `pgregent_drill`, which the drill makes and removes. Ctrl-C heals the fault and ends the drill.
+    Test clients insert rows through the entry point while the faults are injected one by one. Each
+    fault can interrupt all clients of the cluster. At the end, every acknowledged row must exist
+    exactly once. The drill creates and drops the schema `pgregent_drill` for these rows. Ctrl-C
+    undoes the current fault and ends the drill.
 
-    With -d the cluster is one from `up`, which has to run. With -c it is a staging cluster: the
-    files of all members have `pgregent.drill: true`, and the variables PGHOST, PGPORT, PGUSER and
-    PGPASSWORD lead to the entry point.
+    With -d, the drill uses a running cluster from `up`. With -c, it uses a staging cluster: set
+    `pgregent.drill: true` on all members, and point PGHOST, PGPORT, PGUSER and PGPASSWORD at the
+    entry point.
 
-    `postgres`, `agent` and `node` (both, and the guard) are killed. `freeze` stops the node for
-    5 s, and `dcs` the DCS (only with -d). `twice` kills PostgreSQL, and at once that of the new
-    primary. `partition` cuts the primary's host off from the other members' for 5 s. It strikes
-    only if you name it: the members need hosts of their own, and agents that run as root.
+    `postgres` and `agent` kill that process; `node` kills both and the guard. `freeze` suspends the
+    node for 5 s, and `dcs` the DCS (only with -d). `twice` kills PostgreSQL on the primary, then at
+    once on the new primary. `partition` isolates the primary's host from the other members for 5 s.
+    It runs only on request, and needs a separate host per member and agents that run as root.
 
-    The report is a page and a JSON file in the directory `drills`, which is in DIR, or with -c in
-    the working directory. The exit code is 0 if no row is lost and the cluster is whole again, 1 if
-    the cluster is not whole, and 3 if rows are lost or wrong.
+    The report is saved as HTML and JSON in DIR/drills (with -c: ./drills). The exit code is 0 if no
+    row was lost and the cluster is healthy again, 1 if the cluster did not recover fully, and 3 if
+    rows are lost or wrong.
     """
     from pgregent.drill.run import run
     from pgregent.drill.table import APPLICATION
@@ -71,7 +72,7 @@ def command(target: Target, faults: Sequence[str], rounds: int) -> None:
     possible = _possible(target)
     if impossible := set(faults) - set(possible):
         raise Refused(
-            f"--fault {min(impossible)}: not possible here; possible are {', '.join(possible)}"
+            f"--fault {min(impossible)}: not possible in this cluster; use {', '.join(possible)}"
         )
     chosen = list(dict.fromkeys(faults)) or [f for f in possible if f != "partition"]
     cluster = _cluster(target)
@@ -84,7 +85,7 @@ def command(target: Target, faults: Sequence[str], rounds: int) -> None:
 
 
 def _possible(target: Target) -> list[str]:
-    """The faults that this cluster can be hit with."""
+    """Return the faults that can be injected into this cluster."""
     never = {"switchover"} if len(target.agents) == 1 else set[str]()
     never.add("dcs" if target.directory is None else "partition")
     return [fault for fault in FAULTS if fault not in never]
@@ -106,21 +107,21 @@ def _cluster(target: Target) -> "LocalCluster | StagingCluster":
 
 
 def _entry(target: Target) -> str:
-    """How clients connect. The password is in the string, since libpq would prefer PGPASSWORD to a
-    password file."""
+    """Return the clients' connection string. It includes the password, because libpq would prefer
+    PGPASSWORD to a password file."""
     if target.directory is not None:
         return target.directory.dsn(show_password=True)
     if not os.environ.get("PGHOST"):
         raise Refused(
             "PGHOST is not set: set PGHOST, PGPORT, PGUSER and PGPASSWORD so that `psql` reaches "
-            "the entry point, since a drill's clients connect in the same way"
+            "the entry point; the drill's clients connect the same way"
         )
     return ""
 
 
 @contextmanager
 def _progress() -> Generator[Callable[[str], None]]:
-    """What to call with what is waited for: on a terminal, a line that is written over."""
+    """Yield a function that updates a status line, if standard error is a terminal."""
     from rich.console import Console
     from rich.text import Text
 
@@ -135,13 +136,13 @@ def _progress() -> Generator[Callable[[str], None]]:
 def _show_round(played: "Round") -> None:
     clock = time.strftime("%H:%M:%S", time.localtime(played.at))
     click.echo(
-        f"{clock}  {played.fault:<10}  {', '.join(played.members):<6}  writes were out for "
-        f"{played.outage_ms} ms, whole again after {played.whole_s} s"
+        f"{clock}  {played.fault:<10}  {', '.join(played.members):<6}  write downtime "
+        f"{played.outage_ms} ms, healthy again after {played.whole_s} s"
     )
 
 
 def _finish(drill: "Drill", scope: str, folder: Path) -> int:
-    """Show and save what was found; returns the exit code."""
+    """Print and save the results, and return the exit code."""
     from pgregent.drill.report import count_rows, read_last, report
     from pgregent.drill.run import INTERRUPTED
     from pgregent.drill.summary import NOT_SYNCHRONOUS, account, headline

@@ -1,4 +1,4 @@
-"""`pgregent dsn`: how applications connect."""
+"""`pgregent dsn`: print a connection string."""
 
 import click
 
@@ -11,30 +11,30 @@ from pgregent.core.errors import Refused
 @click.command("dsn")
 @target_options
 @cluster_argument
-@role_option("Only the first member with this role.")
-@click.option("-m", "--member", metavar="NAME", help="Only this member.")
-@click.option(
-    "--read-only", "--ro", is_flag=True, help="For reading, from a standby if there is one."
-)
-@click.option("--show-password", is_flag=True, help="Include the password instead of its file.")
+@role_option("Connect to the first member with this role.")
+@click.option("-m", "--member", metavar="NAME", help="Connect to this member.")
+@click.option("--read-only", "--ro", is_flag=True, help="Connect to a standby if there is one.")
+@click.option("--show-password", is_flag=True, help="Include the password instead of a passfile.")
 def command(
     target: Target, role: str | None, member: str | None, *, read_only: bool, show_password: bool
 ) -> None:
     """Print a connection string.
 
-    With -d it is the application's, through the entry point. It names a file that has the password;
-    programs that cannot read such a file need --show-password. With -c it lists all members, and
-    libpq finds the primary or a standby among them; add user and database. With -r or -m it has the
-    host and the port of one member's PostgreSQL.
+    With -d, the string connects as the application's user through the entry point. It refers to a
+    password file; use --show-password for programs that cannot read one. With -c, it lists all
+    members, and libpq picks the primary or a standby; add the user and database yourself. With -r
+    or -m, it has only the host and port of one member's PostgreSQL.
     """
     if role or member:
         if (role and member) or read_only or show_password:
-            raise Refused("--role and --member: give one, and no other option about whom to reach")
+            raise Refused(
+                "use only one of --role and --member, without --read-only or --show-password"
+            )
         click.echo(_of_member(ask_or_fail(target), role or "any", member))
     elif target.directory is not None:
         click.echo(target.directory.dsn(read_only=read_only, show_password=show_password))
     elif show_password:
-        raise Refused("--show-password: needs -d: an agent's file has no application's password")
+        raise Refused("--show-password requires -d: an agent's file has no application password")
     else:
         click.echo(_of_members(ask_or_fail(target), read_only))
 

@@ -17,7 +17,7 @@ from pgregent.cli.target import Target, ask_or_fail, cluster_argument, target_op
 from pgregent.core.errors import Refused
 
 _TIMEOUT_S = 30.0
-"""Seconds to wait for the agent, which has PostgreSQL check the parameters."""
+"""Seconds to wait for the agent, which validates the parameters with PostgreSQL."""
 
 
 @click.command("show-config")
@@ -30,7 +30,7 @@ def show_config(target: Target) -> None:
 
 @dataclass(frozen=True, slots=True)
 class StoredConfig:
-    """The configuration, its version in the DCS, and the member whose agent has read both."""
+    """The dynamic configuration, its version in the DCS, and the member that returned both."""
 
     config: dict[str, Any]
     version: int
@@ -38,7 +38,7 @@ class StoredConfig:
 
 
 def read_stored(target: Target) -> StoredConfig:
-    """Ask an agent that reaches the DCS. Raises Refused, Unavailable."""
+    """Read the configuration via an agent that reaches the DCS. Raises Refused, Unavailable."""
 
     statuses = ask_or_fail(target)
     reaching = (n for n, s in statuses.by_node.items() if s is not None and s["dcs"]["ok"])
@@ -56,7 +56,7 @@ def read_stored(target: Target) -> StoredConfig:
     "settings",
     multiple=True,
     metavar="KEY=VALUE",
-    help="Set a key, as in ttl=20. Repeatable.",
+    help="Set a key, such as ttl=20. Repeatable.",
 )
 @click.option(
     "-p",
@@ -64,7 +64,7 @@ def read_stored(target: Target) -> StoredConfig:
     "parameters",
     multiple=True,
     metavar="NAME=VALUE",
-    help="Set a parameter of PostgreSQL, as in work_mem=8MB. Repeatable.",
+    help="Set a PostgreSQL parameter, such as work_mem=8MB. Repeatable.",
 )
 @click.option(
     "--apply",
@@ -76,7 +76,7 @@ def read_stored(target: Target) -> StoredConfig:
     "--replace",
     "replace_file",
     metavar="FILE|-",
-    help="Replace the configuration by this YAML file; - is standard input.",
+    help="Replace the configuration with this YAML file; - is standard input.",
 )
 @click.option("-q", "--quiet", is_flag=True, help="Do not show the changes.")
 @force_option
@@ -90,11 +90,12 @@ def edit_config(
     quiet: bool,
     force: bool,
 ) -> None:
-    """Change the dynamic configuration for all members.
+    """Change the dynamic configuration of all members.
 
-    Without options the command opens $EDITOR. Options take effect in this order: --replace,
-    --apply, --set, --pg. The value `null` removes a key. An agent checks the result before it
-    stores it. If the stored configuration has changed in the meantime, the command changes nothing.
+    Without options, the command opens $EDITOR. Options are applied in this order: --replace,
+    --apply, --set, --pg. The value `null` removes a key. An agent validates the result before
+    storing it. If someone else has changed the configuration in the meantime, nothing is stored.
+    Parameters that need a restart take effect after `pgregent restart --pending`.
     """
     from pgregent.agent.dynamic_config import merged
 
@@ -112,7 +113,7 @@ def edit_config(
     if not quiet:
         click.echo(difference(stored.config, after), nl=False)
     if not force and "-" in (apply_file, replace_file):
-        raise Refused("nothing was changed: stdin has the file, and no answer; add --force")
+        raise Refused("nothing was changed: cannot prompt when the file is on stdin; add --force")
     confirm("Apply these changes?", force)
     store_config(target, stored, after, _TIMEOUT_S)
     click.echo("Configuration changed")
@@ -135,14 +136,14 @@ def store_config(
 
 
 def with_settings(config: Mapping[str, Any], pairs: Iterable[str]) -> dict[str, Any]:
-    """`config` with each KEY=VALUE, whose key has dots and whose value is YAML; null removes.
-    Raises Refused."""
+    """Return `config` with each KEY=VALUE applied. KEY is a dotted path, VALUE is YAML, and null
+    removes the key. Raises Refused."""
     changed = dict(config)
     for pair in pairs:
         key, equals, text = pair.partition("=")
         keys = key.strip().split(".")
         if keys[:2] == ["postgresql", "parameters"] and len(keys) > 3:
-            # The names of extensions' parameters have dots.
+            # The parameter names of extensions contain dots.
             keys[2:] = [".".join(keys[2:])]
         if not equals or not all(keys):
             raise Refused(f"{pair!r}: expected KEY=VALUE, as in ttl=20")
@@ -151,8 +152,8 @@ def with_settings(config: Mapping[str, Any], pairs: Iterable[str]) -> dict[str, 
 
 
 def _with(section: Mapping[str, Any], keys: Sequence[str], value: object) -> dict[str, Any]:
-    """A copy of `section` with `value` at the path `keys`. None removes the key, and the sections
-    that are then empty."""
+    """Return a copy of `section` with `value` at the path `keys`. None removes the key, and any
+    section that becomes empty."""
     key, *deeper = keys
     if deeper:
         inner = section.get(key)
@@ -169,22 +170,22 @@ def _value(key: str, text: str) -> object:
     try:
         value: object = yaml.safe_load(text)
     except (yaml.YAMLError, ValueError, RecursionError):
-        raise Refused(f"{key}: found {text!r}, expected a value as in YAML") from None
+        raise Refused(f"{key}: found {text!r}, expected a YAML value") from None
     return _storable(value, key)
 
 
 def read_mapping(file: str) -> dict[str, Any]:
-    """The YAML in `file`, or, if that is "-", on standard input. Raises Refused."""
+    """Read a YAML mapping from `file`, or from standard input for "-". Raises Refused."""
     try:
         text = sys.stdin.read() if file == "-" else Path(file).read_text()
     except (OSError, UnicodeError) as error:
-        why = error.strerror if isinstance(error, OSError) else "not a text in UTF-8"
-        raise Refused(f"{file}: cannot read it: {why}; expected a file of YAML") from None
+        why = error.strerror if isinstance(error, OSError) else "not UTF-8 text"
+        raise Refused(f"could not read YAML file {file}: {why}") from None
     return parse_mapping(text, "standard input" if file == "-" else file)
 
 
 def parse_mapping(text: str, where: str) -> dict[str, Any]:
-    """The YAML mapping in `text`. Raises Refused naming `where` it was found."""
+    """Parse the YAML mapping in `text`. Raises Refused, naming `where` as the source."""
     from pgregent.config.yaml_document import parse_yaml
 
     document = parse_yaml(text)
@@ -194,16 +195,16 @@ def parse_mapping(text: str, where: str) -> dict[str, Any]:
 
 
 def _storable(value: object, where: str) -> object:
-    """The value as JSON would return it, with texts as keys. Raises Refused."""
+    """Return the value after a round trip through JSON, with string keys. Raises Refused."""
     try:
         return cast(object, json.loads(json.dumps(value, allow_nan=False)))
     except (TypeError, ValueError, RecursionError):
         raise Refused(
-            f"{where}: found a date or another value that JSON does not have: put it in quotes"
+            f"{where}: found a date or another value that JSON cannot store; put it in quotes"
         ) from None
 
 
 def difference(before: Mapping[str, Any], after: Mapping[str, Any]) -> str:
-    """What changes, as `diff -u` shows it."""
+    """Return the changes in the format of `diff -u`."""
     lines = (as_yaml(config).splitlines(keepends=True) for config in (before, after))
     return "".join(difflib.unified_diff(*lines, fromfile="stored", tofile="changed"))

@@ -1,4 +1,4 @@
-"""`pgregent gate`: the entry point, as `up` runs it."""
+"""`pgregent gate`: the entry point process that `up` starts."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""`pgregent haproxy`: a configuration for HAProxy, and the watch beside it."""
+"""`pgregent haproxy`: generate haproxy.cfg, and run the HAProxy watcher."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def command() -> None:
     metavar="P",
     default=5432,
     show_default=True,
-    help="Port that leads to the primary.",
+    help="Port for connections to the primary.",
 )
 @click.option(
     "--ro-port",
@@ -50,7 +50,7 @@ def command() -> None:
     metavar="P",
     default=5433,
     show_default=True,
-    help="Port that leads to the standbys.",
+    help="Port for read-only connections to the standbys.",
 )
 @click.option(
     "--stats-port",
@@ -67,15 +67,15 @@ def command() -> None:
     type=_PORT,
     default=7001,
     show_default=True,
-    help="Port of HAProxy's own checks, on 127.0.0.1 only.",
+    help="Port for HAProxy's internal health checks, on 127.0.0.1 only.",
 )
 @_socket
 @click.option(
     "--hold",
     metavar="SECONDS",
     type=float,
-    help="How long a new connection waits for a server "
-    "[default: pgregent.hold_timeout of the files].",
+    help="How long a new connection waits while no server is available [default: "
+    "pgregent.hold_timeout].",
 )
 @click.option(
     "-o", "--output", metavar="OUT", help="Write to this file instead of standard output."
@@ -91,7 +91,7 @@ def config_command(
     hold: float | None,
     output: str | None,
 ) -> None:
-    """Write haproxy.cfg. FILE.yml... are the configuration files of all agents of the cluster."""
+    """Generate haproxy.cfg. FILE.yml... are the configuration files of all the cluster's agents."""
     from pgregent.adapters.entry.haproxy import Entry, render
     from pgregent.up.cluster_dir import write_file
 
@@ -106,18 +106,18 @@ def config_command(
     try:
         write_file(Path(output).absolute(), text, 0o644)
     except OSError as error:
-        raise Refused(f"--output: cannot write {output}: {error.strerror}") from error
+        raise Refused(f"--output: could not write {output}: {error.strerror}") from error
 
 
 @command.command("watch")
 @_files
 @_socket
 def watch_command(files: tuple[str, ...], socket: str) -> None:
-    """Tell a running HAProxy at once which member is the primary. Runs in the foreground.
+    """Run the HAProxy watcher, which points HAProxy at a new primary immediately.
 
-    In a failover, the watch ends the sessions of the old primary, and lets clients in as soon as
-    the new one accepts writes. Without the watch, HAProxy's own checks do this, more slowly.
-    FILE.yml... are the configuration files of all agents of the cluster.
+    In a failover, the watcher closes the sessions to the old primary, and routes waiting clients to
+    the new one as soon as it accepts writes. Without it, HAProxy's health checks do the same, with
+    more write downtime. It runs in the foreground. FILE.yml... are as for `haproxy config`.
     """
     from pgregent.api.tls import client_context
     from pgregent.cli.haproxy_watch import run_watch
@@ -129,7 +129,7 @@ def watch_command(files: tuple[str, ...], socket: str) -> None:
 
 
 def has_ipv6() -> bool:
-    """Whether this machine's kernel knows IPv6."""
+    """True if this machine's kernel supports IPv6."""
     import socket
 
     try:
@@ -140,7 +140,7 @@ def has_ipv6() -> bool:
 
 
 def _load(files: tuple[str, ...]) -> list[AgentConfig]:
-    """The agents' configurations. Raises Refused where they are not of one cluster."""
+    """Load the agents' configurations. Raises Refused unless they form one cluster."""
     from pgregent.config.addresses import refuse_shared_addresses
     from pgregent.config.load import load_config
 
@@ -150,19 +150,19 @@ def _load(files: tuple[str, ...]) -> list[AgentConfig]:
         if config.scope != first.scope:
             raise Refused(
                 f"{file}: scope: found {config.scope!r}, expected {first.scope!r} as in "
-                f"{files[0]}: give the files of one cluster"
+                f"{files[0]}: all files must belong to one cluster"
             )
         if config.name in named:
             raise Refused(
-                f"{file}: name: found {config.name!r}, which {named[config.name]} has too: "
-                "expected a name of its own for each member"
+                f"{file}: name: found {config.name!r}, which is also used in {named[config.name]}: "
+                "each member needs a unique name"
             )
         named[config.name] = file
         if (config.restapi.certfile is None) != (first.restapi.certfile is None):
             raise Refused(
                 f"{file}: restapi.certfile: found {config.restapi.certfile or 'none'}, but "
-                f"{first.restapi.certfile or 'none'} in {files[0]}: expected TLS on the ports of "
-                "all agents, or of none"
+                f"{first.restapi.certfile or 'none'} in {files[0]}: either all agents or none must "
+                "use TLS"
             )
         if config.secret != first.secret:
             has_key = any(one.pgregent.key is not None for one in (first, config))
@@ -181,7 +181,7 @@ def _hold_timeout(files: tuple[str, ...], configs: list[AgentConfig]) -> float:
         if config.pgregent.hold_timeout != expected:
             raise Refused(
                 f"{file}: pgregent.hold_timeout: found {config.pgregent.hold_timeout:g}, expected "
-                f"{expected:g} as in {files[0]}: give the same in all files, or --hold"
+                f"{expected:g} as in {files[0]}: use one value in all files, or --hold"
             )
     return expected
 
@@ -197,8 +197,8 @@ def _nodes(configs: list[AgentConfig]) -> list[Node]:
 
 
 def agents_tls(files: Sequence[str], configs: Sequence[AgentConfig]) -> Tls | None:
-    """How HAProxy reaches agents with TLS, by the first file; None without restapi.certfile. Raises
-    Refused."""
+    """Return HAProxy's TLS settings for the agents' ports, taken from the first file, or None
+    without restapi.certfile. Raises Refused."""
     from pgregent.adapters.entry.haproxy import Tls
 
     file, restapi, ctl = files[0], configs[0].restapi, configs[0].ctl
@@ -220,7 +220,7 @@ def _is_required(configs: Iterable[AgentConfig]) -> bool:
 
 
 def _certificate(file: str, config: AgentConfig) -> str:
-    """The client's certificate, whose key HAProxy has to find and open by itself."""
+    """Return the client certificate. HAProxy must be able to find and open its key unaided."""
     from pgregent.adapters.entry.haproxy import key_of
 
     section = "ctl" if config.ctl.certfile is not None else "restapi"
@@ -230,20 +230,20 @@ def _certificate(file: str, config: AgentConfig) -> str:
     if own.keyfile not in (None, own.certfile, expected):
         raise Refused(
             f"{file}: {section}.keyfile: found {own.keyfile}, expected {expected}, where HAProxy "
-            f"looks for the key of {own.certfile} (restapi.verify_client is `required`): put the "
-            "key there or into the certificate's file, or name a certificate for HAProxy in `ctl`"
+            f"looks for the key of {own.certfile} (restapi.verify_client is `required`): move the "
+            "key there or into the certificate file, or set ctl.certfile for HAProxy"
         )
     if own.keyfile_password is not None:
         raise Refused(
-            f"{file}: {section}.keyfile_password: HAProxy would ask for it at the terminal, and "
-            "restapi.verify_client is `required`: name a certificate for HAProxy, whose key has "
-            "no password, in `ctl`"
+            f"{file}: {section}.keyfile_password: HAProxy would prompt for this password, because "
+            "restapi.verify_client is `required`: set ctl.certfile to a certificate whose key has "
+            "no password"
         )
     return _word(own.certfile, f"{file}: {section}.certfile")
 
 
 def _word(path: Path, key: str) -> str:
-    """The path as a word in haproxy.cfg. Raises Refused if it would need quotes."""
+    """Return the path for use in haproxy.cfg. Raises Refused if it would need quotes."""
     if re.search(r"[\s\"'\\#$]", str(path)):
         raise Refused(f"{key}: found {path}, expected a path without spaces and quotes for HAProxy")
     return str(path)

@@ -1,4 +1,4 @@
-"""The process beside HAProxy: hears every agent and steers HAProxy by the newest register."""
+"""The HAProxy watcher: subscribes to all agents, and routes HAProxy by the newest register."""
 
 import asyncio
 import contextlib
@@ -29,9 +29,9 @@ def run_watch(
     runtime: str,
     tls: ssl.SSLContext | None = None,
 ) -> int:
-    """Run until SIGTERM or SIGINT; returns the exit code. `secret` is that of the cluster's
-    key, `runtime` the path or host:port of HAProxy's runtime API, `tls` the context for agents
-    whose ports use TLS."""
+    """Run until SIGTERM or SIGINT, and return the exit code. `secret` is the source of the
+    cluster's key, `runtime` the path or host:port of HAProxy's runtime API, and `tls` the context
+    for agents that use TLS."""
     logging.basicConfig(
         level=logging.INFO,
         stream=sys.stderr,
@@ -42,7 +42,7 @@ def run_watch(
 
 
 class _Telling:
-    """Gives the routes to HAProxy, and logs each change, and each agent that cannot be heard."""
+    """Passes routes to HAProxy, and logs each change and each unreachable agent."""
 
     def __init__(self, entry: HaproxyEntry, nodes: Iterable[Node]) -> None:
         self._entry = entry
@@ -53,14 +53,14 @@ class _Telling:
     def routes(self, routes: Routes | None) -> None:
         self._entry.set_routes(routes)
         if routes is None:
-            text = "no agent is heard yet, or any more: HAProxy's own checks decide"
+            text = "waiting for reports from the agents; HAProxy's health checks do the routing"
         elif routes.primary is None:
-            text = f"new sessions are held: {routes.reason}"
+            text = f"holding new connections: {routes.reason}"
         else:
             host, port = routes.primary
             text = f"the primary is {host}:{port} (term {routes.term})"
             if routes.primary not in self._known:
-                text += ", which none of the files names: new sessions are held"
+                text += ", which is in none of the configuration files; holding new connections"
         if text != self._last:
             self._last = text
             log.info("%s", text)
@@ -70,7 +70,7 @@ class _Telling:
             if self._absent.get(name) != reason:
                 log.warning("%s", reason)
         for name in self._absent.keys() - reasons.keys():
-            log.info("%s is heard", name)
+            log.info("connected to agent %s", name)
         self._absent = reasons
 
 
@@ -87,7 +87,7 @@ async def _run(
         heard = feed.heard_lately()
         if not heard:
             patient_until = time.monotonic() + STALE_AFTER
-        # An agent that has not been heard yet may run: its server's sessions must not be cut.
+        # An agent that has not reported yet may be running: do not close its server's sessions.
         early = len(heard) < len(nodes) and time.monotonic() < patient_until
         telling.routes(None if early or not heard else routes)
         telling.absent(channel.reasons())

@@ -1,4 +1,4 @@
-"""`pgregent history`: the terms, and who became the primary, when and why."""
+"""`pgregent history`: which member became the primary, when, and why."""
 
 import time
 from typing import Any
@@ -16,9 +16,9 @@ COLUMNS = ("TL", "LSN", "Reason", "Timestamp", "New Leader", "Term")
 @cluster_argument
 @format_option(*FORMATS)
 def command(target: Target, form: str) -> None:
-    """Show the terms: who became the primary, when, and why.
+    """Show past failovers and switchovers, with their reasons.
 
-    TL and LSN (in bytes) tell which timeline ended, and where. The first primary has 0 for both.
+    TL is the timeline that ended, and LSN (in bytes) is where. Both are 0 for the first primary.
     """
     statuses = ask_or_fail(target)
     rows = [_row(entry) for entry in (statuses.best or {}).get("history") or ()]

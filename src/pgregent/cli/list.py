@@ -1,4 +1,4 @@
-"""`pgregent list` and `topology`: the members, in the columns of patronictl and our own."""
+"""`pgregent list` and `topology`: the members, in patronictl's columns plus our own."""
 
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -19,7 +19,7 @@ _ALWAYS = (
     *("Receive LSN", "Receive Lag", "Replay LSN", "Replay Lag"),
 )
 _WHERE_THERE_ARE_ANY = ("Pending restart", "Pending restart reason", "Scheduled restart", "Tags")
-SILENT = "its agent does not answer"
+SILENT = "its agent does not answer"  # Must equal what agents report for such a member.
 _UNREPORTED_VERSION = "0.1.0"
 """The only release whose agents do not report their version."""
 
@@ -27,16 +27,16 @@ _UNREPORTED_VERSION = "0.1.0"
 @click.command("list")
 @target_options
 @cluster_argument
-@click.option("-e", "--extended", is_flag=True, help="Show all columns, empty ones, too.")
+@click.option("-e", "--extended", is_flag=True, help="Also show columns that are empty.")
 @click.option("-t", "--timestamp", is_flag=True, help="Print the time first (pretty only).")
 @format_option(*FORMATS)
 @watch_options
 def list_members(
     target: Target, *, extended: bool, timestamp: bool, form: str, every: float | None
 ) -> None:
-    """List the members with their roles, states and lags.
+    """List the members with their role, state, lag and version.
 
-    Lags are in MB. Version is the pgregent version of the member's agent, and is empty if the agent
+    Lag is in MB. Version is the pgregent version of the member's agent, and is empty if the agent
     does not answer. Below the table, one line explains the state of each member. The formats json,
     yaml and tsv use patronictl's keys and units. Exit code 1 if no agent answers.
     """
@@ -96,7 +96,7 @@ def columns_of(rows: Rows, extended: bool = False) -> Sequence[str]:
 
 
 def member_rows(target: Target, statuses: Statuses) -> list[dict[str, Any]]:
-    """One row per member, whether its agent answers or not."""
+    """Return one row per member, whether or not its agent answers."""
     known = {m["name"]: m for m in (statuses.best or {}).get("members") or ()}
     forgotten = forgotten_members(statuses)
     names = sorted({*target.agents, *known} - forgotten.keys())
@@ -104,15 +104,15 @@ def member_rows(target: Target, statuses: Statuses) -> list[dict[str, Any]]:
 
 
 def forgotten_members(statuses: Statuses) -> dict[str, str]:
-    """The members that the table leaves out because they have been silent for `ttl`, as Patroni's
-    tools do; and for each a sentence that says what its absence means."""
+    """Return the members that have not reported for `ttl`, each with the effect of its absence. The
+    table omits them, as Patroni's tools do."""
     told: dict[str, str] = (statuses.best or {}).get("forgotten") or {}
     return {name: why for name, why in told.items() if statuses.by_node.get(name) is None}
 
 
 def _row(target: Target, statuses: Statuses, name: str, member: dict[str, Any]) -> dict[str, Any]:
     is_silent = name in statuses.silent
-    # Only the member's own agent knows its tags, and the parameters that wait for a restart.
+    # Only the member's own agent knows its version, its tags and its pending restart.
     own = statuses.by_node.get(name) or {}
     pending: dict[str, Sequence[str]] = own.get("pending_restart") or {}
     why = str(member.get("why") or "")
@@ -158,9 +158,10 @@ def _megabytes(lag: object) -> int | None:
 @cluster_argument
 @watch_options
 def topology(target: Target, every: float | None) -> None:
-    """Show the members as a tree, the standbys below the primary.
+    """Show the replication topology as a tree.
 
-    Before the first primary there is no tree. Exit code 1 if no agent answers.
+    Each standby is shown below its upstream. Until there is a primary, the members are shown as a
+    flat list. Exit code 1 if no agent answers.
     """
     _watch(target, every, lambda statuses: _show_tree(target, statuses))
 
@@ -179,8 +180,8 @@ def _show_tree(target: Target, statuses: Statuses) -> None:
 def _below(
     first: str, rows: dict[str, dict[str, Any]], above: Mapping[str, str | None], depth: int = 0
 ) -> Iterator[tuple[int, dict[str, Any]]]:
-    """The rows of `first` and of all that stream from it, directly or not, with their depths. Takes
-    them out of `rows`. Members that stream from nobody are below the very first one."""
+    """Yield the rows of `root` and of all members downstream of it, with their depths, and remove
+    them from `rows`. Members without an upstream are placed directly below the top."""
     if first in rows:
         yield depth, rows.pop(first)
     for name in [*rows]:

@@ -1,4 +1,4 @@
-"""`pgregent`: the one command. Each subcommand is imported when it is used."""
+"""The `pgregent` command. Each subcommand is imported only when it is used."""
 
 import errno
 import importlib
@@ -44,13 +44,13 @@ COMMANDS = {
     "wal-archive": "wal_archive",
     "gate": "gate",
 }
-"""Each command's module and function, which is `command` where none is named."""
+"""Each command's module and function. The function defaults to `command`."""
 _EXIT_BAD_INPUT = 2
 _EXIT_UNAVAILABLE = 1
 
 
 class Commands(click.Group):
-    """Finds subcommands by name, and turns the closed set of errors into one line each."""
+    """Loads subcommands by name, and turns expected errors into a message and an exit code."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(COMMANDS)
@@ -66,7 +66,7 @@ class Commands(click.Group):
     def resolve_command(self, ctx: click.Context, args: list[str]) -> Any:
         name = args[0]
         if name not in COMMANDS and not name.startswith("-"):
-            raise Refused(f"no command {name!r}{did_you_mean(name, COMMANDS)}")
+            raise Refused(f"unknown command {name!r}{did_you_mean(name, COMMANDS)}")
         return super().resolve_command(ctx, args)
 
     def invoke(self, ctx: click.Context) -> Any:
@@ -97,11 +97,10 @@ def _fail(text: str, code: int) -> None:
 )
 @click.version_option(__version__, prog_name="pgregent")
 def main() -> None:
-    """Keep a PostgreSQL cluster writable: if the primary fails, a standby takes over in tenths of a
-    second.
+    """High availability for PostgreSQL: if the primary fails, pgregent promotes a standby.
 
     `pgregent up` creates and runs a cluster on this machine. `pgregent agent` runs one member of
-    any cluster. The other commands show a cluster or change it, with patronictl's names and
+    any cluster. The other commands show or change a cluster, and use patronictl's names and
     options.
     """
 

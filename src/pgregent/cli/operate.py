@@ -1,4 +1,4 @@
-"""Asks agents for work, signed with the key of the cluster, and follows the work until its end."""
+"""Sends signed requests to agents, and follows the operations that they start."""
 
 import asyncio
 import json
@@ -15,13 +15,13 @@ from pgregent.core.errors import Refused, Unavailable
 
 _POLL_S = 0.1
 _BEGIN_S = 2.0
-"""Seconds after which an agent has surely begun the requested action."""
+"""Seconds after which an agent has certainly begun the requested operation."""
 _LEFT_S = 10.0
-"""Seconds that an agent may be silent while its work is followed."""
+"""Seconds for which an agent may fail to answer while its operation is followed."""
 ROLES = ("leader", "primary", "standby-leader", "replica", "standby", "any")
 
 TIMEOUT_S = 5.0
-"""Seconds to wait for the answer of an agent that only begins the work."""
+"""Seconds to wait for an agent to accept a request that only starts an operation."""
 
 
 def ask_agent(
@@ -31,8 +31,8 @@ def ask_agent(
     asked: Mapping[str, object],
     limit: float = TIMEOUT_S,
 ) -> dict[str, Any]:
-    """Send the request `asked` to `path` of the agent of member `name`; returns its answer, within
-    `limit` seconds. Raises Refused with the agent's reason, and Unavailable."""
+    """POST `payload` to `path` on the agent of member `name`, and return its answer within `limit`
+    seconds. Raises Refused with the agent's reason, and Unavailable."""
     if name not in target.agents:
         raise Unavailable(f"agent {name}", "neither the DCS nor another agent knows its address")
     body = json.dumps(asked).encode()
@@ -56,7 +56,7 @@ def ask_agent(
     if code == 503:
         raise Unavailable(f"agent {name}", reason)
     if code == 401:
-        reason += ": is this the file of another cluster, or another password?"
+        reason += ": check that the file belongs to this cluster and has its current password"
     raise Refused(f"{name}: {reason}")
 
 
@@ -71,8 +71,8 @@ def _object(answer: bytes) -> dict[str, Any]:
 def chosen_members(
     target: Target, statuses: Statuses, names: Sequence[str], role: str = "any"
 ) -> list[str]:
-    """The members that the arguments [CLUSTER] [MEMBER]... name, or all if they name none, as far
-    as they have the role. Raises Refused."""
+    """Return the members named by the arguments [CLUSTER] [MEMBER]..., or all if none is named,
+    filtered by `role`. Raises Refused."""
     known = sorted(target.agents)
     if names[:1] == (target.scope,) and target.scope not in known:
         names = names[1:]
@@ -83,16 +83,15 @@ def chosen_members(
         n for n in names or known if has_role(n, statuses.primary, role, statuses.standby_leader)
     ]
     if not chosen:
-        raise Refused(f"--role {role}: none of {', '.join(names or known)}")
+        raise Refused(f"--role {role}: none of {', '.join(names or known)} has this role")
     return chosen
 
 
 def follow(
     target: Target, name: str, is_over: Callable[[Mapping[str, Any]], bool], timeout: float
 ) -> float:
-    """Wait until `is_over` is true for the member's status; returns the seconds that this took.
-    Prints each new state that the member reports. Raises Unavailable after `timeout` seconds, or if
-    the member's agent stays silent."""
+    """Poll the member's status until `is_over` is true, print each new state, and return the
+    seconds taken. Raises Unavailable after `timeout` seconds, or if the agent stops answering."""
     steps, heard_at = Steps(), time.monotonic()
     while steps.seconds < timeout:
         status = ask(target).by_node.get(name)
@@ -102,11 +101,9 @@ def follow(
                 return steps.seconds
             steps.say(str(status["register"] and own_why(status)))
         elif time.monotonic() - heard_at > _LEFT_S:
-            raise Unavailable(
-                f"agent {name}", f"stopped answering; last state: {steps.last}"
-            )
+            raise Unavailable(f"agent {name}", f"stopped answering; last state: {steps.last}")
         time.sleep(_POLL_S)
-    raise Unavailable(f"member {name}", f"not over after {timeout:g} s: {steps.last}")
+    raise Unavailable(f"member {name}", f"not finished after {timeout:g} s: {steps.last}")
 
 
 class Steps:
@@ -128,14 +125,14 @@ class Steps:
 
 
 class Progress:
-    """Tells an action that an agent gave up from one that it has not begun yet."""
+    """Distinguishes an operation that an agent has canceled from one that it has not begun yet."""
 
     def __init__(self) -> None:
         self._asked_at = time.monotonic()
         self._begun = False
 
     def has_ended(self, under_way: bool) -> bool:
-        """Whether the action is over. `under_way`: whether the agent says that it is going on."""
+        """True if the operation has ended. `in_progress` is what the agent currently reports."""
         self._begun = self._begun or under_way
         return not under_way and (self._begun or time.monotonic() - self._asked_at > _BEGIN_S)
 
@@ -146,25 +143,24 @@ def find_member(status: Mapping[str, Any], name: str) -> Mapping[str, Any]:
 
 
 def own_why(status: Mapping[str, Any]) -> str:
-    """The sentence in which the member explains its own state."""
+    """Return the sentence in which the member explains its own state."""
     return str(find_member(status, status["name"]).get("why", ""))
 
 
 def require_status(name: str, status: Mapping[str, Any] | None) -> Mapping[str, Any]:
     """Return the member's status. Raises Unavailable if its agent did not answer."""
     if status is None:
-        raise Unavailable(f"agent {name}", "it does not answer")
+        raise Unavailable(f"agent {name}", "no answer; check that this agent is running")
     return status
 
 
 def role_option(help_text: str, default: str | None = None) -> Any:
-    """The option -r."""
+    """Return the option -r."""
     return click.option("-r", "--role", type=click.Choice(ROLES), default=default, help=help_text)
 
 
 def has_role(name: str, primary: str | None, role: str, standby_leader: str | None = None) -> bool:
-    """Whether the member has the role. `standby_leader` is the leader of a standby cluster, which
-    has no primary."""
+    """True if the member has the role. A standby cluster has a `standby_leader` and no primary."""
     match role:
         case "any":
             return True

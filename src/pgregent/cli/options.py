@@ -1,4 +1,4 @@
-"""What several commands share: the option -d, and printing rows in a format."""
+"""Options, prompts and output formats that several commands share."""
 
 import json
 from collections.abc import Callable, Mapping, Sequence
@@ -18,7 +18,7 @@ dir_option = click.option(
     help="Directory of a cluster that `up` created [default: $PGREGENT_DIR, else ./pgregent-data].",
 )
 
-force_option = click.option("--force", is_flag=True, help="Do not ask.")
+force_option = click.option("--force", is_flag=True, help="Do not ask for confirmation.")
 
 
 def confirm(question: str, force: bool) -> None:
@@ -28,7 +28,7 @@ def confirm(question: str, force: bool) -> None:
 
 
 def format_option(*formats: str, default: str = "pretty") -> Any:
-    """The option -f with these formats."""
+    """Return the option -f with these formats."""
     return click.option(
         *("-f", "--format", "form"),
         type=click.Choice(formats),
@@ -39,7 +39,7 @@ def format_option(*formats: str, default: str = "pretty") -> Any:
 
 
 def watch_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """The options -w and -W, as `every`: seconds, or None."""
+    """Add the options -w and -W, passed as `every`: seconds, or None."""
     seconds = click.option(
         "-w",
         "--watch",
@@ -53,14 +53,14 @@ def watch_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def as_yaml(value: object) -> str:
-    """The value as YAML for people to read and edit."""
+    """Return the value as YAML for people to read and edit."""
     import yaml
 
     return yaml.safe_dump(value, sort_keys=False, allow_unicode=True, width=_YAML_WIDTH)
 
 
 def print_json(value: object) -> None:
-    """Print for programs and people alike."""
+    """Print the value as indented JSON."""
     click.echo(json.dumps(value, indent=2, ensure_ascii=False))
 
 
@@ -90,7 +90,7 @@ def print_table(title: str, columns: Sequence[str], rows: Sequence[Mapping[str, 
         table.add_column(column, justify="right" if numeric else "left", no_wrap=True)
     for row in rows:
         table.add_row(*(_cell(row.get(column)) for column in columns))
-    # Let the terminal wrap long lines: rich would cut the columns until nobody can read them.
+    # Let the terminal wrap long lines: rich would truncate the columns until they are unreadable.
     Console(markup=False, highlight=False, width=_TABLE_WIDTH_MAX).print(table)
 
 

@@ -1,4 +1,4 @@
-"""`pgregent pause` and `resume`: no automatic failover for a while."""
+"""`pgregent pause` and `resume`: turn maintenance mode on and off."""
 
 import time
 
@@ -10,7 +10,9 @@ from pgregent.core.errors import Refused, Unavailable
 
 _WAIT_S = 15.0
 _POLL_S = 0.1
-_wait_option = click.option("--wait", is_flag=True, help="Wait until all members that answer know.")
+_wait_option = click.option(
+    "--wait", is_flag=True, help="Wait until all reachable members apply it."
+)
 
 
 @click.command("pause")
@@ -18,11 +20,12 @@ _wait_option = click.option("--wait", is_flag=True, help="Wait until all members
 @cluster_argument
 @_wait_option
 def pause(target: Target, wait: bool) -> None:
-    """Suspend automatic failover. Servers that you shut down stay down.
+    """Turn off automatic failover (maintenance mode).
 
-    A server that crashes is started again in place. Replication goes on, and switchover, restart
-    and reinit work. A primary that reaches neither the DCS nor its standbys still stops, because
-    members that have not heard of the pause could elect another one.
+    Servers that you shut down stay down. Clients are not affected. A server that crashes is
+    restarted in place. Replication continues, and switchover, restart and reinit still work. A
+    primary that reaches neither the DCS nor its standbys still stops, because members that missed
+    the pause could elect another primary.
     """
     set_paused(target, True, wait)
 
@@ -32,13 +35,13 @@ def pause(target: Target, wait: bool) -> None:
 @cluster_argument
 @_wait_option
 def resume(target: Target, wait: bool) -> None:
-    """End a pause. Stopped servers start again, and automatic failover works again."""
+    """End maintenance mode. Automatic failover resumes, and stopped servers are started."""
     set_paused(target, False, wait)
 
 
 def set_paused(target: Target, paused: bool, wait: bool) -> None:
-    """Pause or resume the cluster; with `wait`, return only once all members that answer know.
-    Raises Refused, Unavailable."""
+    """Pause or resume the cluster. With `wait`, return only when all reachable members have applied
+    the change. Raises Refused, Unavailable."""
 
     stored = read_stored(target)
     if bool(stored.config.get("pause")) == paused:
@@ -60,6 +63,6 @@ def _wait_for_all(target: Target, paused: bool) -> None:
         if not others:
             return
         if time.monotonic() > until:
-            why = f"{', '.join(sorted(others))} did not notice within {_WAIT_S:g} s"
+            why = f"{', '.join(sorted(others))} did not apply it within {_WAIT_S:g} s"
             raise Unavailable("members", f"the change is stored, but {why}")
         time.sleep(_POLL_S)

@@ -1,4 +1,4 @@
-"""The problems that members report with the archive, logical slots and lag."""
+"""Collects the warnings that members report about the archive, logical slots and lag."""
 
 from typing import Any
 
@@ -6,8 +6,8 @@ from pgregent.api.client import Status, Statuses
 
 
 def problems_by_member(statuses: Statuses) -> dict[str, list[dict[str, str]]]:
-    """Each member's problems, with `kind` and `text`. A member's own answer comes first: the agent
-    with the best view may not hear it, or be of a release that does not pass problems on."""
+    """Return each member's problems, with `kind` and `text`. A member's own answer wins: the agent
+    with the newest register may not reach it, or may be too old to pass problems on."""
     found = {name: m.get("problems", []) for name, m in _members(statuses.best).items()}
     for name, status in statuses.by_node.items():
         if "problems" in (own := _members(status).get(name, {})):
@@ -20,6 +20,6 @@ def _members(status: Status | None) -> dict[str, dict[str, Any]]:
 
 
 def warnings(statuses: Statuses) -> list[str]:
-    """One line for each problem."""
+    """Return one line for each problem."""
     found = sorted(problems_by_member(statuses).items())
     return [f"warning: {name}: {one['text']}" for name, problems in found for one in problems]

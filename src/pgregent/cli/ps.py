@@ -20,12 +20,12 @@ from pgregent.up.cluster_dir import ClusterDir, open_cluster, resolve_dir
     "-q",
     "quiet",
     metavar="primary|NAME",
-    help="Print only the process ids of that node's PostgreSQL, as for `kill -9 $(…)`.",
+    help="Print only the process IDs of that node's PostgreSQL, for example for `kill -9 $(…)`.",
 )
 def command(directory: str | None, form: str, quiet: str | None) -> None:
-    """Show the process ids of the cluster.
+    """Show the process IDs of a cluster run by `up`.
 
-    The list has agents, guards, PostgreSQL, the entry point and `up`. `null` means: not running.
+    Lists the agents, guards, postmasters, the entry point and `up`. `null` means not running.
     """
     cluster = open_cluster(resolve_dir(None, directory))
     if quiet is not None:
@@ -50,7 +50,7 @@ def _postgres_pids(cluster: ClusterDir, which: str) -> list[int]:
         statuses = asyncio.run(fetch_statuses(cluster.agents))
         if statuses.primary is None:
             why = (statuses.best or {}).get("why") or "no agent answers; is `pgregent up` running?"
-            raise Unavailable("primary", f"there is none now: {why}")
+            raise Unavailable(f"cluster {cluster.scope}", f"there is no primary: {why}")
         which = statuses.primary
     postmaster = processes.postmaster_pid(cluster.data_dir(cluster.node(which).name))
     if postmaster is None:

@@ -1,4 +1,4 @@
-"""`pgregent reinit`: a standby rebuilt from the primary."""
+"""`pgregent reinit`: reclone standbys."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -19,7 +19,7 @@ from pgregent.cli.target import Target, ask_or_fail, target_options
 from pgregent.core.errors import Refused, Unavailable
 
 _TIMEOUT_S = 7 * 86400.0
-"""Seconds to wait for a copy: a large database on a slow disk takes days."""
+"""Seconds to wait for a clone: a large database on a slow disk takes days."""
 
 
 @click.command("reinit")
@@ -28,20 +28,17 @@ _TIMEOUT_S = 7 * 86400.0
 @click.option(
     "--from-leader",
     is_flag=True,
-    help="Copy the primary with pg_basebackup, whatever `clonefrom` and `create_replica_methods` "
-    "say.",
+    help="Clone the primary with pg_basebackup, ignoring `clonefrom` and `create_replica_methods`.",
 )
-@click.option(
-    "--wait", is_flag=True, help="Wait until the copy is complete and the member replicates."
-)
+@click.option("--wait", is_flag=True, help="Wait until the member is cloned and replicating.")
 @force_option
 def command(
     target: Target, names: tuple[str, ...], *, from_leader: bool, wait: bool, force: bool
 ) -> None:
-    """Rebuild standbys from a new copy of the data.
+    """Rebuild standbys from a new base backup.
 
-    Each MEMBER keeps serving and confirming commits until the copy is complete. Then its old data
-    directory is set aside, not deleted.
+    Each MEMBER keeps serving reads and confirming commits until the base backup is complete. It
+    then restarts, which ends its sessions. Its old data directory is renamed, not deleted.
     """
     statuses = ask_or_fail(target)
     if not names or names == (target.scope,):
@@ -58,28 +55,30 @@ def _reinitialize(
 
     old = incarnation(require_status(name, before))
     ask_agent(target, name, REINITIALIZE, {"incarnation": old, "from_leader": from_leader})
-    click.echo(f"{name}: requested")
+    click.echo(f"{name}: rebuild requested")
 
-    source = "streams"
+    source = "streaming"
 
     def is_over(status: Mapping[str, Any]) -> bool:
         if incarnation(status) == old:
             if not status["reinitializing"]:
                 why = status.get("clone_failure") or own_why(status)
-                raise Unavailable(f"member {name}", f"it was not rebuilt: {why}")
+                raise Unavailable(f"member {name}", f"rebuild failed: {why}")
             return not wait
         if failure := status.get("clone_failure"):
-            raise Unavailable(f"member {name}", f"it was not rebuilt: {failure}")
+            raise Unavailable(f"member {name}", f"rebuild failed: {failure}")
         nonlocal source
         if status.get("reads_archive"):
-            source = "reads the archive"
-        return not wait or source != "streams" or find_member(status, name)["state"] == "streaming"
+            source = "restoring WAL from the archive"
+        return (
+            not wait or source != "streaming" or find_member(status, name)["state"] == "streaming"
+        )
 
     seconds = follow(target, name, is_over, _TIMEOUT_S)
-    done = f"rebuilt, and {source}," if wait else "being rebuilt"
+    done = f"rebuilt and {source}" if wait else "rebuild started"
     click.echo(f"{name}: {done} after {seconds:.1f} s")
 
 
 def incarnation(status: Mapping[str, Any]) -> str:
-    """An identifier that is new after each new copy of the member's data."""
+    """Return the member's incarnation, an identifier that changes with each clone."""
     return str(find_member(status, status["name"])["incarnation"])

@@ -1,4 +1,4 @@
-"""`pgregent reload`: agents read their own files again."""
+"""`pgregent reload`: make agents reload their configuration files."""
 
 import click
 
@@ -9,7 +9,7 @@ from pgregent.cli.target import Target, ask_or_fail, target_options
 from pgregent.core.errors import Refused, Unavailable
 
 _TIMEOUT_S = 30.0
-"""Seconds to wait for the agent, which has PostgreSQL check the parameters."""
+"""Seconds to wait for the agent, which validates the parameters with PostgreSQL."""
 
 
 @click.command("reload")
@@ -18,10 +18,10 @@ _TIMEOUT_S = 30.0
 @role_option("Only members with this role.", default="any")
 @force_option
 def command(target: Target, names: tuple[str, ...], role: str, force: bool) -> None:
-    """Have agents read their configuration files again.
+    """Reload the agents' configuration files. PostgreSQL is not restarted.
 
-    Without MEMBER, all agents do. The command prints each agent's answer. Exit code 1 if an agent
-    does not answer, or refuses its file and keeps its settings.
+    Without MEMBER, all agents reload. The command prints each agent's result. Exit code 1 if an
+    agent does not answer, or rejects its file and keeps its previous settings.
     """
     statuses = ask_or_fail(target)
     members = chosen_members(target, statuses, names, role)
@@ -41,5 +41,5 @@ def _reload(target: Target, name: str) -> bool:
     except Refused as refused:
         click.echo(f"failed: {refused}", err=True)
         return False
-    click.echo("\n".join((f"{name}: its file was read again", *(f"  {r}" for r in remarks))))
+    click.echo("\n".join((f"{name}: configuration reloaded", *(f"  {r}" for r in remarks))))
     return True

@@ -1,4 +1,4 @@
-"""`pgregent remove`: a member leaves the cluster for good."""
+"""`pgregent remove`: remove a member from the cluster permanently."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -19,36 +19,36 @@ _TIMEOUT_S = 30.0
 @click.argument("name", metavar="MEMBER")
 @force_option
 def command(target: Target, name: str, *, force: bool) -> None:
-    """Remove MEMBER from the cluster for good. Stop its agent first.
+    """Remove MEMBER from the cluster permanently. Stop its agent first.
 
-    Commits and elections no longer need the member, the primary drops its replication slot, and the
-    other members forget it. Its data stays on its disk. If its agent is started again, the member
-    joins like a new one.
+    Commits and elections no longer wait for the member, the primary drops its replication slot, and
+    it is no longer listed. Its data directory is not touched. If its agent is started again, it
+    joins as a new member.
     """
     statuses = ask_or_fail(target)
     primary = statuses.primary
     if primary is None and statuses.standby_leader is not None:
-        raise Refused(f"this is a standby cluster: stop {name}'s agent")
+        raise Refused(f"cannot remove members from a standby cluster; just stop {name}'s agent")
     status = statuses.by_node.get(primary) if primary is not None else None
     if primary is None or status is None:
-        raise Unavailable("primary", "it does not answer, and only the primary removes members")
+        raise Unavailable("primary", "no answer, and only the primary can remove members")
     member = find_member(status, name)
     if not member:
         known = ", ".join(m["name"] for m in status["members"])
         raise Refused(f"no member {name!r}; {target.scope} has {known}")
     if "beat" not in member:
-        raise Refused(f"{primary}: its release cannot remove members; upgrade it first")
-    confirm(f"{target.scope}: remove {name} for good?", force)
+        raise Refused(f"the pgregent version on {primary} cannot remove members; upgrade it first")
+    confirm(f"{target.scope}: remove {name} permanently?", force)
     ask_agent(target, primary, REMOVE, {"name": name, "beat": member["beat"]})
-    click.echo(f"{name}: requested of {primary}")
+    click.echo(f"{name}: removal requested from the primary, {primary}")
     progress = Progress()
 
     def is_over(status: Mapping[str, Any]) -> bool:
         if not find_member(status, name):
             return True
         if progress.has_ended(name in status["removing"]):
-            raise Unavailable(f"member {name}", f"it was not removed: {own_why(status)}")
+            raise Unavailable(f"member {name}", f"removal failed: {own_why(status)}")
         return False
 
     seconds = follow(target, primary, is_over, _TIMEOUT_S)
-    click.echo(f"{name}: no member any more after {seconds:.1f} s")
+    click.echo(f"{name}: removed after {seconds:.1f} s")

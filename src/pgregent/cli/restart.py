@@ -1,4 +1,4 @@
-"""`pgregent restart`: PostgreSQL stopped and started again, by its agent."""
+"""`pgregent restart`: restart PostgreSQL through its agent."""
 
 import random
 from collections.abc import Callable, Mapping, Sequence
@@ -29,10 +29,10 @@ _NOT_BELOW_PRIMARY = frozenset(
     {"max_connections", "max_locks_per_transaction", "max_prepared_transactions"}
     | {"max_wal_senders", "max_worker_processes"}
 )
-"""A standby can get a lower value of these only after its primary."""
+"""Parameters that can be lowered on a standby only after they are lowered on the primary."""
 
 Pending = Mapping[str, Sequence[str]]
-"""The parameters that wait for a restart, with their present and next values."""
+"""The parameters with a pending restart, each with its current and its new value."""
 
 
 @click.command("restart")
@@ -40,8 +40,10 @@ Pending = Mapping[str, Sequence[str]]
 @click.argument("names", nargs=-1, metavar="[CLUSTER] [MEMBER]...")
 @role_option("Only members with this role.", default="any")
 @click.option("--any", "one", is_flag=True, help="Restart only one member, chosen at random.")
-@click.option("--pending", is_flag=True, help="Only if parameters wait for a restart.")
-@click.option("--pg-version", metavar="15.4", help="Only if PostgreSQL is older.")
+@click.option("--pending", is_flag=True, help="Only members with a pending restart.")
+@click.option(
+    "--pg-version", metavar="15.4", help="Only members whose PostgreSQL is older than this."
+)
 @scheduled_option("restart")
 @click.option(
     "--timeout",
@@ -62,17 +64,17 @@ def command(
     timeout: str,
     force: bool,
 ) -> None:
-    """Restart PostgreSQL on all members, or on each MEMBER, now or at a later time.
+    """Restart PostgreSQL on all or some members, now or later.
 
-    Standbys come first, one after the other, but follow the primary where max_connections or a
-    similar limit is lowered. The primary stays the primary. It makes a checkpoint first, its
-    sessions end, and the entry point holds new connections. A standby takes over only if the start
-    fails, or takes longer than primary_start_timeout.
+    Members restart one at a time, standbys first. If max_connections or a similar limit was
+    lowered, the standbys restart after the primary. Restarting the primary causes write downtime:
+    it runs a checkpoint, its sessions end, and the entry point holds new connections until it is
+    back. There is no failover unless the start fails or takes longer than primary_start_timeout.
 
-    Exit code 1 if a member fails to restart; the members after it are not restarted.
+    Exit code 1 if a member fails to restart; the remaining members are then not restarted.
 
-    With --scheduled, all chosen members restart at once when the time has come, if --pending and
-    --pg-version hold then. A member has one scheduled restart, which --force replaces.
+    With --scheduled, all selected members restart at the same time, and --pending and --pg-version
+    are evaluated then. A member can have one scheduled restart; --force replaces it.
     """
     at, limit = later(scheduled), _parse("--timeout", timeout, duration)
     below = None if pg_version is None else _parse("--pg-version", pg_version, version_number)
@@ -112,15 +114,15 @@ def _parse(option: str, text: str, parser: Callable[[str], float]) -> float:
 
 
 def _is_older(status: Mapping[str, Any] | None, below: float | None) -> bool:
-    """Whether the member passes --pg-version. An unknown version does not pass."""
+    """True if the member matches --pg-version. An unknown version does not match."""
     version = (status or {}).get("server_version")
     return below is None or (version is not None and version < below)
 
 
 def _pending(target: Target, name: str, status: Mapping[str, Any] | None, needed: bool) -> Pending:
-    """What waits for the member's restart. Its status may be older than the last change of the
-    configuration, so it counts only if the agent cannot be asked, or is of an older release. Raises
-    Refused and Unavailable if the answer is `needed`."""
+    """Ask the agent which parameters need a restart. `status` may predate the last configuration
+    change, so it is only the fallback if the agent cannot be asked or is of an older release.
+    Raises Refused and Unavailable if the answer is `needed`."""
 
     known: Pending = (status or {}).get("pending_restart") or {}
     if status is None or status["state"] != "running" or not status["dcs"]["ok"]:
@@ -135,14 +137,14 @@ def _pending(target: Target, name: str, status: Mapping[str, Any] | None, needed
 
 
 def _lowered(pending: Pending) -> set[str]:
-    """The parameters of `pending` that can take effect only after the primary's restart."""
+    """Return the pending parameters that can take effect only after the primary's restart."""
     limits = ((name, *pending[name]) for name in _NOT_BELOW_PRIMARY & set(pending))
     return {name for name, old, new in limits if new.isdigit() and int(new) < int(old)}
 
 
 def _after_replay(target: Target, name: str, primary: str, limit: float) -> Mapping[str, Any]:
-    """The standby's status once it has replayed the start of the primary, which tells it the
-    primary's new limits."""
+    """Wait until the standby has replayed the primary's startup, which carries the new limits, and
+    return its status."""
     seen: list[Mapping[str, Any]] = []
     end: list[int] = []
 
@@ -166,14 +168,14 @@ def _restart(target: Target, name: str, before: Mapping[str, Any] | None, limit:
     before = require_status(name, before)
     ask_agent(target, name, RESTART, {"started_at": before["started_at"]})
     old = before["processes"]["postmaster"]
-    click.echo(f"{name}: requested")
+    click.echo(f"{name}: restart requested")
 
     def is_over(status: Mapping[str, Any]) -> bool:
         if status["restarting"]:
             return False
         # An agent that has restarted meanwhile has forgotten the request.
         if status["processes"]["postmaster"] in (None, old):
-            raise Unavailable(f"member {name}", f"it was not restarted: {own_why(status)}")
+            raise Unavailable(f"member {name}", f"restart failed: {own_why(status)}")
         return status["state"] == "running" and (status["primary"] != name or status["serving"])
 
     seconds = follow(target, name, is_over, limit)

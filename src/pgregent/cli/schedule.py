@@ -1,4 +1,4 @@
-"""The option --scheduled, and the requests of `pgregent restart` and `switchover` for later."""
+"""The option --scheduled of `pgregent restart` and `switchover`, and its requests."""
 
 from collections.abc import Mapping
 from datetime import datetime
@@ -14,22 +14,21 @@ from pgregent.cli.target import Target
 from pgregent.core.errors import Refused
 
 Told = Mapping[str, Any] | None
-"""What a member's agent says of itself; None if it does not answer."""
+"""An agent's status, or None if it does not answer."""
 
 
 def scheduled_option(action: str) -> Any:
-    """The option --scheduled for this action."""
+    """Return the option --scheduled for this action."""
     return click.option(
         "--scheduled",
         metavar="TIME",
-        help=f"When the {action} begins, as in 2030-01-01T03:00 (here, or with a time zone) "
+        help=f"Time of the {action}, such as 2030-01-01T03:00; local time unless a zone is given "
         "[default: now].",
     )
 
 
 def later(scheduled: str | None) -> datetime | None:
-    """The time that the option names, None for now. A time without a zone is this machine's. Raises
-    Refused."""
+    """Parse --scheduled; None means now. A time without a zone is local time. Raises Refused."""
     from pgregent.api.schedule import parse_time
 
     if scheduled in (None, "", "now"):
@@ -45,8 +44,8 @@ def later(scheduled: str | None) -> datetime | None:
 def schedule_restarts(
     target: Target, told: Mapping[str, Told], at: datetime, asked: Mapping[str, object], force: bool
 ) -> None:
-    """Have each of these members restart its PostgreSQL at that time, if the conditions in `asked`
-    hold then. Raises Refused, Unavailable."""
+    """Schedule a restart on each member, to run if `conditions` hold at that time. Raises Refused,
+    Unavailable."""
     when = at.isoformat()
     for name, status in told.items():
         if not force and (other := (status or {}).get("scheduled_restart")):
@@ -60,7 +59,7 @@ def schedule_restarts(
 
 
 def schedule_switchover(target: Target, statuses: Statuses, at: datetime, candidate: str) -> None:
-    """Have the primary hand over at that time. Raises Refused, Unavailable."""
+    """Schedule a switchover on the primary. Raises Refused, Unavailable."""
     when, primary = at.isoformat(), str(statuses.primary or statuses.standby_leader)
     asked = {"leader": primary, "candidate": candidate, "scheduled_at": when}
     _schedule(target, primary, statuses.by_node.get(primary), "switchover", asked)

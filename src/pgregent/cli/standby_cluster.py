@@ -1,4 +1,4 @@
-"""`pgregent promote-cluster` and `demote-cluster`: whether this cluster follows another one."""
+"""`pgregent promote-cluster` and `demote-cluster`: convert from and to a standby cluster."""
 
 import re
 import time
@@ -23,14 +23,14 @@ _POLL_S = 0.2
 @cluster_argument
 @force_option
 def promote_cluster(target: Target, force: bool) -> None:
-    """Let a standby cluster write, independently of the cluster that it follows.
+    """Promote a standby cluster, so that it accepts writes.
 
-    Its leader becomes the primary. First demote the other cluster or stop it: what is committed
-    there from then on is not here.
+    The standby leader becomes the primary. Demote or stop the upstream cluster first: commits made
+    there after the promotion do not reach this cluster.
     """
     statuses = ask(target)
     if statuses.standby_leader is None:
-        raise Refused(f"{target.scope} is no standby cluster")
+        raise Refused(f"{target.scope} is not a standby cluster")
     for line in warnings(statuses):
         click.echo(line, err=True)
     confirm(f"Promote {target.scope}, so that it accepts writes?", force)
@@ -41,30 +41,30 @@ def promote_cluster(target: Target, force: bool) -> None:
 @click.command("demote-cluster")
 @target_options
 @cluster_argument
-@click.option("--host", help="The other cluster's primary, or all of its members: db1,db2.")
-@click.option("--port", help="The port of its PostgreSQL, or one for each host [5432].")
-@click.option("--restore-command", help="Gets WAL from the other cluster's archive.")
+@click.option("--host", help="The upstream cluster's primary, or all its members: db1,db2.")
+@click.option("--port", help="The upstream port, or one for each host [default: 5432].")
+@click.option("--restore-command", help="Command that fetches WAL from the upstream archive.")
 @click.option(
-    "--primary-slot-name", help="A physical slot that the other cluster keeps for this cluster."
+    "--primary-slot-name", help="Physical replication slot to use on the upstream cluster."
 )
 @force_option
 def demote_cluster(target: Target, force: bool, **options: object) -> None:
-    """Make this a standby cluster, which only reads, and follows another cluster.
+    """Turn this cluster into a read-only standby cluster.
 
-    The primary shuts down in good order, and leads the standby cluster. Commits that the other
-    cluster lacks are set aside.
+    The primary shuts down cleanly, which ends its sessions, and restarts as the standby leader.
+    Commits that the upstream cluster lacks are removed from this cluster, and set aside on disk.
     """
     given = {name: value for name, value in options.items() if value is not None}
     if not given.keys() & {"host", "restore_command"}:
-        raise Refused("which cluster is to be followed? Give --host or --restore-command")
+        raise Refused("no upstream cluster given; use --host or --restore-command")
     if re.search(r"(^|,)[^:,]+:[0-9]+(,|$)", str(given.get("host", "")).replace(" ", "")):
         raise Refused(
             f"--host: found {given['host']}, expected hosts without ports, as in --host db1,db2 "
             "--port 5432,5433"
         )
     if read_stored(target).config.get(KEY):
-        raise Refused(f"{target.scope} is a standby cluster already: see `pgregent edit-config`")
-    confirm(f"Demote {target.scope}, so that it accepts no writes?", force)
+        raise Refused(f"{target.scope} is already a standby cluster; use `pgregent edit-config`")
+    confirm(f"Demote {target.scope}, so that it stops accepting writes?", force)
     _change(target, given)
     _wait(target, "standby_leader")
 
@@ -76,7 +76,7 @@ def _change(target: Target, section: dict[str, Any]) -> None:
 
 
 def _wait(target: Target, role: str) -> None:
-    """Wait until a member has the role, and say which. Raises Unavailable."""
+    """Wait until a member has the role, and print its name. Raises Unavailable."""
     until, told = time.monotonic() + _WAIT_S, ""
     while time.monotonic() < until:
         best = ask(target).best or {}
@@ -92,5 +92,5 @@ def _wait(target: Target, role: str) -> None:
             click.echo(why)
         time.sleep(_POLL_S)
     raise Unavailable(
-        "members", f"not done within {_WAIT_S:g} s, and going on: see `pgregent list`"
+        "members", f"still in progress after {_WAIT_S:g} s; check with `pgregent list`"
     )

@@ -1,4 +1,4 @@
-"""`pgregent switchover` and `failover`: another primary, followed step by step until it serves."""
+"""`pgregent switchover` and `failover`: change the primary, and print each step."""
 
 import time
 from typing import Any
@@ -25,32 +25,33 @@ _POLL_S = 0.05
     default="",
     help="The new primary [default: the best standby].",
 )
-@click.option("--leader", "--primary", metavar="NAME", help="Refuse unless this is the primary.")
+@click.option("--leader", "--primary", metavar="NAME", help="Fail unless this is the primary.")
 @scheduled_option("switchover")
 @force_option
 def switchover(
     target: Target, *, candidate: str, leader: str | None, scheduled: str | None, force: bool
 ) -> None:
-    """Make a standby the primary, as planned and without loss, now or at a later time.
+    """Switch over to a standby without data loss, now or later.
 
-    The primary makes a checkpoint and shuts down, and a standby that then has everything is
-    promoted. The entry point holds new connections meanwhile. The old primary comes back as a
-    standby. In a standby cluster another member becomes its leader, and PostgreSQL goes on.
+    The primary runs a checkpoint and shuts down, and the candidate is promoted once it has all WAL.
+    This causes a short write downtime: sessions on the old primary end, and the entry point holds
+    new connections. The old primary returns as a standby. In a standby cluster, another member
+    becomes the standby leader, and PostgreSQL keeps running.
 
-    The best standby is the one with the highest failover_priority among those that keep up.
+    The default candidate is the standby with the highest failover_priority that is not lagging.
 
-    With --scheduled, the switchover replaces one that was scheduled before. It is dropped if there
-    is another primary by then, or if it is not possible.
+    A scheduled switchover replaces any earlier one. It is canceled if the primary has changed by
+    then, or if no switchover is possible at that time.
     """
     at, statuses = later(scheduled), ask_or_fail(target)
     status = statuses.best or {}
     primary = status.get("primary") or status.get("standby_leader")
     if primary is None:
-        raise Unavailable("primary", f"there is none now: {status.get('why')}")
+        raise Unavailable(f"cluster {target.scope}", f"there is no primary: {status.get('why')}")
     if leader not in (None, primary):
         raise Refused(f"--leader {leader}: the primary is {primary}")
     if candidate and candidate == primary:
-        raise Refused(f"--candidate {candidate}: it is the primary already")
+        raise Refused(f"--candidate {candidate}: this member is already the primary")
     to, when = candidate or "the best standby", "" if at is None else f" at {at.isoformat()}"
     confirm(f"{target.scope}: switch over from {primary} to {to}{when}?", force)
     if at is None:
@@ -65,20 +66,21 @@ def switchover(
 @click.option(
     "--candidate",
     metavar="NAME",
-    help="The new primary. The command asks for it if it is missing.",
+    help="The new primary. If omitted, the command prompts for it.",
 )
-@click.option("--accept-loss", is_flag=True, help="The candidate may lack commits.")
+@click.option("--accept-loss", is_flag=True, help="Promote even if commits are lost.")
 @force_option
 def failover(target: Target, candidate: str | None, *, accept_loss: bool, force: bool) -> None:
-    """Make a standby of your choice the primary.
+    """Fail over manually to a standby of your choice.
 
-    The candidate must have every acknowledged commit. If the primary has failed, you don't need
-    this command: the cluster fails over by itself, or the command says why it can't.
+    While the primary is running, this works like `switchover`, with the same short write downtime
+    and no data loss. If the primary has failed, you do not need this command: the cluster fails
+    over automatically, and the command only reports what prevents that.
 
-    With --accept-loss the candidate may lack commits. Use it if the members that have all commits
-    are gone for good. First stop these members, or cut them off: a primary that still runs unseen
-    goes on acknowledging commits, which are lost, too. The command shows what would be lost, as far
-    as that is known, before it asks.
+    With --accept-loss, the candidate is promoted even if it lacks acknowledged commits. Use this
+    when the members that have all commits are permanently lost. Stop or isolate them first: a
+    primary that is still running unnoticed keeps acknowledging commits (split brain), and those are
+    lost too. The command shows what would be lost, as far as is known, before it asks.
     """
     if accept_loss:
         from pgregent.cli.accept_loss import accept_loss as make_primary
@@ -90,36 +92,36 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
     register: dict[str, Any] = status.get("register") or {}
     if primary is None or register.get("electing"):
         why = f"{status.get('why')}; {status.get('succession')}"
-        raise Unavailable("primary", f"there is none now; the members elect one: {why}")
+        raise Unavailable(f"cluster {target.scope}", f"waiting for a primary to be elected: {why}")
     if candidate is None:
         if force:
             raise Refused("--candidate: missing; `pgregent switchover` chooses a standby itself")
         standbys = sorted({m["name"] for m in status.get("members") or ()} - {primary})
         candidate = str(click.prompt(f"Candidate ({', '.join(standbys)})"))
     if candidate == primary:
-        raise Refused(f"--candidate {candidate}: it is the primary already")
+        raise Refused(f"--candidate {candidate}: this member is already the primary")
     confirm(f"{target.scope}: fail over from {primary} to {candidate}?", force)
     hand_over(target, status, candidate, "failed over")
 
 
 def hand_over(target: Target, status: Any, candidate: str, done: str) -> None:
-    """Have the primary of `status` hand over to `candidate` ("": the best standby),
-    and wait; `done` is as in "switched over". Raises Refused and Unavailable with the reason."""
+    """Request a switchover to `candidate` ("": the best standby), and wait for it. `done` is the
+    verb for the final message, such as "switched over". Raises Refused, Unavailable."""
 
     primary, term = str(status["primary"] or status["standby_leader"]), int(status["term"])
     steps = Steps()
     answer = ask_agent(target, primary, SWITCHOVER, {"term": term, "candidate": candidate})
-    steps.say(f"requested of {primary}")
+    steps.say(f"switchover requested from {primary}")
     ended = answer.get("switchovers_ended", 0)
     new = _wait_until_it_serves(target, primary, term, ended, steps)
     if candidate not in ("", new):
-        raise Unavailable("candidate", f"{new} took over, instead of {candidate}")
+        raise Unavailable("candidate", f"{new} became the primary instead of {candidate}")
     click.echo(f"Successfully {done} to {new!r} after {steps.seconds:.1f} s")
 
 
 def _wait_until_it_serves(target: Target, primary: str, term: int, ended: int, steps: Steps) -> str:
-    """The new primary, once it serves, or a standby cluster's new leader. `ended`: how many
-    switchovers had ended before this one."""
+    """Wait until a new primary accepts writes, or a standby cluster has a new leader, and return
+    its name. `ended` is the number of switchovers that had ended before this one."""
     while steps.seconds < _TIMEOUT_S:
         statuses = ask(target)
         status: Any = statuses.best or {}
@@ -131,18 +133,18 @@ def _wait_until_it_serves(target: Target, primary: str, term: int, ended: int, s
             new = str(status["primary"])
             steps.say(f"new primary: {new} for term {now}")
             if serving:
-                steps.say(f"serves: {new}")
+                steps.say(f"{new} accepts writes")
                 return new
         elif not serving and not status.get("standby_leader"):
-            steps.say(f"no writes: {_why(status, primary)}")
+            steps.say(f"write downtime: {_why(status, primary)}")
         elif of_primary.get("switchovers_ended", 0) > ended:
             why = of_primary["switchover_failure"]
             after = f"after {steps.seconds:.1f} s"
             raise Unavailable("switchover", f"{primary} is still the primary {after}: {why}")
         elif of_primary.get("switchover"):
-            steps.say(f"begun: {_why(status, primary)}")
+            steps.say(f"in progress: {_why(status, primary)}")
         time.sleep(_POLL_S)
-    raise Unavailable("switchover", f"not over after {_TIMEOUT_S:.0f} s: {steps.last}")
+    raise Unavailable("switchover", f"not finished after {_TIMEOUT_S:.0f} s: {steps.last}")
 
 
 def _why(status: Any, primary: str) -> str:

@@ -1,4 +1,4 @@
-"""Finds the cluster that a command is about, by a directory of `up` or by an agent's file."""
+"""Finds the cluster that a command acts on, from a directory of `up` or an agent's file."""
 
 import asyncio
 import functools
@@ -25,7 +25,7 @@ Agents = Mapping[str, tuple[str, int]]
 
 
 def target_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """The options -d and -c: the command gets the Target that they mean."""
+    """Add the options -d and -c, and pass the Target that they select to the command."""
 
     @functools.wraps(command)
     def with_target(directory: str | None, config_file: str | None, **others: Any) -> Any:
@@ -36,20 +36,20 @@ def target_options(command: Callable[..., Any]) -> Callable[..., Any]:
         "--config",
         "config_file",
         metavar="FILE.yml",
-        help="Configuration file of one of the agents; works on any machine that reaches the "
-        f"cluster [default: ${CONFIG_VARIABLE}].",
+        help="Configuration file of any agent of the cluster; works from any machine that reaches "
+        f"the cluster [default: ${CONFIG_VARIABLE}].",
     )
     return dir_option(config(with_target))
 
 
 def cluster_argument(command: Callable[..., Any]) -> Callable[..., Any]:
-    """The argument CLUSTER, as patronictl's commands take it. Use it below `target_options`."""
+    """Add patronictl's optional argument CLUSTER. Use it below `target_options`."""
 
     @functools.wraps(command)
     def checked(target: Target, cluster: str | None, **others: Any) -> Any:
         if cluster not in (None, target.scope):
             raise Refused(
-                f"no cluster {cluster!r} here: {target.origin} belongs to {target.scope!r}"
+                f"wrong cluster name {cluster!r}: {target.origin} belongs to {target.scope!r}"
             )
         return command(target, **others)
 
@@ -58,39 +58,39 @@ def cluster_argument(command: Callable[..., Any]) -> Callable[..., Any]:
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A cluster, as commands reach it. `directory` is None if `up` did not create the cluster."""
+    """How commands reach a cluster. `directory` is None if `up` did not create the cluster."""
 
     scope: str
     origin: Path
     """The directory or file that names the cluster."""
     agents: Agents
     secret: Callable[[], str]
-    """Reads what the cluster's key is derived from."""
+    """Returns the secret from which the cluster's key is derived."""
     directory: ClusterDir | None = None
     tls: ssl.SSLContext | None = None
     """The context for connections to the agents; None if they do not use TLS."""
 
     @property
     def silence(self) -> str:
-        """What to say when no agent answers."""
+        """The message for when no agent answers."""
         return f"no agent answers; {self.hint}"
 
     @property
     def hint(self) -> str:
         """A question for the user when no agent answers."""
-        return "is `pgregent up` running?" if self.directory else "do they run?"
+        return "is `pgregent up` running?" if self.directory else "are the agents running?"
 
     def key(self) -> bytes:
-        """The key that requests are signed with."""
+        """Return the key that signs requests."""
         from pgregent.adapters.peers.auth import derive_key
 
         return derive_key(self.secret(), self.scope)
 
 
 def find_target(directory: str | None, config_file: str | None) -> Target:
-    """The cluster that -d, -c or the environment names. Raises Refused."""
+    """Return the cluster that -d, -c or the environment selects. Raises Refused."""
     if directory and config_file:
-        raise Refused(f"two clusters: -d {directory} and -c {config_file}; give one")
+        raise Refused(f"-d {directory} and -c {config_file} both select a cluster; use only one")
     chosen = config_file or (None if directory else os.environ.get(CONFIG_VARIABLE))
     if chosen:
         return _of_file(Path(chosen).absolute())
@@ -110,13 +110,13 @@ def _of_file(path: Path) -> Target:
     agents.update(asyncio.run(_in_dcs(config)))
     agents[config.name] = (own.host, own.port)
     tls = client_context(config.restapi, config.ctl)
-    # An unreachable or emptied DCS names no members: the agents that answer know the others.
+    # An unreachable or wiped DCS lists no members, but the agents that answer know the others.
     agents = {**asyncio.run(_told_by(agents, tls)), **agents}
     return Target(config.scope, path, agents, lambda: config.secret, tls=tls)
 
 
 async def _in_dcs(config: "AgentConfig") -> Agents:
-    """The members that have a key in the DCS; none while it does not answer."""
+    """Return the agents that have a key in the DCS, or none if the DCS does not answer."""
     from pgregent.agent.open_dcs import keys, open_dcs
     from pgregent.core.codec import api_address, decode
     from pgregent.core.types import Record
@@ -139,7 +139,7 @@ async def _in_dcs(config: "AgentConfig") -> Agents:
 
 
 async def _told_by(agents: Agents, tls: ssl.SSLContext | None) -> Agents:
-    """The members that these agents know of. Takes at most a second."""
+    """Return the agents that these agents know of. Takes at most a second."""
     from pgregent.core.codec import api_address
 
     answers = (await fetch_statuses(agents, tls)).by_node.values()
@@ -149,15 +149,15 @@ async def _told_by(agents: Agents, tls: ssl.SSLContext | None) -> Agents:
 
 
 def ask(target: Target) -> Statuses:
-    """Ask all agents at once. Takes at most a second."""
+    """Fetch the status of all agents in parallel. Takes at most a second."""
 
     return asyncio.run(fetch_statuses(target.agents, target.tls))
 
 
 def ask_or_fail(target: Target) -> Statuses:
-    """As `ask`; raises Unavailable when no agent answers."""
+    """Like `poll_agents`, but raises Unavailable if no agent answers."""
     statuses = ask(target)
     if statuses.best is None:
         names = ", ".join(f"{n} at {host}:{port}" for n, (host, port) in target.agents.items())
-        raise Unavailable("agents", f"none answers within a second ({names}); {target.hint}")
+        raise Unavailable("agents", f"no answer within 1 s from {names}; {target.hint}")
     return statuses

@@ -1,4 +1,4 @@
-"""`pgregent top`: the cluster on the whole terminal, live."""
+"""`pgregent top`: a live, full-screen view of the cluster."""
 
 import asyncio
 import time
@@ -22,7 +22,7 @@ _EVERY_S = 0.5
 _OUTAGES = 3
 _EVENTS = 50
 _OF_ALL = ("suspect", "election", "register")
-"""Every member tells these events."""
+"""Events that every member reports."""
 _BAR = 40
 _COLOURS = ("red", "yellow", "blue", "cyan", "magenta", "green", "white")
 _MEMBERS = ("Member", "Role", "State", "TL", "Replay Lag", "Version", "Why")
@@ -31,9 +31,9 @@ _MEMBERS = ("Member", "Role", "State", "TL", "Replay Lag", "Version", "Why")
 @click.command("top")
 @target_options
 def command(target: Target) -> None:
-    """Show the cluster live: its members, failovers and events.
+    """Show a live view of members, failovers and events.
 
-    Ctrl-C ends it. Into a pipe or a file, it prints the state once.
+    Press Ctrl-C to quit. If the output is a pipe or a file, the view is printed once.
     """
     from rich.console import Console
     from rich.live import Live
@@ -65,7 +65,7 @@ def _page(target: Target) -> "Group":
 
 
 def _head(target: Target, statuses: Statuses) -> "Iterator[Text]":
-    """Who takes writes, and what commits wait for."""
+    """Yield the header: which member accepts writes, and what commits wait for."""
     from rich.text import Text
 
     best = statuses.best
@@ -73,7 +73,7 @@ def _head(target: Target, statuses: Statuses) -> "Iterator[Text]":
         yield Text(f"{target.scope}: {target.silence}", style="bold red")
         return
     serves = next((m["name"] for m in best.get("members") or () if m.get("serving")), None)
-    verdict = f"{serves} takes writes" if serves else "no member takes writes"
+    verdict = f"{serves} accepts writes" if serves else "no member accepts writes"
     yield Text(f"{target.scope}: {verdict}", style="bold green" if serves else "bold red")
     for sentence in (best.get("why"), best.get("succession")):
         yield Text(_clean(sentence or ""))
@@ -95,12 +95,12 @@ def _members(target: Target, statuses: Statuses) -> "Table":
 
 
 def _outages(events: Sequence[Event]) -> Sequence[Event]:
-    """The last times when writes stopped, the newest first."""
+    """Return the latest events that ended a write downtime, newest first."""
     return [e for e in events if e["event"] == "primary" and e.get("outage_ms")][:_OUTAGES]
 
 
 def _without_echoes(events: Sequence[Event]) -> Sequence[Event]:
-    """The events; of what every member tells, one."""
+    """Return the events, keeping only one of those that every member reports."""
     seen = set[tuple[str, str, int]]()
     found: list[Event] = []
     for event in events:
@@ -112,12 +112,12 @@ def _without_echoes(events: Sequence[Event]) -> Sequence[Event]:
 
 
 def _parts(outage: Event) -> "Iterator[Text]":
-    """An outage as a bar whose colours are its parts, and their milliseconds below."""
+    """Yield a write downtime as a bar with one colour per phase, and a legend in milliseconds."""
     from rich.text import Text
 
     total = outage["outage_ms"]
     parts: dict[str, int] = outage.get("parts_ms") or {}
-    head = f"{_clock(outage)}  writes were out for {total} ms until {outage['member']} took them"
+    head = f"{_clock(outage)}  write downtime {total} ms; {outage['member']} became the primary"
     yield Text(head, style="bold")
     bar, legend, done = Text("          "), Text("          "), 0
     for (name, took), colour in zip(parts.items(), _COLOURS, strict=False):
@@ -140,5 +140,5 @@ def _clock(event: Any) -> str:
 
 
 def _clean(text: str) -> str:
-    """The text without what a terminal would obey: it may quote PostgreSQL's messages."""
+    """Replace terminal control characters: the text may quote PostgreSQL's messages."""
     return "".join(c if c.isprintable() else " " for c in text)

@@ -1,4 +1,4 @@
-"""`pgregent up`: check, create or resume, and keep running."""
+"""`pgregent up`: create or resume a cluster on this machine, and supervise it."""
 
 from pathlib import Path
 from typing import Any
@@ -15,38 +15,39 @@ from pgregent.cli.options import dir_option
 @click.option(
     "--bin-dir",
     metavar="PATH",
-    help="Directory of PostgreSQL's programs [default: the installed wheel's, else the system's "
-    "newest].",
+    help="Directory of the PostgreSQL binaries [default: those installed with pgregent, else the "
+    "newest on the system].",
 )
 @click.option(
     "--entry-port",
     type=int,
     metavar="P",
-    help="Port for applications: read-write on P, read-only on P+1 [default: 5435]. 0: free ports.",
+    help="Port for applications: read-write on P, read-only on P+1; 0 picks free ports [default: "
+    "5435].",
 )
 @click.option(
     "--port-base",
     type=int,
     metavar="P",
-    help="First port of the PostgreSQL servers [default: 5441]. 0: free ports, for REST, too.",
+    help="First PostgreSQL port; 0 picks free ports, also for the REST API [default: 5441].",
 )
 @click.option(
     "--rest-port-base",
     type=int,
     metavar="P",
-    help="First port of the agents' REST API [default: 8008]. 0: free ports.",
+    help="First port of the agents' REST API; 0 picks free ports [default: 8008].",
 )
 @click.option("--scope", metavar="NAME", help="Name of the cluster [default: pgregent].")
-@click.option("--json", "as_json", is_flag=True, help="Print events as JSON, one object a line.")
+@click.option("--json", "as_json", is_flag=True, help="Print events as JSON, one object per line.")
 def command(
     directory_argument: str | None, directory: str | None, as_json: bool, **wished: Any
 ) -> None:
     """Run a PostgreSQL cluster on this machine.
 
-    Creates the cluster in DIR (default: $PGREGENT_DIR, else ./pgregent-data), or starts the one
-    that is there with its data; you need not repeat its options. The command stays in the
-    foreground, and Ctrl-C stops the cluster. Processes that die are started again. If `up` itself
-    dies, the cluster keeps running, and the next `up` takes it over.
+    Creates a cluster in DIR (default: $PGREGENT_DIR, else ./pgregent-data), or starts the existing
+    one with its data and its original options. The command stays in the foreground and restarts any
+    process that dies. Ctrl-C stops the cluster. If `up` itself dies, the cluster keeps running, and
+    the next `up` takes it over.
     """
     from pgregent.up.cluster_dir import resolve_dir
     from pgregent.up.event_log import JsonPrinter, PrettyPrinter

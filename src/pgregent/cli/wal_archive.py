@@ -9,8 +9,8 @@ from pgregent.core.errors import Refused
 
 _EXIT_FAILED = 1
 _EXIT_ABSENT = 1
-# PostgreSQL takes up to 125 for "not in the archive", and ends a recovery there; above, recovery
-# stops instead. 126 and 127 would be logged as the shell's own, 128 to 192 as signals.
+# PostgreSQL reads exit codes up to 125 as "not in the archive", and completes recovery there.
+# Higher codes abort recovery. It would log 126 and 127 as shell errors, and 128 to 192 as signals.
 _EXIT_STOP_RECOVERY = 200
 
 
@@ -37,13 +37,13 @@ _archive = click.option(
     "--archive",
     required=True,
     metavar="DIR",
-    help="The archive, in which each cluster has a directory.",
+    help="The archive directory. Each cluster gets a subdirectory.",
 )
 _system_id = click.option(
     "--system-id",
     metavar="ID",
     type=click.IntRange(min=1),
-    help="The cluster's system identifier, if you run this outside a data directory.",
+    help="The cluster's system identifier; needed only outside a data directory.",
 )
 
 
@@ -57,10 +57,10 @@ def command() -> None:
 @_system_id
 @click.argument("path", metavar="%p")
 def push(archive: str, system_id: int | None, path: str) -> None:
-    """Archive the file %p: archive_command = 'pgregent wal-archive push --archive DIR %p'.
+    """Archive a WAL file: archive_command = 'pgregent wal-archive push --archive DIR %p'.
 
-    If the archive already has the same file, the command succeeds. Exit code 1: the file is not
-    archived, and PostgreSQL tries again.
+    Succeeds if the archive already has an identical file. Exit code 1: the file was not archived,
+    and PostgreSQL retries.
     """
     from pgregent.adapters.postgres.archive import directory as wal_archive
 
@@ -79,20 +79,20 @@ def push(archive: str, system_id: int | None, path: str) -> None:
 @click.argument("name", metavar="%f")
 @click.argument("path", metavar="%p")
 def fetch(archive: str, system_id: int | None, name: str, path: str) -> None:
-    """Copy the file %f to %p: restore_command = 'pgregent wal-archive fetch --archive DIR %f %p'.
+    """Restore a WAL file: restore_command = 'pgregent wal-archive fetch --archive DIR %f %p'.
 
-    Exit code 1: the archive does not have the file, or a standby cannot get it now and tries again.
-    Exit code 200: any other error; recovery stops, instead of ending too early.
+    Exit code 1: the file is not in the archive, or an error occurred on a standby, which retries.
+    Exit code 200: any other error; PostgreSQL aborts recovery instead of completing it too early.
     """
     from pgregent.adapters.postgres.archive import directory as wal_archive
 
-    # Ctrl-C reaches all of a terminal's processes. click would end with 1: absent.
+    # Ctrl-C reaches all processes of a terminal, and click would exit with 1: "not in the archive".
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     try:
         if wal_archive.fetch(archive, name, path, system_id):
             return
     except Exception as error:  # No error may look like the end of the archive.
-        what = str(error) if isinstance(error, Refused) else f"cannot fetch {name}: {error!r}"
+        what = str(error) if isinstance(error, Refused) else f"could not fetch {name}: {error!r}"
         _say(f"error: {what}")
         retried = wal_archive.is_standby(path)
         raise SystemExit(_EXIT_FAILED if retried else _EXIT_STOP_RECOVERY) from None

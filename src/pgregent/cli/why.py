@@ -1,4 +1,4 @@
-"""`pgregent why`: how the cluster is, what it waits for, what a failure would do."""
+"""`pgregent why`: the cluster's state, what it waits for, and what a failure would cause."""
 
 from typing import Any
 
@@ -14,7 +14,10 @@ from pgregent.cli.target import Target, ask_or_fail, target_options
 @target_options
 @format_option("pretty", "json")
 def command(target: Target, form: str) -> None:
-    """Explain the cluster's state and the effect of a failure."""
+    """Explain the cluster's state and the effect of a failure.
+
+    Shows what each member is doing or waiting for, and what would happen if it failed now.
+    """
     statuses = ask_or_fail(target)
     if form == "json":
         print_json(_summary(statuses))
@@ -41,14 +44,18 @@ def _summary(statuses: Statuses) -> dict[str, Any]:
 
 def _lines(statuses: Statuses) -> list[str]:
     summary = _summary(statuses)
-    lines = [summary["why"] or "nothing is known yet", summary["succession"] or "", ""]
+    lines = [
+        summary["why"] or "the agents have not reported a cluster state yet",
+        summary["succession"] or "",
+        "",
+    ]
     for name, member in summary["members"].items():
         parts = (member["state"], member["why"])
         lines.append(f"{name}: {': '.join(str(part) for part in parts if part)}")
     lines += [f"{name}: its agent does not answer" for name in summary["silent"]]
     dcs: dict[str, Any] = summary["dcs"] or {}
-    lines.append(f"DCS: {dcs.get('why') or ('answers' if dcs.get('ok') else 'unknown')}")
+    lines.append(f"DCS: {dcs.get('why') or ('reachable' if dcs.get('ok') else 'unknown')}")
     lines += warnings(statuses)
     if_dies: dict[str, str] = summary["if_dies"] or {}
-    lines += ["", *(f"if {name} died now: {sentence}" for name, sentence in if_dies.items())]
+    lines += ["", *(f"if {name} failed now: {sentence}" for name, sentence in if_dies.items())]
     return lines

@@ -1,4 +1,4 @@
-"""The agent.yml that `up` writes for each node; from then on it is the user's to edit."""
+"""Generates each node's agent.yml. After that, the file belongs to the user."""
 
 import re
 from typing import Any
@@ -12,14 +12,14 @@ _HEADER = "# Made by `pgregent up`, which keeps your changes. Do not change port
 
 
 def agent_yaml(cluster: ClusterDir, name: str) -> str:
-    """The text of one node's agent.yml (it holds passwords: keep it 0600)."""
+    """Return the text of a node's agent.yml. It contains passwords: write it with mode 0600."""
     node = cluster.node(name)
     content: dict[str, Any] = {
         "scope": cluster.scope,
         "name": name,
         "restapi": {
             **_listening(node.rest_port),
-            # Every user of the machine reaches 127.0.0.1, and whoever may change parameters can run
+            # Every local user can reach 127.0.0.1, and anyone who can change parameters can run
             # programs as PostgreSQL's user.
             "authentication": _role(REST_USER, cluster.secret("restapi")),
         },
@@ -65,7 +65,7 @@ def agent_yaml(cluster: ClusterDir, name: str) -> str:
 
 
 def set_bin_dir(text: str, bin_dir: str) -> str:
-    """The text of an agent.yml with another bin_dir, and nothing else changed."""
+    """Return the text of an agent.yml with only bin_dir changed."""
     line = yaml.safe_dump({"bin_dir": bin_dir}, width=10_000).strip()
     return re.sub(r"(?m)^(\s+)bin_dir:.*$", lambda found: found[1] + line, text)
 

@@ -4,7 +4,7 @@
         secrets/{superuser,replication,restapi,app,app.pgpass}
         nodes/NAME/{agent.yml,data,data.pgregent,log}
 
-`nodes` may be a link, where PostgreSQL's user cannot enter DIR.
+`nodes` is a symbolic link if PostgreSQL's user cannot enter DIR.
 """
 
 import contextlib
@@ -29,7 +29,7 @@ REPLICATION_USER = "replicator"
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """One member: its PostgreSQL's port and its agent's."""
+    """One member, with the ports of its PostgreSQL and its agent."""
 
     name: str
     port: int
@@ -43,20 +43,21 @@ class Node:
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """Which PostgreSQL: `source` is "explicit", "wheel" or "system"; `version` as in "15.20".
+    """A PostgreSQL installation. `source` is "explicit", "wheel" or "system".
 
-    `bin_dir` is where it was found; `run_dir` is that or a copy that PostgreSQL's user can run.
+    `bin_dir` is where it was found; `run_dir` is the same, or a copy that PostgreSQL's user can
+    run.
     """
 
     source: str
     bin_dir: str
-    version: str
+    version: str  # Such as "15.20".
     run_dir: str
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterDir:
-    """A cluster's directory (absolute) and what its cluster.json says."""
+    """A cluster's directory (absolute), and the contents of its cluster.json."""
 
     path: Path
     scope: str
@@ -69,7 +70,7 @@ class ClusterDir:
 
     @property
     def nodes_dir(self) -> Path:
-        """The real directory of the nodes: what PostgreSQL's user can reach."""
+        """The resolved directory of the nodes, which PostgreSQL's user can reach."""
         return (self.path / "nodes").resolve()
 
     def node_dir(self, name: str) -> Path:
@@ -85,34 +86,34 @@ class ClusterDir:
         return self.node_dir(name) / "data"
 
     def state_dir(self, name: str) -> Path:
-        """What the agent remembers, beside the data directory."""
+        """The agent's state directory, next to the data directory."""
         return self.node_dir(name) / "data.pgregent"
 
     def log_dir(self, name: str) -> Path:
-        """The logs of one node."""
+        """The directory of one node's log files."""
         return self.node_dir(name) / "log"
 
     def agent_lock(self, name: str) -> Path:
-        """Held by the living agent; contains its pid."""
+        """The lock file that a running agent holds. It contains the pid."""
         return self.state_dir(name) / "agent.lock"
 
     def events_file(self, name: str) -> Path:
-        """The agent's events, a JSON object a line."""
+        """The agent's events, one JSON object per line."""
         return self.state_dir(name) / "events.jsonl"
 
     @property
     def dcs_file(self) -> Path:
-        """The store that the agents share."""
+        """The SQLite file that serves as the DCS."""
         return self.path / "dcs.sqlite"
 
     @property
     def gate_lock(self) -> Path:
-        """Held by the living entry point; contains its pid."""
+        """The lock file that a running gate holds. It contains the pid."""
         return self.path / "gate.lock"
 
     @property
     def gate_log(self) -> Path:
-        """The entry point's log."""
+        """The gate's log file."""
         return self.path / "log" / "gate.log"
 
     def secret_file(self, name: str) -> Path:
@@ -125,11 +126,11 @@ class ClusterDir:
         try:
             return path.read_text().strip()
         except OSError as error:
-            raise Refused(f"cannot read the password in {path}: {error.strerror}") from None
+            raise Refused(f"could not read password file {path}: {error.strerror}") from None
 
     def cluster_secret(self) -> str:
-        """What the cluster's key is derived from. It is read from the first readable agent.yml,
-        since it may have been changed there after `up` made it."""
+        """Return the secret from which the cluster's key is derived. It comes from the first
+        readable agent.yml, because the user may have changed it there."""
         from pgregent.config.load import load
 
         for node in self.nodes:
@@ -161,12 +162,12 @@ class ClusterDir:
 
 
 def up_lock(path: Path) -> Path:
-    """Held by the `up` of that directory."""
+    """Return the lock file that a running `up` holds for that directory."""
     return path / "up.lock"
 
 
 def cluster_file(path: Path) -> Path:
-    """The file that a cluster's directory has, and no other directory."""
+    """Return the path of cluster.json, which marks a directory as a cluster's."""
     return path / "cluster.json"
 
 
@@ -177,9 +178,9 @@ def _quoted(value: str) -> str:
 
 
 def resolve_dir(argument: str | None, option: str | None) -> Path:
-    """The directory that is meant: the argument, else -d, $PGREGENT_DIR, ./pgregent-data."""
+    """Return the cluster's directory: the argument, else -d, $PGREGENT_DIR, ./pgregent-data."""
     if argument and option and Path(argument).resolve() != Path(option).resolve():
-        raise Refused(f"two directories: {argument} and -d {option}; give one")
+        raise Refused(f"two directories given, {argument} and -d {option}; use only one")
     chosen = argument or option or os.environ.get("PGREGENT_DIR") or DEFAULT_DIR
     return Path(chosen).expanduser().resolve()
 
@@ -192,11 +193,10 @@ def open_cluster(path: Path) -> ClusterDir:
     except FileNotFoundError:
         what = "has no cluster.json" if path.exists() else "does not exist"
         raise Refused(
-            f"{path} {what}: name a cluster's directory with -d, or make one with"
-            f" `pgregent up {path}`"
+            f"{path} {what}: select a cluster with -d, or create one with `pgregent up {path}`"
         ) from None
     except (OSError, UnicodeDecodeError) as error:
-        raise Refused(f"cannot read {file}: {error}") from None
+        raise Refused(f"could not read {file}: {error}") from None
     return parse_cluster(path, content)
 
 
@@ -208,8 +208,8 @@ def parse_cluster(path: Path, content: str) -> ClusterDir:
         found = data["format"]
         if found != FORMAT:
             raise Refused(
-                f"{file} has format {found!r}, this pgregent knows format {FORMAT}:"
-                " use the version that made it, or another directory"
+                f"{file} has format {found!r}, but this pgregent supports format {FORMAT}: use the "
+                "version that created it, or another directory"
             )
         return ClusterDir(
             path=path,
@@ -250,7 +250,7 @@ def save_cluster(cluster: ClusterDir) -> None:
 
 
 def write_file(path: Path, content: str, mode: int = 0o600) -> None:
-    """Replace the file at once, fsynced, with its mode from the first byte on."""
+    """Replace the file atomically and durably. It has `mode` from its creation on."""
     new = path.with_name(path.name + ".new")
     new.unlink(missing_ok=True)
     try:

@@ -21,7 +21,7 @@ _CHECK_TIMEOUT_S = 10
 
 
 def make_cluster(cluster: ClusterDir) -> ClusterDir:
-    """Fill the (locked) directory, cluster.json first."""
+    """Create the files of a new cluster in its locked directory, cluster.json first."""
     # PostgreSQL's user has to reach the data directories, but need not list this one.
     cluster.path.chmod(0o711 if service_owner() else 0o700)
     save_cluster(cluster)
@@ -29,8 +29,7 @@ def make_cluster(cluster: ClusterDir) -> ClusterDir:
 
 
 def complete_cluster(cluster: ClusterDir) -> ClusterDir:
-    """Create what is missing, also after a crash in the middle. Returns the cluster as it is
-    then."""
+    """Create any missing files, also after a crash, and return the updated cluster."""
     owner = service_owner()
     _place_nodes(cluster, owner)
     run_dir = reachable_bin_dir(Path(cluster.server.bin_dir), owner, cluster.nodes_dir.parent)
@@ -46,7 +45,7 @@ def complete_cluster(cluster: ClusterDir) -> ClusterDir:
 
 
 def can_enter(owner: Owner, directory: Path) -> bool:
-    """Whether that user can reach what is inside the directory (every folder above included)."""
+    """True if the user can enter the directory, which includes all directories above it."""
     checked = subprocess.run(
         ["/bin/sh", "-c", 'cd "$1"', "sh", str(directory)],
         user=owner.uid,
@@ -67,11 +66,13 @@ def _place_nodes(cluster: ClusterDir, owner: Owner | None) -> None:
     if nodes.is_dir():
         return
     if nodes.is_symlink():
-        raise Refused(f"{nodes} leads to {nodes.readlink()}, which is gone: restore it")
+        raise Refused(
+            f"symbolic link {nodes} points to {nodes.readlink()}, which does not exist: restore it"
+        )
     if owner is None or can_enter(owner, cluster.path):
         nodes.mkdir(mode=0o711)
         return
-    # The time of creation keeps a new cluster from meeting an old one's data.
+    # Hashing the creation time keeps a new cluster from finding an old one's data.
     mark = hashlib.sha256(f"{cluster.path}\0{cluster.created}".encode()).hexdigest()[:12]
     real = ELSEWHERE / mark / "nodes"
     for directory in (ELSEWHERE, real.parent, real):
@@ -79,8 +80,8 @@ def _place_nodes(cluster: ClusterDir, owner: Owner | None) -> None:
     write_file(real.parent / "directory", f"{cluster.path}\n")
     if not can_enter(owner, real):
         raise Refused(
-            f"user id {owner.uid}, which PostgreSQL runs as under root, can enter neither"
-            f" {cluster.path} nor {real}: name a directory that it can enter"
+            f"PostgreSQL cannot run as root, and its user (ID {owner.uid}) can enter neither "
+            f"{cluster.path} nor {real}: choose a directory that this user can enter"
         )
     nodes.symlink_to(real)
 
@@ -96,7 +97,7 @@ def _make_secrets(cluster: ClusterDir) -> None:
         if file.exists():
             continue
         if used and name != "restapi":
-            raise Refused(f"{file} is missing, and the databases use its password: restore it")
+            raise Refused(f"password file {file} is missing, and the cluster uses it: restore it")
         write_file(file, secrets.token_urlsafe(_PASSWORD_BYTES) + "\n")
     password = cluster.secret(APP)
     ports = (cluster.entry_port, cluster.entry_ro_port)
@@ -107,7 +108,7 @@ def _make_secrets(cluster: ClusterDir) -> None:
 
 
 def _make_node(cluster: ClusterDir, name: str, owner: Owner | None) -> None:
-    # Root keeps the node's directory: its owner could replace agent.yml, which root's agent obeys.
+    # Root owns this directory: any other owner could replace agent.yml, which root's agent obeys.
     cluster.node_dir(name).mkdir(mode=0o711, exist_ok=True)
     for directory in (cluster.log_dir(name), cluster.data_dir(name)):
         if not directory.exists():
@@ -123,7 +124,7 @@ def _make_node(cluster: ClusterDir, name: str, owner: Owner | None) -> None:
 
 
 def _checked_file(cluster: ClusterDir, name: str) -> float:
-    """Check that the node's agent.yml fits this cluster; returns its pgregent.hold_timeout."""
+    """Check that the node's agent.yml matches this cluster; return its pgregent.hold_timeout."""
     file, node = cluster.agent_file(name), cluster.node(name)
     config = load_config(file)
     pairs: list[tuple[str, object, object]] = [
@@ -137,26 +138,26 @@ def _checked_file(cluster: ClusterDir, name: str) -> float:
     for key, found, expected in pairs:
         if found != expected:
             raise Refused(
-                f"{file}: {key} is {found}, but {expected} in {cluster.path}: put that back"
-                " (was the directory moved or copied?)"
+                f"{file}: {key} is {found}, but the cluster in {cluster.path} needs {expected}: "
+                "change it back (was the directory moved or copied?)"
             )
     if config.restapi.certfile is not None:
         raise Refused(
-            f"{file}: restapi.certfile: the gate and the commands of `pgregent up` reach its "
-            "agents on 127.0.0.1 without TLS: remove it, or run the agents with `pgregent agent`"
+            f"{file}: restapi.certfile: `pgregent up` does not support TLS to its agents on "
+            "127.0.0.1: remove the key, or run the agents with `pgregent agent`"
         )
     return config.pgregent.hold_timeout
 
 
 def _with_hold_timeout(cluster: ClusterDir, holds: Mapping[str, float]) -> ClusterDir:
-    """The cluster with the hold_timeout that users have set in agent.yml. Raises Refused if these
-    files differ: there is only one gate."""
+    """Return the cluster with the hold_timeout from the agent.yml files. Raises Refused if they
+    differ, because there is only one gate."""
     first, *others = holds
     for name in others:
         if holds[name] != holds[first]:
             raise Refused(
                 f"{cluster.agent_file(name)}: pgregent.hold_timeout is {holds[name]:g}, but "
-                f"{holds[first]:g} in {cluster.agent_file(first)}: give the same in all of them"
+                f"{holds[first]:g} in {cluster.agent_file(first)}: use one value in all files"
             )
     if holds[first] != cluster.hold_timeout:
         cluster = replace(cluster, hold_timeout=holds[first])

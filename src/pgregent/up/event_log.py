@@ -1,4 +1,4 @@
-"""Follows the agents' files of events, and prints all events for people or programs."""
+"""Follows the agents' event files, and prints the events as text or JSON."""
 
 import json
 import os
@@ -24,7 +24,7 @@ _STYLES = {
 
 
 class EventFile:
-    """Follows one file of JSON lines that grows, and may be replaced or cut."""
+    """Follows a growing file of JSON lines, which may be replaced or truncated."""
 
     def __init__(self, path: Path, from_end: bool) -> None:
         self._path = path
@@ -33,7 +33,7 @@ class EventFile:
             self._inode, self._offset = found.st_ino, found.st_size
 
     def poll(self) -> list[Event]:
-        """The complete lines that were added since the last call."""
+        """Return the events in the complete lines that were added since the last call."""
         found = self._stat()
         if found is None or (found.st_ino, found.st_size) == (self._inode, self._offset):
             return []
@@ -47,7 +47,7 @@ class EventFile:
             return []
         end = data.rfind(b"\n") + 1
         if end == 0 and len(data) == _CHUNK_BYTES:
-            end = len(data)  # No event is that long: skip it, instead of reading it for ever.
+            end = len(data)  # No event is that long: skip it instead of rereading it forever.
         self._offset += end
         return [event for line in data[:end].splitlines() if (event := _parse(line))]
 
@@ -67,7 +67,7 @@ def _parse(line: bytes) -> Event | None:
 
 
 def own_event(kind: str, why: str, **fields: object) -> Event:
-    """An event of `up` itself, in the agents' format."""
+    """Return an event of `up` itself, in the agents' format."""
     return {"v": 1, "ts": time.time(), "event": kind, "why": why, **fields}
 
 
@@ -78,7 +78,7 @@ class JsonPrinter:
     out: TextIO = field(default_factory=lambda: sys.stdout)
 
     def show(self, event: Event) -> None:
-        """Print an event; a reader that went away is no reason to stop a cluster."""
+        """Print an event. A closed output pipe must not stop the cluster."""
         try:
             self.out.write(json.dumps(event, ensure_ascii=False) + "\n")
             self.out.flush()
@@ -86,11 +86,11 @@ class JsonPrinter:
             self.out = open(os.devnull, "w")  # noqa: SIM115
 
     def close(self) -> None:
-        """Do nothing: there is nothing to give back."""
+        """Do nothing: this printer holds no resources."""
 
 
 class PrettyPrinter:
-    """One line per event for people; on a terminal, progress is a line that is written over."""
+    """Prints one line of text per event. On a terminal, progress overwrites a status line."""
 
     def __init__(self) -> None:
         from rich.console import Console
@@ -118,13 +118,13 @@ class PrettyPrinter:
         text = Text(f"{clock}  {who:<8}  ")
         text.append(f"{kind.replace('_', ' '):<12}", style=_STYLES.get(kind, "cyan"))
         outage_ms = event.get("outage_ms")
-        outage = f" (writes were out for {outage_ms} ms)" if outage_ms else ""
+        outage = f" (write downtime {outage_ms} ms)" if outage_ms else ""
         self._print(text.append(f"  {why}{outage}"))
         for line in _epilogue(event) if kind == "ready" else ():
             self._print(Text(line))
 
     def _was_said(self, kind: str, why: str) -> bool:
-        """Whether another member has said the same just now."""
+        """True if another member has just reported the same cluster-wide event."""
         now = time.monotonic()
         if now - self._said.get((kind, why), -_REPEATED_S) < _REPEATED_S:
             return kind in ("election", "register", "suspect")
@@ -133,7 +133,7 @@ class PrettyPrinter:
         return False
 
     def close(self) -> None:
-        """Give the terminal back."""
+        """Remove the status line from the terminal."""
         if self._status is not None:
             self._status.stop()
 

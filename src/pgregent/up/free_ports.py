@@ -1,4 +1,4 @@
-"""TCP ports of this machine: which are free, and which process has one that is not."""
+"""Finds free TCP ports on this machine, and the process that occupies a port."""
 
 import os
 import random
@@ -8,21 +8,21 @@ from pathlib import Path
 from pgregent.core.errors import Refused
 from pgregent.up.cluster_dir import HOST
 
-# Below the range that the kernel takes outgoing connections' ports from, so that a remembered
-# port is not taken by chance while the cluster is down.
+# Below the kernel's ephemeral port range, so that no outgoing connection takes a saved port while
+# the cluster is down.
 _PICK_FROM, _PICK_BELOW = 20000, 32000
 _ATTEMPTS = 1000
 _LISTEN = "0A"
 
 
 def is_free(port: int) -> bool:
-    """Whether a server could listen there now."""
+    """True if a server could listen on the port now."""
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             probe.bind((HOST, port))
         except PermissionError:
-            raise Refused(f"no permission to listen on port {port}: choose one over 1023") from None
+            raise Refused(f"no permission to listen on port {port}: use one above 1023") from None
         except OSError:
             return False
         return True
@@ -37,11 +37,11 @@ def pick_free(count: int, taken: set[int]) -> list[int]:
         port = random.randrange(_PICK_FROM, _PICK_BELOW)
         if port not in taken and port not in picked and is_free(port):
             picked.append(port)
-    raise Refused(f"no {count} free ports between {_PICK_FROM} and {_PICK_BELOW}")
+    raise Refused(f"could not find {count} free ports between {_PICK_FROM} and {_PICK_BELOW}")
 
 
 def owner_of(port: int) -> str | None:
-    """The process that listens there, as in "process 812 (nginx: master)"; None if not seen."""
+    """Describe the process that listens on the port, as "process 812 (nginx)", or return None."""
     inodes = _listening_inodes(port)
     if not inodes:
         return None
@@ -53,7 +53,7 @@ def owner_of(port: int) -> str | None:
 
 
 def command_line(pid: int) -> str:
-    """The process's command line, shortened; "?" if it is gone."""
+    """Return the process's shortened command line, or "?" if it has exited."""
     try:
         words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
         text = b" ".join(w for w in words if w).decode(errors="replace")

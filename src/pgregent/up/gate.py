@@ -1,4 +1,4 @@
-"""The gate's process: hears every agent and routes by the newest register."""
+"""The gate process: subscribes to all agents, and routes clients by the newest register."""
 
 import uvloop
 

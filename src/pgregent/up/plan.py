@@ -31,7 +31,7 @@ class Wishes:
 
 
 def find_cluster(path: Path) -> ClusterDir | None:
-    """The cluster in that directory, or None where one may be made. Raises Refused."""
+    """Return the cluster in the directory, or None if one may be created there. Raises Refused."""
     if cluster_file(path).exists():
         return open_cluster(path)
     if not path.exists():
@@ -41,8 +41,8 @@ def find_cluster(path: Path) -> ClusterDir | None:
     foreign = sorted(p.name for p in path.iterdir() if p.name != "up.lock")
     if foreign:
         raise Refused(
-            f"{path} is not empty and has no cluster.json, so it is not pgregent's"
-            f" (there is {foreign[0]!r}): name another directory"
+            f"{path} is not empty and has no cluster.json (it contains {foreign[0]!r}): choose a "
+            "new or empty directory"
         )
     return None
 
@@ -54,14 +54,14 @@ def check_nodes(wishes: Wishes) -> None:
 
 
 def choose_server(wish: Path | None) -> Server:
-    """The PostgreSQL of a new cluster: `wish`, else the wheel's, else the system's newest."""
+    """Choose a PostgreSQL installation: `requested`, else the wheel's, else the newest."""
     bin_dir = find_bin_dir(wish, wheel_first=True)
     source = "explicit" if wish else "wheel" if WHEEL in bin_dir.parts else "system"
     return Server(source, str(bin_dir), str(postgres_version(bin_dir)), str(bin_dir))
 
 
 def find_server_again(cluster: ClusterDir) -> ClusterDir:
-    """The cluster with its PostgreSQL where it is now, of the same major version."""
+    """Locate the cluster's PostgreSQL again, with the same major version. Raises Refused."""
     server, major = cluster.server, cluster.server.version.split(".")[0]
     wish = Path(server.bin_dir)
     if not wish.exists() and server.source != "explicit":
@@ -69,23 +69,23 @@ def find_server_again(cluster: ClusterDir) -> ClusterDir:
     try:
         found = choose_server(wish)
     except Refused as refused:
-        raise Refused(f"{cluster.path} was made with {server.bin_dir}: {refused}") from None
+        raise Refused(f"{cluster.path} was created with {server.bin_dir}: {refused}") from None
     if found.version.split(".")[0] != major:
         raise Refused(
-            f"{cluster.path} holds data of PostgreSQL {major}, found {found.version} in"
-            f" {found.bin_dir}: put PostgreSQL {major} back to {server.bin_dir}"
+            f"{cluster.path} holds data of PostgreSQL {major}, but {found.bin_dir} has "
+            f"{found.version}: reinstall PostgreSQL {major} in {server.bin_dir}"
         )
     return replace(cluster, server=replace(found, source=server.source, run_dir=server.run_dir))
 
 
 def plan_cluster(path: Path, wishes: Wishes, server: Server) -> ClusterDir:
-    """A new cluster as it will be; touches nothing. Raises Refused."""
+    """Return the layout of a new cluster without creating anything. Raises Refused."""
     count = wishes.nodes or NODES_DEFAULT
     _check_disk(path, count)
     taken: set[int] = set()
     entry = _choose(2, wishes.entry_port, _ENTRY_DEFAULT, "--entry-port", taken)
     postgres = _choose(count, wishes.port_base, _PORT_DEFAULT, "--port-base", taken)
-    # With --port-base 0, the REST ports are free ones, too: 8008 may be taken.
+    # --port-base 0 also picks free REST ports, because 8008 may be in use.
     rest_wish = wishes.rest_port_base if wishes.port_base != 0 else wishes.rest_port_base or 0
     rest = _choose(count, rest_wish, _REST_DEFAULT, "--rest-port-base", taken)
     names = [f"n{i}" for i in range(1, count + 1)]
@@ -112,18 +112,16 @@ def check_resume(cluster: ClusterDir, wishes: Wishes) -> None:
     ]
     if wishes.bin_dir is not None and wishes.bin_dir.resolve() != Path(cluster.server.bin_dir):
         said.append(("--bin-dir", str(wishes.bin_dir), cluster.server.bin_dir))
-    wrong = [
-        f"{opt} {wish} (it has {have})" for opt, wish, have in said if wish not in (None, have)
-    ]
+    wrong = [f"{opt} {wish} (was {have})" for opt, wish, have in said if wish not in (None, have)]
     if wrong:
         raise Refused(
-            f"{cluster.path} holds a cluster made with other options: {', '.join(wrong)};"
-            " leave them out to resume it, or name another directory"
+            f"the cluster in {cluster.path} was created with other options: {', '.join(wrong)}; "
+            "omit them to resume it, or choose another directory"
         )
 
 
 def check_ports(cluster: ClusterDir) -> None:
-    """Raise Refused if a port is taken by anybody but the cluster's own living processes."""
+    """Raise Refused if a port is in use by a process that does not belong to the cluster."""
     problems: list[str] = []
     if processes.gate_pid(cluster) is None:
         problems += _taken("the entry point", cluster.entry_port)
@@ -131,21 +129,22 @@ def check_ports(cluster: ClusterDir) -> None:
     for node in cluster.nodes:
         living = processes.member_processes(cluster, node.name)
         if living.agent is None:
-            problems += _taken(f"{node.name}'s REST", node.rest_port)
+            problems += _taken(f"{node.name}'s REST API", node.rest_port)
         if living.agent is None and living.postmaster is None and living.guard is None:
             problems += _taken(f"{node.name}'s PostgreSQL", node.port)
     if problems:
         raise Refused(
-            "; ".join(problems) + ": stop those processes, or make the cluster with"
-            " --entry-port 0 --port-base 0 (any free ports)"
+            "; ".join(problems)
+            + ": stop those processes, or create the cluster with --entry-port 0 --port-base 0 "
+            "(any free ports)"
         )
 
 
 def _taken(what: str, port: int) -> list[str]:
     if free_ports.is_free(port):
         return []
-    owner = free_ports.owner_of(port) or "a process that cannot be seen from here"
-    return [f"port {port} for {what} is taken by {owner}"]
+    owner = free_ports.owner_of(port) or "an unknown process"
+    return [f"port {port} for {what} is in use by {owner}"]
 
 
 def _choose(count: int, wish: int | None, default: int, option: str, taken: set[int]) -> list[int]:
@@ -165,6 +164,6 @@ def _check_disk(path: Path, count: int) -> None:
     free, needed = shutil.disk_usage(above).free, count * _NODE_BYTES_MIN
     if free < needed:
         raise Refused(
-            f"{path}: {free >> 20} MB free on the disk, {count} nodes need {needed >> 20} MB"
-            " to start with: free some space, or name a directory elsewhere"
+            f"{path}: {free >> 20} MB free on the disk, but {count} nodes need at least "
+            f"{needed >> 20} MB: free some space, or choose a directory on another disk"
         )

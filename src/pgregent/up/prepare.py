@@ -1,4 +1,4 @@
-"""Makes the directory that the options of `up` ask for, locked and complete, or changes nothing."""
+"""Checks the options of `up`, then locks the cluster's directory and creates its files."""
 
 import os
 from contextlib import suppress
@@ -29,7 +29,7 @@ def prepare(path: Path, wishes: plan.Wishes) -> tuple[ClusterDir, Lock]:
     lock = _lock(path)
     try:
         if plan.find_cluster(path) is not None:
-            raise Refused(f"another `pgregent up` has just made {path}: try again")
+            raise Refused(f"another `pgregent up` has just created {path}: try again")
         return make_cluster(cluster), lock
     except (Refused, OSError):
         if not cluster_file(path).exists():
@@ -41,8 +41,8 @@ def _check_only_up(path: Path) -> None:
     holder = lock_holder(up_lock(path))
     if holder is not None:
         raise Refused(
-            f"`pgregent up` runs for {path} already (process {holder}): stop that one first"
-            " (Ctrl-C there), or name another directory"
+            f"`pgregent up` is already running for {path} (process {holder}): stop it first with "
+            "Ctrl-C, or choose another directory"
         )
 
 

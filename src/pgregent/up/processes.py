@@ -10,7 +10,7 @@ from pgregent.up.cluster_dir import ClusterDir, up_lock
 
 @dataclass(frozen=True, slots=True)
 class MemberProcesses:
-    """The pids of one member; None is not running."""
+    """The pids of one member. None means not running."""
 
     agent: int | None
     guard: int | None
@@ -18,7 +18,7 @@ class MemberProcesses:
 
 
 def member_processes(cluster: ClusterDir, name: str) -> MemberProcesses:
-    """The processes that run for that member now."""
+    """Return the processes that are running for the member."""
     return MemberProcesses(
         agent=lock_holder(cluster.agent_lock(name)),
         guard=guard_pid(cluster, name),
@@ -27,18 +27,17 @@ def member_processes(cluster: ClusterDir, name: str) -> MemberProcesses:
 
 
 def up_pid(cluster: ClusterDir) -> int | None:
-    """The `up` that supervises this cluster."""
+    """Return the pid of the `up` that supervises this cluster."""
     return lock_holder(up_lock(cluster.path))
 
 
 def gate_pid(cluster: ClusterDir) -> int | None:
-    """The entry point."""
+    """Return the pid of the gate."""
     return lock_holder(cluster.gate_lock)
 
 
 def guard_pid(cluster: ClusterDir, name: str) -> int | None:
-    """The guard, recognized by its command line: trying its lock could keep a guard from
-    starting."""
+    """Find the guard by its command line: probing its lock could keep a guard from starting."""
     pid = _first_number(cluster.state_dir(name) / "guard.lock")
     if pid is None or not is_alive(pid):
         return None
@@ -51,7 +50,7 @@ def guard_pid(cluster: ClusterDir, name: str) -> int | None:
 
 
 def postmaster_pid(data_dir: Path) -> int | None:
-    """The postmaster that postmaster.pid names, if it lives and works in that directory."""
+    """Return the pid in postmaster.pid, if that process is running in this data directory."""
     pid = _first_number(data_dir / "postmaster.pid")
     if pid is None or not is_alive(pid):
         return None

@@ -13,19 +13,20 @@ from pgregent.up.cluster_dir import APP, HOST, SUPERUSER, ClusterDir
 
 _CONNECT_TIMEOUT_S = 2.0
 _WRITE_TIMEOUT_S = 5.0
-# A temporary table writes WAL for its rows in the catalogs: the commit waits for standbys.
+# A temporary table's catalog rows are WAL-logged, so the commit waits for synchronous standbys.
 _WRITE = "CREATE TEMP TABLE pgregent_ready () ON COMMIT DROP"
 
 
 def is_redundant(cluster: ClusterDir, statuses: Statuses) -> bool:
-    """Whether commits already wait for a standby; True if the cluster has only one node."""
+    """True if commits already wait for a standby, or if the cluster has only one node."""
     register = statuses.best["register"] if statuses.best else None
     rules = register["rules"] if register else ()
     return len(cluster.nodes) == 1 or bool(rules and rules[-1]["k"])
 
 
 async def make_ready(cluster: ClusterDir, statuses: Statuses) -> str | None:
-    """None when the application can write through the entry point, else what is waited for."""
+    """Create the application's role and database if needed, and test a write through the entry
+    point. Return None on success, else what is being waited for."""
     best = statuses.best
     if best is None:
         return "waiting for the agents to answer"
@@ -54,12 +55,12 @@ async def _write_as_app(cluster: ClusterDir) -> None:
     server, app = sql.Server(HOST, cluster.entry_port), sql.Credentials(APP, cluster.secret(APP))
     async with sql.session(server, app, timeout=_CONNECT_TIMEOUT_S, dbname=APP) as conn:
         write = asyncio.ensure_future(conn.execute(_WRITE))
-        # A write that waits for standbys is left alone: cancelling it would wait as well.
+        # Do not cancel a write that waits for standbys: the cancellation would wait as well.
         done, _ = await asyncio.wait({write}, timeout=_WRITE_TIMEOUT_S)
         if not done:
-            raise Unavailable("entry", f"a write was not accepted within {_WRITE_TIMEOUT_S:g} s")
+            raise Unavailable("entry", f"test write timed out after {_WRITE_TIMEOUT_S:g} s")
         try:
             write.result()
         except psycopg.Error as error:
             reason = str(error).strip().partition("\n")[0]
-            raise Unavailable("entry", f"a write failed: {reason}") from None
+            raise Unavailable("entry", f"test write failed: {reason}") from None

@@ -1,4 +1,4 @@
-"""A cluster in the foreground: its processes supervised, its events shown, until a signal."""
+"""Runs a cluster in the foreground: supervises its processes, and prints its events."""
 
 import asyncio
 import shutil
@@ -28,7 +28,7 @@ PGREGENT = (sys.executable, "-P", "-m", "pgregent.cli.main")
 
 
 def run_cluster(cluster: ClusterDir, printer: Printer, program: tuple[str, ...] = PGREGENT) -> int:
-    """Run until SIGINT or SIGTERM; the exit code (0: all stopped).
+    """Run until SIGINT or SIGTERM, and return the exit code (0: all processes stopped).
 
     `program` is the command whose `agent FILE` and `gate DIR` are the processes to supervise.
     """
@@ -36,20 +36,20 @@ def run_cluster(cluster: ClusterDir, printer: Printer, program: tuple[str, ...] 
 
 
 def agent_spec(cluster: ClusterDir, name: str, program: tuple[str, ...]) -> Spec:
-    """How to run one agent."""
+    """Return how to run one agent."""
     argv = (*program, "agent", str(cluster.agent_file(name)))
     log = cluster.log_dir(name) / "agent.log"
     return Spec(f"agent {name}", argv, log, cluster.agent_lock(name))
 
 
 def gate_spec(cluster: ClusterDir, program: tuple[str, ...]) -> Spec:
-    """How to run the entry point."""
+    """Return how to run the gate."""
     argv = (*program, "gate", str(cluster.path))
     return Spec("gate", argv, cluster.gate_log, cluster.gate_lock)
 
 
 class Running:
-    """Runs all processes of the cluster, for as long as `up` lives."""
+    """Supervises all processes of the cluster while `up` runs."""
 
     def __init__(self, cluster: ClusterDir, printer: Printer, program: tuple[str, ...]) -> None:
         self._cluster, self._printer = cluster, printer
@@ -63,7 +63,7 @@ class Running:
         self._signalled = asyncio.Event()
 
     async def run(self) -> int:
-        """Start or adopt everything, then wait for a signal, or for all agents to refuse."""
+        """Start or adopt all processes, then wait for a signal or until no agent can start."""
         loop = asyncio.get_running_loop()
         for number in (signal.SIGINT, signal.SIGTERM):
             loop.add_signal_handler(number, self._on_signal)
@@ -89,7 +89,7 @@ class Running:
         gate: "asyncio.Task[Any]",
         ready: "asyncio.Task[Any]",
     ) -> None:
-        """Return at a signal, or when nothing is left to supervise. Raises what a task raises."""
+        """Wait for a signal, or until nothing is left to supervise. Re-raises a task's error."""
         watched: set[asyncio.Future[Any]] = {signalled, all_ended, gate, ready}
         while watched:
             done, watched = await asyncio.wait(watched, return_when=asyncio.FIRST_COMPLETED)
@@ -109,8 +109,8 @@ class Running:
             f"{len(cluster.nodes)} nodes of PostgreSQL {cluster.server.version} in {cluster.path}",
         )
         if cluster.nodes_dir != cluster.path / "nodes":
-            why = "PostgreSQL does not run as root, and its user cannot enter that directory"
-            self._progress(f"the nodes are in {cluster.nodes_dir}: {why}")
+            why = "PostgreSQL cannot run as root, and its user cannot enter the cluster's directory"
+            self._progress(f"the data directories are in {cluster.nodes_dir}: {why}")
 
     def _progress(self, why: str) -> None:
         self._printer.show(own_event("progress", why))
@@ -132,7 +132,7 @@ class Running:
             waiting_for = await make_ready(self._cluster, statuses)
             patient = time.monotonic() - started < _REDUNDANCY_TIMEOUT_S
             if waiting_for is None and patient and not is_redundant(self._cluster, statuses):
-                waiting_for = "writes are accepted; waiting for a standby to confirm them"
+                waiting_for = "writes are accepted; waiting for a synchronous standby"
             if waiting_for is None:
                 self._printer.show(ready_event(self._cluster, statuses, started))
                 return
@@ -143,11 +143,10 @@ class Running:
             await asyncio.sleep(_STATUS_POLL_S)
 
     async def _stop(self, all_ended: "asyncio.Future[Any]", gate: "asyncio.Task[Any]") -> int:
-        """Stop the agents, which stop PostgreSQL, then the entry point; returns the exit code.
-        Bounded in time."""
+        """Stop the agents with PostgreSQL, then the gate, with timeouts. Return the exit code."""
         for agent in self._agents.values():
             agent.stop(signal.SIGINT)
-        self._progress("stopping: the agents stop PostgreSQL")
+        self._progress("stopping: shutting down PostgreSQL and the agents")
         deadline = time.monotonic() + _STOP_TIMEOUT_S
         asked, said = self._signals, ""
         while not all_ended.done() and time.monotonic() < deadline and self._signals <= asked:
@@ -168,7 +167,7 @@ class Running:
         return 1 if self._left_in_words() else 0
 
     def _left_in_words(self) -> list[str]:
-        """What of the cluster still runs."""
+        """Describe the agents and PostgreSQL servers that are still running."""
         left: list[str] = []
         for name in self._agents:
             living = processes.member_processes(self._cluster, name)
@@ -193,7 +192,7 @@ def _when(event: Event) -> float:
 
 
 def members_in_words(statuses: Statuses) -> str:
-    """ "n1 running, n2 starting, n3 does not answer"."""
+    """Return a summary such as "n1 running, n2 starting, n3 does not answer"."""
     best: Status = statuses.best or {}
     states: Mapping[str, str] = {m.get("name"): m.get("state") for m in best.get("members") or ()}
     silent = statuses.silent
@@ -205,7 +204,7 @@ def members_in_words(statuses: Statuses) -> str:
 
 
 def ready_event(cluster: ClusterDir, statuses: Statuses, started: float) -> Event:
-    """The event that tells programs how to connect. `started`: time.monotonic() of `up`."""
+    """Return the event with the connection details. `started` is in time.monotonic() seconds."""
     took = time.monotonic() - started
     return own_event(
         "ready",

@@ -1,4 +1,4 @@
-"""Keep one process running: adopt the one that lives, start another when it dies."""
+"""Keeps one process running: adopts it if it is running, and restarts it when it exits."""
 
 import asyncio
 import os
@@ -22,9 +22,9 @@ _TAIL_BYTES = 8192
 
 @dataclass(frozen=True, slots=True)
 class Spec:
-    """A program to run. The supervisor takes `lock` and hands it on to the process, which holds it
-    until its end. The file tells the process's pid to later supervisors. The process starts with
-    SIGINT blocked, and unblocks SIGINT when it can handle that signal."""
+    """A program to run. The supervisor takes `lock` and passes it to the process, which holds it
+    until it exits. The lock file gives the pid to later supervisors. The process starts with SIGINT
+    blocked, and unblocks it once it can handle that signal."""
 
     name: str
     argv: tuple[str, ...]
@@ -34,7 +34,7 @@ class Spec:
 
 @dataclass(slots=True)
 class Supervised:
-    """One supervised process. `run` returns when it ended for good."""
+    """One supervised process. `run` returns when it will not be restarted again."""
 
     spec: Spec
     emit: Emit
@@ -46,21 +46,20 @@ class Supervised:
     _wake: asyncio.Event = field(default_factory=asyncio.Event)
 
     async def run(self) -> None:
-        """Adopt or start the process, and start it again after its end: until `stopping`, or exit
-        code 2."""
+        """Adopt or start the process, and restart it until `stopping`, or until exit code 2."""
         failures = 0
         while not self.stopping:
             started_at = time.monotonic()
             try:
                 child = self._adopt_or_start()
             except OSError as error:
-                self.emit(self._event("exited", f"it could not be started: {error}", code=None))
+                self.emit(self._event("exited", f"could not be started: {error}", code=None))
                 code, why = None, ""
             else:
                 code, why = await self._end(child)
             if code == EXIT_BAD_INPUT and not self.stopping:
                 self.error = self._last_words()
-                self.emit(self._event("exited", f"it refused to start: {self.error}", code=code))
+                self.emit(self._event("exited", f"cannot start: {self.error}", code=code))
                 return
             failures = failures + 1 if time.monotonic() - started_at < _YOUNG_S else 0
             delay = min(_BACKOFF_MAX_S, _BACKOFF_FIRST_S * 2 ** (failures - 1)) if failures else 0
@@ -78,14 +77,14 @@ class Supervised:
                 pidfd_send_signal(self._pidfd, number)
 
     def stop(self, number: signal.Signals) -> None:
-        """Ask the process to end, and do not start it again."""
+        """Signal the process to stop, and do not restart it."""
         self.stopping = True
         self._wake.set()
         self.send(number)
 
     def _adopt_or_start(self) -> "subprocess.Popen[bytes] | None":
         # This is the agent's state directory. An operator may have moved it away together with the
-        # data directory, so that the member is cloned.
+        # data directory, to have the member recloned.
         self.spec.lock.parent.mkdir(mode=0o711, exist_ok=True)
         lock = take_free_lock(self.spec.lock)
         if lock is None:
@@ -101,15 +100,15 @@ class Supervised:
         return child
 
     def _adopt(self) -> None:
-        """Supervise the process that holds the lock. Raises OSError if that process is ending."""
+        """Supervise the process that holds the lock. Raises OSError if that process is exiting."""
         holder = lock_holder(self.spec.lock)
         if holder is None:
-            raise ProcessLookupError(f"whoever held {self.spec.lock} is ending")
+            raise ProcessLookupError(f"the process that held {self.spec.lock} is exiting")
         self._pidfd = pidfd_open(holder)
         if lock_holder(self.spec.lock) != holder:
             os.close(self._pidfd)
             self._pidfd = -1
-            raise ProcessLookupError(f"process {holder}, which held {self.spec.lock}, has ended")
+            raise ProcessLookupError(f"process {holder}, which held {self.spec.lock}, has exited")
         self.pid, self._log_start = holder, _size(self.spec.log)
         self.emit(self._event("started", f"adopted, running as process {holder}"))
 
@@ -120,7 +119,7 @@ class Supervised:
         log = os.open(self.spec.log, flags, 0o600)
         try:
             self._log_start = os.fstat(log).st_size
-            # The child inherits the mask. A Python program that starts could swallow a SIGINT.
+            # The child inherits the mask. Python could swallow a SIGINT during its startup.
             signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
             return subprocess.Popen(
                 self.spec.argv,
@@ -137,8 +136,7 @@ class Supervised:
             os.close(log)
 
     async def _end(self, child: "subprocess.Popen[bytes] | None") -> tuple[int | None, str]:
-        """Wait until the process is gone; returns its exit code, if that is known, and how it
-        ended."""
+        """Wait until the process exits. Return its exit code, if known, and a description."""
         loop, gone = asyncio.get_running_loop(), asyncio.Event()
         loop.add_reader(self._pidfd, gone.set)
         try:
@@ -150,21 +148,21 @@ class Supervised:
         code = None if child is None else child.wait()
         match code:
             case None:
-                return None, "it ended"
+                return None, "process exited"
             case 0:
-                return code, "it stopped"
+                return code, "process stopped"
             case negative if negative < 0:
-                return code, f"it was killed by {signal.Signals(-negative).name}"
+                return code, f"process was killed by {signal.Signals(-negative).name}"
             case _:
-                return code, f"it exited with code {code}: {self._last_words()}"
+                return code, f"process exited with code {code}: {self._last_words()}"
 
     def _sentence(self, why: str, delay: float) -> str:
         if self.stopping:
             return why
-        return f"{why}; started again in {delay:g} s" if delay else f"{why}; started again"
+        return f"{why}; restarting in {delay:g} s" if delay else f"{why}; restarting"
 
     def _last_words(self) -> str:
-        """The error in what the process wrote, without the program's name."""
+        """Return the last error in the process's log file, without the program's name."""
         try:
             with self.spec.log.open("rb") as file:
                 size = file.seek(0, os.SEEK_END)
@@ -183,7 +181,7 @@ class Supervised:
 
 
 def _environment() -> dict[str, str]:
-    """The environment without settings: all agents would get the same, names and ports, too."""
+    """Return the environment without settings, which would give all agents one name and port."""
     return {n: v for n, v in os.environ.items() if not n.startswith(("PATRONI_", "PGREGENT_"))}
 
 

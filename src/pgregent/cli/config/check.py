@@ -1,4 +1,4 @@
-"""Finds all that keeps an agent from starting with a configuration file, each with its line."""
+"""Finds every error that would keep an agent from starting, with its line in the file."""
 
 import asyncio
 import os
@@ -28,19 +28,19 @@ _KEY = re.compile(r"^postgresql\.\w+")
 
 @dataclass(frozen=True, slots=True)
 class Examined:
-    """What was found in a member's file. `tried` says whether PostgreSQL was started with it."""
+    """The result of checking one member's configuration file."""
 
     found: Read
     mistakes: tuple[Finding, ...]
     remarks: tuple[Finding, ...]
     unknown: frozenset[str]
-    """The parameters that the installed PostgreSQL does not know."""
-    tried: str
+    """The parameters that the installed PostgreSQL does not recognize."""
+    tried: str  # Whether PostgreSQL was test-started with the settings, or why not.
 
 
 def examine(file: str, environ: Mapping[str, str]) -> Examined:
-    """Read the file, and check it as an agent does at its start. Even in a file with mistakes the
-    rest is checked. Raises Refused for a file that cannot be read."""
+    """Check the file as an agent does at startup, and continue after errors. Raises Refused if the
+    file cannot be read."""
     found = read(Path(file), environ)
     mistakes, remarks = list(found.document.mistakes), list(found.warnings)
     config, tried, unknown = found.right, "", frozenset[str]()
@@ -63,22 +63,22 @@ def examine(file: str, environ: Mapping[str, str]) -> Examined:
 
 
 def _server(config: AgentConfig) -> tuple[ServerConfig, bool, str]:
-    """The settings of a new cluster's server, whether this is the member's own host, and whether
-    PostgreSQL is tried with them. Raises Refused for a custom_conf that cannot be read."""
+    """Return the server settings for a new cluster, whether this is the member's own host, and a
+    note on the test start. Raises Refused if custom_conf cannot be read."""
     dcs, data_dir = dcs_of_new_cluster(config), config.postgresql.data_dir
     try:
         bin_dir = installation.find_bin_dir(config.postgresql.bin_dir, data_dir=data_dir)
     except Refused as refused:
-        return server_of(config, dcs, Path("/"), None), False, f"not tried: {refused}"
+        return server_of(config, dcs, Path("/"), None), False, f"test start skipped: {refused}"
     if not os.access(data_dir.parent, os.W_OK | os.X_OK):
-        tried = f"not tried: this user cannot write to {data_dir.parent} here"
+        tried = f"test start skipped: this user cannot write to {data_dir.parent}"
         return server_of(config, dcs, bin_dir, None), False, tried
     server = server_of(config, dcs, bin_dir, custom_conf_of(config))
     return server, True, "would start with these settings"
 
 
 def _keeps_members_out(document: Document, server: ServerConfig) -> Iterator[Finding]:
-    """An agent starts with such a pg_hba, as Patroni does: a single member needs no more."""
+    """Warn if pg_hba rejects other members. As in Patroni, this is no error: one member works."""
     try:
         preflight.check_members_login(server)
     except Refused as refused:
@@ -86,13 +86,13 @@ def _keeps_members_out(document: Document, server: ServerConfig) -> Iterator[Fin
 
 
 def _unknown(document: Document, name: str) -> Finding:
-    text = f"{NO_EFFECT}: the installed PostgreSQL does not know it"
+    text = f"{NO_EFFECT}: the installed PostgreSQL does not recognize this parameter"
     return document.finding(next(_parameters(document, name), ("postgresql", "parameters")), text)
 
 
 def _placed(document: Document, text: str, of_initdb: int) -> Finding:
-    """A complaint, which names its key, with the line of that key. `of_initdb`: how many lines of
-    pg_hba.conf come before the file's."""
+    """Attach to an error message the line of the key that it names. `initdb_lines` is the number of
+    pg_hba.conf lines that precede those from the file."""
     if named := _PARAMETER.search(text):
         places = _parameters(document, named[1] or named[2])
     elif entry := _ENTRY.search(text):
@@ -109,7 +109,7 @@ def _placed(document: Document, text: str, of_initdb: int) -> Finding:
 
 
 def _parameters(document: Document, name: str) -> Iterator[Keys]:
-    """Where the file sets the parameter."""
+    """Yield the keys at which the file sets the parameter."""
     for section in _SECTIONS:
         given = document.at((*section, "parameters"))
         for key in cast(dict[Any, Any], given) if isinstance(given, dict) else ():

@@ -1,4 +1,4 @@
-"""`pgregent config`: what a configuration file says, and what is wrong with it."""
+"""`pgregent config check`: validate configuration files, and summarize them."""
 
 import os
 from typing import TYPE_CHECKING
@@ -19,19 +19,16 @@ def command() -> None:
 
 @command.command("check")
 @click.argument("files", metavar="FILE...", nargs=-1, required=True)
-@click.option(
-    "--explain", is_flag=True, help="Show each setting in force, and where it comes from."
-)
+@click.option("--explain", is_flag=True, help="Show each effective setting and its source.")
 def check(files: tuple[str, ...], explain: bool) -> None:
-    """Check agents' configuration files, and estimate write outages.
+    """Check agent configuration files, and estimate write downtime.
 
-    The command lists all mistakes with their lines, then keys without an effect and other remarks.
-    If there are no mistakes, it prints how long writes are typically out after each kind of fault.
-    On the member's own host it also starts PostgreSQL with the settings, in a temporary data
-    directory.
+    Lists all errors with their line numbers, then warnings such as keys that have no effect. If
+    there are no errors, prints the typical write downtime for each kind of failure. On the member's
+    own host, also test-starts PostgreSQL with the settings in a temporary data directory.
 
-    FILE may be a directory, and environment variables count, as for `pgregent agent`. Exit code 2
-    if a file has mistakes, or two members have the same address.
+    As for `pgregent agent`, FILE may be a directory, and environment variables override it. Exit
+    code 2 if a file has errors, or if two members have the same address.
     """
     from pgregent.cli.config.check import examine
     from pgregent.config.addresses import refuse_shared_addresses
@@ -84,7 +81,9 @@ def _print_summary(file: str, examined: "Examined", config: "AgentConfig") -> No
 def _print_settings(examined: "Examined", config: "AgentConfig") -> None:
     from pgregent.cli.config.explain import explain
 
-    click.echo("  settings; `pgregent show-config` has `bootstrap.dcs` of a cluster that exists:")
+    click.echo(
+        "  settings; for an existing cluster's dynamic configuration, run `pgregent show-config`:"
+    )
     for line in explain(examined.found, config, examined.unknown):
         click.echo(f"    {line}")
 
@@ -92,7 +91,7 @@ def _print_settings(examined: "Examined", config: "AgentConfig") -> None:
 def _print_outages(config: "AgentConfig") -> None:
     from pgregent.config.downtime import SEED_HAPROXY, TAKEOVER, UNUSED, outages
 
-    click.echo("  typical write outage with these settings, one fault at a time:")
+    click.echo("  typical write downtime with these settings, for one failure at a time:")
     for outage in outages(config.pgregent, config.bootstrap.dcs):
         click.echo(f"    {outage.bound:>11}  {outage.fault}: {outage.formula}")
     for note in (TAKEOVER, SEED_HAPROXY, UNUSED):
@@ -104,15 +103,15 @@ def _dcs(config: "AgentConfig") -> str:
         return f"ZooKeeper {config.zookeeper.connect_string}"
     if config.etcd3 is not None:
         return f"etcd {config.etcd3.connect_string}"
-    return f"the file {config.local.path}" if config.local is not None else ""
+    return f"SQLite file {config.local.path}" if config.local is not None else ""
 
 
 def _confirmed(config: "AgentConfig") -> str:
     if config.bootstrap.dcs.synchronous_mode == "off":
         return (
-            "wait for no standby: if the primary's host fails, the last ones can be lost, which "
+            "asynchronous: the latest commits can be lost if the primary's host fails, which "
             "`synchronous_mode: on` prevents"
         )
     if config.bootstrap.dcs.synchronous_mode_strict:
-        return "wait for a standby, always"
-    return "wait for a standby; while there is none, the primary goes on alone"
+        return "synchronous: commits block while no standby is available"
+    return "synchronous; asynchronous while no standby is available"

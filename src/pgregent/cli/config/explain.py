@@ -1,4 +1,4 @@
-"""Shows what will run with a configuration: each setting in force, and where it comes from."""
+"""`pgregent config check --explain`: each effective setting and its source."""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -22,14 +22,14 @@ from pgregent.ports.postgres import ReplicaMethod, Restoration
 
 _OURS = "pgregent's default"
 _SHARED = "default of the dynamic configuration"
-_ALWAYS = "pgregent, always"
+_ALWAYS = "fixed by pgregent"
 _DCS: Keys = ("bootstrap", "dcs")
 _LISTS = ("parameters", "pg_hba", "pg_ident")
-"""Keys that several sections have; the server has what they make together."""
+"""Keys that occur in several sections, and are shown merged as the server gets them."""
 
 
 def explain(found: Read, config: AgentConfig, unknown: Collection[str]) -> Iterator[str]:
-    """The lines `key: value  # source`. `unknown`: the parameters that PostgreSQL does not know."""
+    """Yield lines `key: value  # source`, without the parameters in `unknown`."""
     secrets = tuple(_secrets(config))
     settings = (
         *_settings(found, config, ()),
@@ -62,7 +62,7 @@ _FREE = frozenset(
     }
     | {"static_fields", "http_extra_headers", "https_extra_headers"}
 )
-"""Keys with texts of the operator's own, in which a password may be."""
+"""Keys that hold free text, which may contain a password."""
 
 Setting = tuple[Keys, object, str]
 
@@ -92,12 +92,12 @@ def _settings(found: Read, section: BaseModel, around: Keys) -> Iterator[Setting
                 yield (*around, key), text, _source(found, (*around, key), _OURS)
         elif value not in (None, (), {}):
             default = _SHARED if keys[:2] == _DCS else _OURS
-            shown = HIDDEN if name == "set_acls" else value  # It may have passwords' hashes.
+            shown = HIDDEN if name == "set_acls" else value  # May hold password hashes.
             yield keys, shown, _source(found, keys, default)
 
 
 def _source(found: Read, keys: Keys, default: str) -> str:
-    """Where the key's value comes from."""
+    """Return where the key's value comes from: a variable, FILE:LINE, or `default`."""
     if not found.document.has(keys):
         return default
     place = found.document.finding(keys, "")
@@ -105,7 +105,7 @@ def _source(found: Read, keys: Keys, default: str) -> str:
 
 
 def _parameters(found: Read, config: AgentConfig, unknown: Collection[str]) -> Iterator[Setting]:
-    """The server's parameters. A later source overrides an earlier one."""
+    """Yield the server's parameters. A later source overrides an earlier one."""
     shared, own = dcs_of_new_cluster(config).postgresql.parameters, config.postgresql.parameters
     every: dict[str, tuple[object, str]] = {}
     for parameters in (DEFAULT_PARAMETERS, CLUSTER_PARAMETERS):
@@ -121,7 +121,7 @@ def _parameters(found: Read, config: AgentConfig, unknown: Collection[str]) -> I
 
 
 def _place(document: Document, section: Keys, name: str) -> Keys:
-    """Where the file sets the parameter: names have no case, and one has an older name."""
+    """Return the key that sets the parameter, ignoring case and accepting wal_keep_segments."""
     given = cast(Mapping[Any, Any], document.at(section) or {})
     lower = {str(key).lower(): key for key in given}
     older = lower.get("wal_keep_segments", "") if name == "wal_keep_size" else ""
@@ -129,14 +129,14 @@ def _place(document: Document, section: Keys, name: str) -> Keys:
 
 
 def _records(found: Read, config: AgentConfig) -> Iterator[Setting]:
-    """The lines of pg_hba.conf and pg_ident.conf in a new cluster."""
+    """Yield the lines of pg_hba.conf and pg_ident.conf of a new cluster."""
     server = server_of(config, dcs_of_new_cluster(config), Path("/"), None)
     yield from _numbered(found, "pg_hba", server.first_hba, len(server.initdb_hba))
     yield from _numbered(found, "pg_ident", server.pg_ident, 0)
 
 
 def _numbered(found: Read, name: str, records: Sequence[str], of_initdb: int) -> Iterator[Setting]:
-    """`of_initdb`: how many of the records come from initdb; the others are the file's."""
+    """Number the records. The first `initdb_lines` come from initdb, the rest from the file."""
     sections: tuple[Keys, ...] = (("postgresql",), (*_DCS, "postgresql"), ("bootstrap",))
     lists = ((*section, name) for section in sections)
     given = next((keys for keys in lists if found.document.at(keys)), (name,))

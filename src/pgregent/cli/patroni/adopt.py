@@ -1,4 +1,4 @@
-"""What an adoption writes, on disk and in the DCS."""
+"""`pgregent adopt`: takes over a host from Patroni, on disk and in the DCS."""
 
 import json
 from collections.abc import Mapping
@@ -23,7 +23,7 @@ from pgregent.core.types import Incarnation, PgState, Record
 from pgregent.ports.patroni_keys import HasPatroniKeys
 
 KEYS_S = 10
-"""Seconds for which keys of this command's own would stay. It writes none."""
+"""The TTL in seconds that `patroni_keys` requires. Unused: this command only removes keys."""
 
 
 async def adopt_host(config: AgentConfig) -> None:
@@ -41,7 +41,7 @@ async def adopt_host(config: AgentConfig) -> None:
             roles.set_due(found.server.data_dir, found.server.owner)
         if isinstance(plan, TakeOver):
             await take_register(scope, plan, found.changes)
-        # The key `leader` may be all that shows who was the primary: it goes last.
+        # Remove the key `leader` late: it may be the only record of which member was the primary.
         await forget(scope, found.ended)
         await introduce(scope, plan.durable.incarnation, found.standbys)
         if isinstance(plan, TakeOver):
@@ -52,15 +52,15 @@ async def adopt_host(config: AgentConfig) -> None:
 
 
 def keep_files(scope: Scope, server: ServerConfig) -> None:
-    """Lock the state directory, and keep what the agent will write over. Raises Refused."""
+    """Lock the state directory, and back up the files that the agent overwrites. Raises Refused."""
     if not scope.locked:
         scope.lock()
         if scope.store.is_there():
-            raise Refused("another `adopt`, or an agent, was here meanwhile: run this again")
+            raise Refused("another `adopt` or an agent ran concurrently; run this command again")
     if found := tablespaces.irreplaceable(server.data_dir):
         click.echo(f"warning: {found}")
     kept = patroni_files.keep(server)
-    click.echo(f"PostgreSQL's configuration files: copies are in {kept}")
+    click.echo(f"PostgreSQL's configuration files are backed up in {kept}")
     for name, value in in_auto_conf(server.data_dir, conf_format.CLUSTER_WIDE):
         click.echo(
             f"ALTER SYSTEM has set {name} = {value}, which has no effect: the dynamic "
@@ -69,13 +69,11 @@ def keep_files(scope: Scope, server: ServerConfig) -> None:
 
 
 async def forget(scope: Scope, gone: frozenset[str]) -> None:
-    """Remove the keys of Patronis that have ended: beside them no agent starts."""
+    """Remove the keys of stopped Patroni processes: no agent starts while they exist."""
     if not gone or not isinstance(scope.dcs, HasPatroniKeys):
         return
     names = ", ".join(sorted(gone))
-    click.echo(
-        f"Patroni has ended on {names}: nobody listens at its REST port; its keys are removed"
-    )
+    click.echo(f"Patroni is stopped on {names} (REST port closed); removing its keys")
     keys, leader = scope.dcs.patroni_keys(KEYS_S), f"{scope.base}/leader"
     members = (f"{scope.base}/members/{name}" for name in gone)
     for key, found in (await keys.read((leader, *members))).items():
@@ -86,8 +84,7 @@ async def forget(scope: Scope, gone: frozenset[str]) -> None:
 
 
 async def take_register(scope: Scope, plan: TakeOver, changed: Mapping[str, Any]) -> None:
-    """Name the primary in Patroni's keys, for a second run and for agents that start, and write the
-    register."""
+    """Write the register, and name the primary in Patroni's keys for reruns and for agents."""
     await scope.dynamic.change(changed)
     if plan.register.follows:
         # From now on, a line in this key means that Patroni has promoted a member again.
@@ -100,7 +97,7 @@ async def take_register(scope: Scope, plan: TakeOver, changed: Mapping[str, Any]
 
 
 async def introduce(scope: Scope, me: Incarnation, standbys: tuple[str, ...]) -> None:
-    """Store the members' keys before their agents run, so that the primary keeps their slots."""
+    """Create the members' keys before their agents run, so that the primary keeps their slots."""
     for name in standbys:
         unknown = Record(Incarnation(name, ""), 0, PgState.UNKNOWN)
         await scope.dcs.cas(scope.keys.member(name), 0, encode(unknown))

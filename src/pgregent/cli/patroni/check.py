@@ -15,8 +15,8 @@ from pgregent.core.migration.adoption import Nothing
 
 
 async def show_changes(file: str) -> None:
-    """Print what is different once this host is adopted. Raises what the adoption would raise, but
-    for a Patroni that runs."""
+    """Print what adopting this host would change. Raises the same errors as the adoption, except
+    that Patroni may be running."""
     remarks = tuple(remark.worded(file) for remark in read(Path(file), os.environ).warnings)
     config = patronis_config(file)
     async with open_scope(config) as scope:
@@ -28,10 +28,10 @@ async def show_changes(file: str) -> None:
         lag = None if plan.maximum_lag is None else await standby_lag.least(plan.server)
         click.echo(f"{config.name} can be adopted as {plan.role}; nothing was changed")
         for title, lines in {
-            "PostgreSQL's parameters that change": _parameters(changed),
-            "lines of this host's pg_hba.conf that no longer count": _lost(plan),
-            "without effect": (*remarks, *plan.warnings),
-            "also": _others(plan),
+            "PostgreSQL parameters that will change": _parameters(changed),
+            "lines of this host's pg_hba.conf that will be dropped": _lost(plan),
+            "settings that will be ignored": (*remarks, *plan.warnings),
+            "other changes": _others(plan),
         }.items():
             click.echo(f"{title}:")
             for line in tuple(lines) or ("nothing",):
@@ -67,9 +67,9 @@ def _lag_warnings(limit: int | None, lag: int | None) -> Iterator[str]:
     if limit is None:
         return
     yield (
-        f"no standby takes over while all lag by more than maximum_lag_on_failover ({limit} bytes):"
-        " pgregent compares it with a fresh position of the primary, Patroni with one up to"
-        " loop_wait old"
+        "there is no failover while all standbys lag by more than maximum_lag_on_failover "
+        f"({limit} bytes): pgregent measures lag against the primary's current position, Patroni "
+        "against one that is up to loop_wait old"
     )
     if lag is not None and lag > limit:
-        yield f"all standbys lag by at least {lag} bytes now: none would take over"
+        yield f"all standbys currently lag by at least {lag} bytes: none could be promoted"

@@ -10,28 +10,29 @@ from pgregent.core.errors import Refused
 @click.command("adopt")
 @click.argument("file", metavar="FILE")
 @click.option(
-    "--check", is_flag=True, help="Only show what an adoption changes. Patroni may still run."
+    "--check", is_flag=True, help="Only show what would change. Patroni may keep running."
 )
 @click.option(
     "--standalone",
     is_flag=True,
-    help="Make a server that runs alone, without Patroni, the first member of a new cluster. FILE "
-    "is its agent's.",
+    help="Make a standalone server (no Patroni) the first member of a new cluster. FILE is the "
+    "configuration file for its agent.",
 )
 def adopt(file: str, check: bool, standalone: bool) -> None:
-    """Take over this host's PostgreSQL from Patroni. FILE is Patroni's configuration file.
+    """Migrate this host's PostgreSQL from Patroni. FILE is Patroni's configuration file.
 
     Pause Patroni (`patronictl pause`) and stop it on all hosts. Run this command on the primary's
-    host, and start its agent (`pgregent agent FILE`). Then do the same on each standby's. Data,
-    roles and slots stay; each agent restarts its PostgreSQL once.
+    host, and start the agent there (`pgregent agent FILE`). Then repeat on each standby's host.
+    Data, roles and slots are kept. Each agent restarts its PostgreSQL once, which ends its
+    sessions.
 
-    If commits could be lost, the command refuses and changes nothing. If it was interrupted, run it
-    again. `pgregent release` is the way back.
+    If commits could be lost, the command fails and changes nothing. If it is interrupted, run it
+    again. To return to Patroni, use `pgregent release`.
     """
     from pgregent.cli.patroni.scope import member_config, patronis_config
 
     if check and standalone:
-        raise Refused("--check is for clusters of Patroni: leave out --standalone, or --check")
+        raise Refused("--check cannot be used with --standalone: it is for Patroni clusters only")
     if check:
         from pgregent.cli.patroni.check import show_changes
 
@@ -49,14 +50,14 @@ def adopt(file: str, check: bool, standalone: bool) -> None:
 @click.command("release")
 @click.argument("file", metavar="FILE")
 def release(file: str) -> None:
-    """Give this host's PostgreSQL back to Patroni. FILE is the agent's configuration file.
+    """Return this host's PostgreSQL to Patroni. FILE is the agent's configuration file.
 
-    Stop all agents with SIGTERM, the standbys' first. Run this command on the primary's host, then
-    on each standby's. Then start Patroni, on the primary's host first. Data, roles and the dynamic
-    configuration stay.
+    Stop all agents with SIGTERM, standbys first. Run this command on the primary's host, then on
+    each standby's host. Then start Patroni, primary first. The cluster is down until then. Data,
+    roles and the dynamic configuration are kept.
 
-    The agent's state directory is set aside. An agent that is started by mistake ends with exit
-    code 2. If the command was interrupted, run it again. `pgregent adopt` is the way back.
+    The agent's state directory is renamed, and an agent that is started by accident exits with code
+    2. If the command is interrupted, run it again. To undo it, use `pgregent adopt`.
     """
     from pgregent.cli.patroni.release import release_host
     from pgregent.cli.patroni.scope import patronis_config

@@ -1,4 +1,4 @@
-"""Whether and how a host comes under pgregent, and what that changes."""
+"""Decides whether and how a host can be adopted, and what that changes."""
 
 import os
 import time
@@ -24,33 +24,33 @@ UNLIMITED = {"max_slot_wal_keep_size": -1}
 
 @dataclass(frozen=True, slots=True)
 class Planned:
-    """An adoption that is allowed, and what it needs."""
+    """An adoption that passed all checks, with the data needed to carry it out."""
 
     plan: TakeOver | Join | Nothing
     server: ServerConfig
     changes: Mapping[str, Any]
     """What changes in the dynamic configuration."""
     warnings: tuple[str, ...]
-    """What that configuration has in vain."""
+    """Warnings about ignored keys in the dynamic configuration."""
     standbys: tuple[str, ...]
-    """The members that stream from here."""
+    """The members that stream from this server."""
     ended: frozenset[str]
-    """The members whose Patroni has ended, though their keys are still in the DCS."""
+    """The members whose Patroni is stopped, although their keys are still in the DCS."""
     synchronous: bool
     maximum_lag: int | None
-    """maximum_lag_on_failover, if it limits failovers: with asynchronous replication."""
+    """maximum_lag_on_failover, if it applies: only with asynchronous replication."""
 
     @property
     def role(self) -> str:
-        """What this member becomes."""
+        """The role that this member gets."""
         if not isinstance(self.plan, TakeOver):
             return "a standby"
         return "the standby cluster's leader" if self.plan.register.follows else "the primary"
 
 
 async def planned(scope: Scope, *, patroni_runs: bool = False) -> Planned:
-    """How this host can be adopted. Raises Refused, also for a Patroni that runs, unless
-    `patroni_runs`, and Unavailable."""
+    """Plan the adoption of this host. Raises Unavailable, and Refused, also if Patroni is running,
+    unless `patroni_runs` allows that."""
     name = scope.config.name
     told = word(scope.entries, scope.base, leader_counts=not _in_force(scope))
     gone = await ended(scope.entries, scope.base, told.running)
@@ -73,12 +73,12 @@ async def planned(scope: Scope, *, patroni_runs: bool = False) -> Planned:
 
 
 def _in_force(scope: Scope) -> bool:
-    """Whether agents act on the register."""
+    """True if the register exists and has not been released to Patroni."""
     return scope.register is not None and not scope.register.given_back
 
 
 def _follows(scope: Scope, dynamic: Dynamic) -> bool:
-    """Whether this is a standby cluster."""
+    """True if this is a standby cluster."""
     if scope.register is not None and _in_force(scope):
         return scope.register.follows
     return dynamic.standby_cluster.counts
@@ -102,22 +102,21 @@ def _plan(
 
 
 async def _refuse_namesake(name: str, server: ServerConfig) -> None:
-    """Raise Refused if Patroni has this standby under another member's name."""
+    """Raise Refused if this standby streams under another member's name."""
     found = await unmanaged.streams_as(server)
     if found not in ("", name):
         raise Refused(
-            f"the data directory is that of {found}, by its primary_conninfo: correct `name`, or "
-            "use that member's file"
+            f"the data directory belongs to member {found}, according to its primary_conninfo: "
+            "correct `name`, or use that member's file"
         )
 
 
 async def examined(scope: Scope, dynamic: Dynamic) -> ServerConfig:
-    """The settings of this member's server, after the checks of an agent's start. Raises
-    Refused."""
+    """Run an agent's startup checks, and return the server's settings. Raises Refused."""
     data_dir = scope.data_dir
     check_data_dir(data_dir, scope.bin_dir, "")
     if not (data_dir / "PG_VERSION").exists():
-        raise Refused("no data directory there: an agent without one clones the primary's")
+        raise Refused("no data directory to adopt; start the agent, which clones the primary")
     server = scope.server(dynamic)
     check_parameters(server.parameters)
     await check_files(server)
@@ -131,9 +130,9 @@ async def examined(scope: Scope, dynamic: Dynamic) -> ServerConfig:
 
 
 def changes(before: Mapping[str, Any]) -> Mapping[str, Any]:
-    """What the dynamic configuration `before` needs so that slots keep WAL without a limit, as
-    before. Patroni's pause stays until the primary's agent starts, which a standby cluster does not
-    have."""
+    """Return the changes to the dynamic configuration `before`: slots keep WAL without a limit, as
+    under Patroni, and a weak synchronous_commit is removed. Patroni's pause stays until the
+    primary's agent starts; a standby cluster has no primary, so the caller removes it there."""
     shared: Mapping[str, Any] = before.get("postgresql") or {}
     parameters: Mapping[str, Any] = shared.get("parameters") or {}
     changed: dict[str, Any] = {n: v for n, v in UNLIMITED.items() if n not in parameters}
@@ -143,8 +142,8 @@ def changes(before: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def _as_here(scope: Scope, changed: Mapping[str, Any]) -> Mapping[str, Any]:
-    """The changes, also without the callbacks that Patroni has for all members, if this member's
-    file has its own. In the DCS they stay, for the way back to Patroni."""
+    """Return the changes as they apply on this member: without Patroni's cluster-wide callbacks if
+    its file has its own. The DCS keeps them for a return to Patroni."""
     if not scope.config.postgresql.callbacks.commands:
         return changed
     return {**changed, "postgresql": {**changed["postgresql"], "callbacks": None}}

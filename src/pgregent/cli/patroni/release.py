@@ -1,4 +1,4 @@
-"""`pgregent release`: a cluster goes back to Patroni, with its data."""
+"""`pgregent release`: returns a host to Patroni, with its data."""
 
 import json
 import time
@@ -25,17 +25,17 @@ async def release_host(config: AgentConfig) -> None:
 
     async with open_scope(config) as scope:
         if scope.register is not None and scope.register.given_back and not scope.locked:
-            click.echo("nothing to be done: this host was given back to Patroni already")
+            click.echo("nothing to be done: this host was already released to Patroni")
             return
         if guard_runs(scope.state_dir):
             raise Refused(
-                "PostgreSQL still runs under its guard: its agent was killed, or ended by "
-                "SIGUSR1; start the agent again, and stop it by SIGTERM"
+                "PostgreSQL still runs under its guard because its agent was killed or got "
+                "SIGUSR1; start the agent again, then stop it with SIGTERM"
             )
         postmaster = postmaster_of(scope.data_dir)
         own_files = scope.server(config.bootstrap.dcs)
         if postmaster is not None and patroni_files.in_force(own_files):
-            raise Refused(f"PostgreSQL runs there (process {postmaster}): stop it first")
+            raise Refused(f"PostgreSQL is still running (process {postmaster}); stop it first")
         control = _control(scope)
         plan = release(
             scope.store.load(config.name),
@@ -50,7 +50,7 @@ async def release_host(config: AgentConfig) -> None:
             await _give_back(scope, plan, control)
         _clear(scope, server)
         if dynamic.pause:
-            click.echo("the cluster is paused: Patroni starts nothing before `patronictl resume`")
+            click.echo("the cluster is paused: Patroni starts nothing until `patronictl resume`")
 
 
 def _stopped(scope: Scope, control: ControlData | None) -> Stopped:
@@ -69,11 +69,11 @@ def _control(scope: Scope) -> ControlData | None:
 
 
 async def _give_back(scope: Scope, plan: GiveBack, control: ControlData | None) -> None:
-    """Write Patroni's keys, then release the register: from then on, Patroni may be started.
+    """Write Patroni's keys, then release the register. After that, Patroni may be started.
 
-    By these keys, only this host can become Patroni's first primary. Patroni would promote any
-    standby in the key `sync`, but pgregent's quorum does not put every commit on each of them.
-    Without `plan.in_office`, the keys stay as Patroni, or `release` on another host, wrote them.
+    The keys allow only this host to become Patroni's first primary. Patroni would promote any
+    standby in the key `sync`, but pgregent's quorum does not put every commit on each of them. If
+    this host was not the primary, the keys stay as Patroni or another `release` wrote them.
     """
     sync = {"leader": scope.config.name, "sync_standby": None, "quorum": 0}
     status = {"optime": control.checkpoint_lsn if control is not None else 0}
@@ -84,8 +84,8 @@ async def _give_back(scope: Scope, plan: GiveBack, control: ControlData | None) 
 
 
 def _clear(scope: Scope, server: ServerConfig) -> None:
-    """Give back the files, and set the state directory aside last: until then, an interrupted
-    command can be run again."""
+    """Restore Patroni's files. Rename the state directory last, so that an interrupted command can
+    be run again."""
 
     name, stage = scope.config.name, scope.store.load(scope.config.name).stage
     there = (scope.data_dir / "PG_VERSION").exists()
@@ -96,10 +96,10 @@ def _clear(scope: Scope, server: ServerConfig) -> None:
         patroni_files.give_back(server, scope.config.postgresql.custom_conf)
     if scope.locked:
         aside = _set_aside(scope.state_dir, "released")
-        click.echo(f"pgregent's state directory is set aside: {aside}")
+        click.echo(f"pgregent's state directory was renamed to {aside}")
     click.echo(
-        f"{name} is given back; release the other hosts, and start Patroni, on the last primary's "
-        "host first"
+        f"{name} is released to Patroni; release the other hosts, then start Patroni, on the last "
+        "primary's host first"
     )
 
 

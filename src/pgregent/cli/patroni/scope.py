@@ -27,7 +27,7 @@ from pgregent.ports.dcs import CasDone, Dcs
 
 @dataclass(slots=True)
 class Scope:
-    """A member's configuration, and the keys under <namespace>/<scope> as they were read."""
+    """A member's configuration, and a snapshot of the keys under <namespace>/<scope>."""
 
     config: AgentConfig
     dcs: Dcs
@@ -37,19 +37,19 @@ class Scope:
     locks: ExitStack = field(default_factory=ExitStack)
     locked: bool = False
     store: Store = field(init=False)
-    """The agent's promises on disk."""
+    """The agent's state file."""
 
     def __post_init__(self) -> None:
         self.store = Store(self.state_dir)
 
     @property
     def base(self) -> str:
-        """Where Patroni's keys are."""
+        """The DCS path of Patroni's keys."""
         return f"{self.config.namespace}/{self.config.scope}"
 
     @property
     def keys(self) -> Keys:
-        """Where pgregent's keys are."""
+        """The DCS paths of pgregent's keys."""
         return keys(self.config)
 
     @property
@@ -59,12 +59,12 @@ class Scope:
 
     @property
     def state_dir(self) -> Path:
-        """The directory in which the agent keeps its promises and its locks."""
+        """The directory of the agent's state file and locks."""
         return self.data_dir.with_name(f"{self.data_dir.name}.pgregent")
 
     @property
     def dynamic(self) -> DynamicConfig:
-        """The dynamic configuration, with an agent's checks."""
+        """The dynamic configuration, validated as an agent would."""
         return DynamicConfig(
             self.dcs,
             f"{self.base}/config",
@@ -74,34 +74,33 @@ class Scope:
         )
 
     def server(self, dynamic: Dynamic) -> ServerConfig:
-        """The settings with which the agent would start PostgreSQL."""
+        """Return the settings with which the agent would start PostgreSQL."""
         return server_of(self.config, dynamic, self.bin_dir, custom_conf_of(self.config))
 
     def lock(self) -> None:
-        """Keep agents from starting here until the command ends; creates the state directory.
-        Raises Refused."""
+        """Create and lock the state directory, so that no agent starts here. Raises Refused."""
         if not self.locked:
             make_dir(self.state_dir)
             self.locks.callback(hold_lock(self.state_dir / "agent.lock").release)
             self.locked = True
 
     async def exchange(self, expected: int, register: Register) -> None:
-        """Store the register in place of the one with the seq `expected` (0: there is none yet).
-        Raises Unavailable."""
+        """Replace the register whose seq is `expected` (0: none yet). Raises Unavailable."""
         key = self.keys.register
         version = self.entries[key].version if expected else 0
         result = await self.dcs.cas(key, version, encode(register))
         if not isinstance(result, CasDone):
             raise Unavailable(
                 "dcs",
-                f"{key} has changed, or may not have been written: run this command again",
+                f"{key} was changed concurrently, or the write is unconfirmed; run this command "
+                "again",
             )
 
 
 @asynccontextmanager
 async def open_scope(config: AgentConfig) -> AsyncGenerator[Scope]:
-    """Read a member's scope, and close the DCS at the end. Raises Refused if an agent runs here,
-    Unavailable if the DCS does not answer."""
+    """Read a member's scope, and prefix any Refused from the block with member, directory and keys.
+    Raises Refused if an agent runs here, Unavailable if the DCS does not answer."""
     bin_dir = installation.find_bin_dir(
         config.postgresql.bin_dir, data_dir=config.postgresql.data_dir
     )
@@ -116,7 +115,9 @@ async def open_scope(config: AgentConfig) -> AsyncGenerator[Scope]:
         with scope.locks:
             if scope.state_dir.is_dir():
                 if (pid := lock_holder(scope.state_dir / "agent.lock")) is not None:
-                    raise Refused(f"an agent runs here (process {pid}): stop it first")
+                    raise Refused(
+                        f"an agent is running on this host (process {pid}); stop it first"
+                    )
                 scope.lock()
             try:
                 yield scope
@@ -128,15 +129,15 @@ async def open_scope(config: AgentConfig) -> AsyncGenerator[Scope]:
 
 
 def patronis_config(file: str) -> AgentConfig:
-    """The configuration of a member of a cluster that Patroni has, or gets. Raises Refused."""
+    """Load a member's configuration, whose DCS Patroni must support. Raises Refused."""
     config = member_config(file)
     if config.local is not None:
-        raise Refused("local: Patroni has no such DCS; expected `zookeeper` or `etcd3`")
+        raise Refused("local: Patroni does not support this DCS; expected `zookeeper` or `etcd3`")
     return config
 
 
 def member_config(file: str) -> AgentConfig:
-    """A member's configuration. Raises Refused."""
+    """Load a member's configuration. Raises Refused."""
     config = load(Path(file).absolute(), dict(os.environ)).config
     forget_secrets(os.environ)
     return config

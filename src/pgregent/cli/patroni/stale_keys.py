@@ -1,4 +1,4 @@
-"""Tells which Patronis have ended though their keys are still in the DCS, as they are in etcd."""
+"""Finds stopped Patroni processes whose keys are still in the DCS, which happens with etcd."""
 
 import asyncio
 import ipaddress
@@ -14,7 +14,7 @@ ANSWER_S = 2.0
 
 
 async def ended(entries: Entries, base: str, members: Collection[str]) -> frozenset[str]:
-    """Those of `members` whose hosts refuse connections to Patroni's REST port. A host that does
+    """Return the `members` whose hosts refuse connections to Patroni's REST port. A host that does
     not answer proves nothing."""
     keys = {name: f"{base}/members/{name}" for name in members}
     refused = await asyncio.gather(*(_has_ended(entries, key) for key in keys.values()))
@@ -22,19 +22,19 @@ async def ended(entries: Entries, base: str, members: Collection[str]) -> frozen
 
 
 async def _has_ended(entries: Entries, key: str) -> bool:
-    """Whether nobody listens where this key says that Patroni does."""
+    """True if nothing listens at the REST address in this member key."""
     with suppress(KeyError, ValueError, RecursionError, AttributeError):
         told = cast(dict[str, Any], json.loads(entries[key].value))
         rest, postgres = urlsplit(str(told["api_url"])), urlsplit(str(told.get("conn_url")))
         if rest.hostname and rest.port and postgres.hostname:
-            # A name or address may lead to this machine, and Patroni listen on another address.
+            # The host may resolve to this machine while Patroni listens on another address.
             here = await _is_loopback(rest.hostname) and not await _is_loopback(postgres.hostname)
             return not here and await _refuses(rest.hostname, rest.port)
     return False
 
 
 async def _is_loopback(host: str) -> bool:
-    """Whether one of the host's addresses is this machine's own; also if it has none."""
+    """True if the host resolves to a loopback address, or does not resolve."""
     try:
         found = await asyncio.get_running_loop().getaddrinfo(host, None)
     except OSError:

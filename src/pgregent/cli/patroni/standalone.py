@@ -1,4 +1,4 @@
-"""`pgregent adopt --standalone`: a server that runs alone becomes the first member of a cluster."""
+"""`pgregent adopt --standalone`: makes a standalone server the first member of a cluster."""
 
 import time
 from dataclasses import replace
@@ -53,22 +53,22 @@ async def _look(server: ServerConfig) -> DataDir:
         return (await unmanaged.look(server)).data
     except Unavailable as error:
         raise Refused(
-            f"{error}; the agent needs to log in as postgresql.authentication.superuser: correct "
-            "it, or give this role and password to the server"
+            f"{error}; the agent must log in as postgresql.authentication.superuser: correct that "
+            "setting, or create the role with that password on the server"
         ) from error
 
 
 def _find_settings(server: ServerConfig) -> None:
-    """Raise Refused if the server's own settings are elsewhere, and would have no effect."""
+    """Raise Refused if the server's postgresql.conf is elsewhere, and would be ignored."""
     if server.custom_conf is None and not server.conf_file.exists():
         raise Refused(
-            f"found no {POSTGRESQL_CONF} in {server.conf_dir}, expected this server's: name "
-            "its directory as postgresql.config_dir, for instance /etc/postgresql/15/main"
+            f"found no {POSTGRESQL_CONF} in {server.conf_dir}; set postgresql.config_dir to the "
+            "directory that has it, for example /etc/postgresql/15/main"
         )
 
 
 def _as_it_runs(server: ServerConfig) -> dict[str, object]:
-    """The dynamic configuration with which the server goes on as before in what has to be the same
-    on all members: there, its own files have no effect."""
+    """Return a dynamic configuration with the server's current values of the cluster-wide
+    parameters, for which its own files will have no effect."""
     control = controldata(server.bin_dir, server.data_dir)
     return {"postgresql": {"parameters": cluster_wide(control)}}
