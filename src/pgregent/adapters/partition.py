@@ -6,9 +6,9 @@ import socket
 import subprocess
 from collections.abc import Iterable
 
+from pgregent.adapters.faults import FREEZE_S
 from pgregent.core.errors import Refused
 
-_SECONDS = 5
 # The kernel forgets the addresses after their timeout, whatever becomes of this process.
 _RULES = """\
 table inet pgregent_drill
@@ -60,7 +60,7 @@ def cut_off(addresses: Iterable[str], *, only_try: bool = False) -> None:
     Raises Refused."""
     sets: dict[int, list[str]] = {4: [], 6: []}
     for address in addresses:
-        sets[ipaddress.ip_address(address).version].append(f"{address} timeout {_SECONDS}s")
+        sets[ipaddress.ip_address(address).version].append(f"{address} timeout {FREEZE_S:g}s")
     elements = {v: f"elements = {{ {', '.join(a)} }};" if a else "" for v, a in sets.items()}
     nft = shutil.which("nft", path="/usr/sbin:/sbin:/usr/bin:/bin")
     if nft is None:

@@ -41,12 +41,10 @@ def descendants(pid: int) -> list[int]:
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit() and (found := _stat(int(entry.name))) is not None:
             children.setdefault(found[0], []).append(int(entry.name))
-    below: list[int] = []
-    queue = [pid]
-    while queue:
-        below += (added := children.pop(queue.pop(0), []))
-        queue += added
-    return below
+    tree = [pid]
+    for parent in tree:
+        tree.extend(children.pop(parent, ()))
+    return tree[1:]
 
 
 def _stat(pid: int) -> tuple[int, str] | None:

@@ -52,20 +52,8 @@ def parse_json(text: str | bytes) -> Any:
 
 def _inside(value: object) -> list[object]:
     """The values in a list or an object. Raises TooLarge for a long text or key."""
-    match value:
-        case str():
-            _check_length(len(value))
-        case list():
-            return cast(list[object], value)
-        case dict():
-            found = cast(dict[str, object], value)
-            _check_length(max(map(len, found), default=0))
-            return list(found.values())
-        case _:
-            pass
-    return []
-
-
-def _check_length(chars: int) -> None:
-    if chars > TEXT_CHARS_MAX:
+    mapping = cast(dict[str, object], value) if isinstance(value, dict) else {}
+    texts = [value] if isinstance(value, str) else mapping
+    if any(len(text) > TEXT_CHARS_MAX for text in texts):
         raise TooLarge(f"it has a text of more than {TEXT_CHARS_MAX} characters")
+    return cast(list[object], value) if isinstance(value, list) else list(mapping.values())

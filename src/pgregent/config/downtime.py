@@ -54,6 +54,11 @@ class Outage:
                 return f"about {seconds:.1f} s"
 
 
+_SWITCHOVER = Outage(
+    "planned switchover", "takeover, after a checkpoint and a clean stop", TAKEOVER_S
+)
+
+
 def outages(own: Pgregent, dcs: Dcs) -> tuple[Outage, ...]:
     """The outage of each single fault, if a standby has all WAL and may take over."""
     if dcs.synchronous_mode == "off":
@@ -89,7 +94,7 @@ def outages(own: Pgregent, dcs: Dcs) -> tuple[Outage, ...]:
             None,
         ),
         *_standby_lost(own, dcs),
-        Outage("planned switchover", "takeover, after a checkpoint and a clean stop", TAKEOVER_S),
+        _SWITCHOVER,
         Outage("the DCS lost", "writes go on; no standby can take over until it is back", 0),
     )
 
@@ -109,7 +114,7 @@ def _asynchronous(own: Pgregent) -> tuple[Outage, ...]:
         ),
         _cannot_commit(own, asynchronous=True),
         Outage("a standby lost", "no commit waits for it", 0),
-        Outage("planned switchover", "takeover, after a checkpoint and a clean stop", TAKEOVER_S),
+        _SWITCHOVER,
         Outage("the DCS lost", "writes go on while all standbys answer", 0),
     )
 

@@ -4,18 +4,18 @@ The environment wins over the file, PGREGENT_ over PATRONI_. Secrets can also be
 file: PGREGENT_SUPERUSER_PASSWORD_FILE. Variables that are empty count as absent.
 """
 
-from collections.abc import Iterator, Mapping, MutableMapping
+from collections.abc import Mapping, MutableMapping
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Any, cast, get_args, get_origin
 
 import yaml
-from pydantic import BaseModel, SecretStr
+from pydantic import SecretStr
 
 from pgregent.config.ignored_keys import IN_VAIN
 from pgregent.config.schema import ANY_OTHER, AgentConfig
-from pgregent.config.sections.base import NO_EFFECT, plain_type, section_in, spellings
+from pgregent.config.sections.base import NO_EFFECT, all_keys, plain_type, section_in, spellings
 from pgregent.config.suggest import nearest
 from pgregent.config.unsupported_keys import DCS_LATER, LATER
 from pgregent.config.yaml_document import Document, Finding, Keys
@@ -57,10 +57,20 @@ def _settings() -> Mapping[str, _Setting]:
         found[f"{prefix}TAGS"] = _Setting(("tags",), is_collection=True, is_mapping=True, adds=True)
         for name, key in _LOG_NAMES.items():
             found[prefix + name] = _Setting(("log", key))
-    for setting in _leaves(AgentConfig, ()):
-        for spelling in (*setting.others, setting.keys[-1]):
-            for name in _names((*setting.keys[:-1], spelling)):
-                found[name] = setting
+    for keys, info in all_keys(AgentConfig).items():
+        current, *older = spellings(str(keys[-1]), info)
+        if section_in(info) is not None or keys[-1] != current or current == ANY_OTHER:
+            continue
+        kind = plain_type(info)
+        setting = _Setting(
+            keys,
+            tuple(older),
+            is_collection=get_origin(kind) in (tuple, Mapping),
+            is_mapping=get_origin(kind) is Mapping,
+            is_secret=_holds_secret(kind),
+        )
+        for spelling in (*older, current):
+            found |= dict.fromkeys(_names((*keys[:-1], spelling)), setting)
     return found
 
 
@@ -74,22 +84,6 @@ def _names(keys: Keys) -> tuple[str, ...]:
         words = [words[0], *words[2:]]
     older = (f"{ETCD}{words[1]}".upper(),) if words[0] == "etcd3" else ()
     return (*older, *(prefix + "_".join(words).upper() for prefix in PREFIXES))
-
-
-def _leaves(model: type[BaseModel], around: Keys) -> Iterator[_Setting]:
-    for name, info in model.model_fields.items():
-        names = spellings(name, info)
-        if (section := section_in(info)) is not None:
-            yield from _leaves(section, (*around, names[0]))
-        elif names[0] != ANY_OTHER:
-            kind = plain_type(info)
-            yield _Setting(
-                (*around, names[0]),
-                names[1:],
-                is_collection=get_origin(kind) in (tuple, Mapping),
-                is_mapping=get_origin(kind) is Mapping,
-                is_secret=_holds_secret(kind),
-            )
 
 
 def _holds_secret(kind: Any) -> bool:
@@ -188,14 +182,8 @@ def _set(document: Document, variable: str, setting: _Setting, text: str) -> Non
         value = _parsed(f"{{{text}}}")  # Patroni's mappings may lack their braces.
     if setting.is_collection and not isinstance(value, dict):
         value = _parsed(text)
-    section = cast(dict[Any, Any], document.value)
-    for key in setting.keys[:-1]:
-        if section.get(key) is None:
-            section[key] = {}
-        inner: Any = section[key]
-        if not isinstance(inner, dict):
-            return
-        section = cast(dict[Any, Any], inner)
+    if (section := document.ensure_section(setting.keys[:-1])) is None:
+        return
     for other in setting.others:
         section.pop(other, None)
     key = setting.keys[-1]

@@ -6,7 +6,7 @@ from pydantic import BaseModel
 
 from pgregent.config.misspelt_keys import meant
 from pgregent.config.schema import ANY_OTHER
-from pgregent.config.sections.base import key_names, spellings
+from pgregent.config.sections.base import all_keys
 from pgregent.config.unsupported_keys import LATER
 from pgregent.config.yaml_document import Document, Finding, Keys, dotted, shown
 
@@ -22,16 +22,15 @@ def worded(document: Document, error: Any, model: type[BaseModel], section: str)
             text = f"expected {context['expected']}"
             text = text if found is None else f"found {shown(loc, found)}, {text}"
         case "missing":
-            text = f"missing, expected {_description(model, loc)}"
+            info = all_keys(model).get(loc)
+            text = f"missing, expected {(info and info.description) or 'a value'}"
         case "extra_forbidden":
             text = unknown_key(model, section, loc)
         case "value_error":
             text = f"found {shown(loc, error['input'])}, expected {context['error']}"
         case "model_type" | "dict_type" | "mapping_type":
             text = f"found {shown(loc, error['input'])}, expected a mapping of keys"
-        case "invalid_key":
-            text = "this key is not text: put it in quotes"
-        case "string_type" if "[key]" in error["loc"]:
+        case kind if kind == "invalid_key" or (kind == "string_type" and "[key]" in error["loc"]):
             text = "this key is not text: put it in quotes"
         case "string_type":
             text = f"found {shown(loc, error['input'])}, expected a name (put it in quotes)"
@@ -45,25 +44,10 @@ def unknown_key(model: type[BaseModel], section: str, loc: Keys) -> str:
     whole: Keys = (*filter(None, section.split(".")), *loc)
     if instead := LATER.get(dotted(whole[:-1]), {}).get(str(loc[-1])):
         return f"not supported yet (a key of Patroni's): {instead}"
-    there = _section_at(model, loc[:-1])
-    if there is not None and loc[-1] in key_names(there):
+    if loc in all_keys(model):
         return "an older name of a key that is given too: remove one of the two"
     known = meant(whole, guess=True)
     if known is None:
         return "unknown key"
     name = dotted(known[-1:] if known[:-1] == whole[:-1] else known)
     return f'unknown key; did you mean "{name}"?'
-
-
-def _section_at(model: type[BaseModel] | None, loc: Keys) -> type[BaseModel] | None:
-    for part in loc:
-        model = key_names(model).get(str(part)) if model else None
-    return model
-
-
-def _description(model: type[BaseModel], loc: Keys) -> str:
-    section = _section_at(model, loc[:-1])
-    for name, info in section.model_fields.items() if section else ():
-        if loc[-1] in spellings(name, info) and info.description:
-            return info.description
-    return "a value"

@@ -7,7 +7,7 @@ from pydantic import BaseModel
 
 from pgregent.config.misspelt_keys import meant
 from pgregent.config.schema import AgentConfig
-from pgregent.config.sections.base import NO_EFFECT, section_in, unknown_keys
+from pgregent.config.sections.base import NO_EFFECT, all_keys, unknown_keys
 from pgregent.config.unsupported_keys import LATER
 from pgregent.config.yaml_document import Document, Keys, dotted
 
@@ -92,15 +92,11 @@ def _is_missed(document: Document, known: Keys, section: Keys) -> bool:
 
 
 def _is_required(keys: Keys) -> bool:
-    model: type[BaseModel] = AgentConfig
-    for key in keys[:-1]:
-        info = model.model_fields.get(str(key))
-        inner = section_in(info) if info is not None else None
-        if info is None or inner is None or info.default is None:
-            return False
-        model = inner
-    info = model.model_fields.get(str(keys[-1]))
-    return info is not None and info.is_required()
+    """True if the key has no default, and none of the sections around it is optional."""
+    fields = all_keys(AgentConfig)
+    if keys not in fields or not fields[keys].is_required():
+        return False
+    return all(fields[keys[:depth]].default is not None for depth in range(1, len(keys)))
 
 
 def _hint(keys: Keys, known: Keys | None, value: object) -> str:

@@ -65,15 +65,16 @@ def read(path: Path | None, environ: Mapping[str, str]) -> Read:
     is None, the text is in PGREGENT_CONFIGURATION or PATRONI_CONFIGURATION, and other variables
     are ignored. Raises Refused for what cannot be read at all."""
     if path is not None:
-        where, document = str(path), read_document(path)
-        rename_etcd(document)
-        warnings = overlay(document, environ)
-    else:
-        where, text = whole_text(environ)
-        if not where:
-            raise Refused(f"no configuration: expected a file, or its text in PGREGENT_{WHOLE}")
-        document, warnings = parse_yaml(text), ()
-        rename_etcd(document)
+        return _validate_document(str(path), read_document(path), environ)
+    where, text = whole_text(environ)
+    if not where:
+        raise Refused(f"no configuration: expected a file, or its text in PGREGENT_{WHOLE}")
+    return _validate_document(where, parse_yaml(text), {})
+
+
+def _validate_document(where: str, document: Document, environ: Mapping[str, str]) -> Read:
+    rename_etcd(document)
+    warnings = overlay(document, environ)
     config = _checked(document)
     rest = document if config is not None else _without_mistakes(document)
     right = config if config is not None else _validated(rest)
@@ -109,13 +110,8 @@ def check_config(
     text: str, environ: Mapping[str, str] | None = None
 ) -> tuple[AgentConfig | None, tuple[Finding, ...]]:
     """The configuration and its warnings, or None and its mistakes, in order of their lines."""
-    document = parse_yaml(text)
-    rename_etcd(document)
-    warnings = overlay(document, environ or {})
-    config = _checked(document)
-    if config is None:
-        return None, tuple(document.mistakes)
-    return config, (*warnings, *file_warnings(document, config))
+    found = _validate_document("", parse_yaml(text), environ or {})
+    return found.config, found.warnings if found.config else tuple(found.document.mistakes)
 
 
 def parse_dynamic(text: str, where: str, stored: object = None) -> LoadedDynamic:
@@ -180,7 +176,7 @@ def _ignore_stored(document: Document, stored: Document) -> list[Finding]:
         if stored.has(keys) and stored.at(keys) == document.at(keys):
             what = unknown_key(Dcs, _DYNAMIC, keys) if len(found) < FINDINGS_MAX else "unknown key"
             found.append(document.finding(keys, f"{what}; ignored, a newer pgregent may have it"))
-            del document.at(keys[:-1])[keys[-1]]
+            document.take(keys)
     return found
 
 

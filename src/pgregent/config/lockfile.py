@@ -73,32 +73,21 @@ def hold_lock(path: Path) -> Lock:
     Raises Refused if another process still holds the lock after 0.5 s. It waits that long because
     `lock_holder` in another process takes the lock for a moment to see whether it is free.
     """
-    handed_on = _handed_on(path)
-    if handed_on is not None:
-        return _owned(path, handed_on)
-    fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    inherited = _handed_on(path)
+    lock = None if inherited is None else Lock(path, inherited)
     deadline = time.monotonic() + _PATIENCE_S
-    while True:
-        try:
-            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            break
-        except BlockingIOError:
-            if time.monotonic() > deadline:
-                pid = _pid_in(fd)
-                os.close(fd)
-                who = f"process {pid}" if pid else "another process"
-                raise Refused(
-                    f"{who} holds {path}: another pgregent runs with this directory already; stop "
-                    "it, or start this one with a directory of its own"
-                ) from None
-            time.sleep(_POLL_S)
-    return _owned(path, fd)
-
-
-def _owned(path: Path, fd: int) -> Lock:
-    os.ftruncate(fd, 0)
-    os.pwrite(fd, f"{os.getpid()}\n".encode(), 0)
-    return Lock(path, fd)
+    while lock is None and (lock := take_free_lock(path)) is None:
+        if time.monotonic() > deadline:
+            pid = lock_holder(path)
+            who = f"process {pid}" if pid else "another process"
+            raise Refused(
+                f"{who} holds {path}: another pgregent runs with this directory already; stop "
+                "it, or start this one with a directory of its own"
+            )
+        time.sleep(_POLL_S)
+    os.ftruncate(lock.fd, 0)
+    os.pwrite(lock.fd, f"{os.getpid()}\n".encode(), 0)
+    return lock
 
 
 def lock_holder(path: Path) -> int | None:
@@ -114,8 +103,9 @@ def lock_holder(path: Path) -> int | None:
                 fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
             except BlockingIOError:
                 # Held, but perhaps so freshly that the pid is not there yet.
-                if (pid := _pid_in(fd)) is not None and _is_alive(pid):
-                    return pid
+                pid = os.pread(fd, 32, 0).strip()
+                if pid.isdigit() and os.path.exists(f"/proc/{int(pid)}"):
+                    return int(pid)
             else:
                 return None
             if time.monotonic() > deadline:
@@ -123,12 +113,3 @@ def lock_holder(path: Path) -> int | None:
             time.sleep(_POLL_S)
     finally:
         os.close(fd)
-
-
-def _pid_in(fd: int) -> int | None:
-    text = os.pread(fd, 32, 0).strip()
-    return int(text) if text.isdigit() else None
-
-
-def _is_alive(pid: int) -> bool:
-    return os.path.exists(f"/proc/{pid}")

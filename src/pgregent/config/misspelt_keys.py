@@ -1,12 +1,9 @@
 """Finds the key that a wrong one probably stands for: a misspelt one, or one of another section."""
 
-from collections.abc import Iterator, Mapping
 from functools import cache
 
-from pydantic import BaseModel
-
 from pgregent.config.schema import ANY_OTHER, AgentConfig
-from pgregent.config.sections.base import key_names
+from pgregent.config.sections.base import all_keys
 from pgregent.config.suggest import nearest
 from pgregent.config.unsupported_keys import LATER
 from pgregent.config.yaml_document import Keys
@@ -37,13 +34,4 @@ def _shared(one: Keys, other: Keys) -> int:
 @cache
 def _known() -> tuple[Keys, ...]:
     later = ((*filter(None, s.split(".")), key) for s, keys in LATER.items() for key in keys)
-    return (*_below(AgentConfig, ()), *later)
-
-
-def _below(model: type[BaseModel], around: Keys) -> Iterator[Keys]:
-    names: Mapping[str, type[BaseModel] | None] = key_names(model)
-    for name, section in names.items():
-        if name != ANY_OTHER:
-            yield (*around, name)
-        if section is not None:
-            yield from _below(section, (*around, name))
+    return (*(keys for keys in all_keys(AgentConfig) if keys[-1] != ANY_OTHER), *later)

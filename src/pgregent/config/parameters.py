@@ -134,7 +134,8 @@ def parameter_warnings(given: Mapping[Any, Any], *, local: bool) -> list[tuple[s
 def _warning(name: str, value: str, names: set[str], local: bool) -> str | None:
     if name in OWN:
         wanted = _OWN_VALUES.get(name)
-        return None if value.lower() == wanted else _own_warning(name, wanted)
+        why = _INSTEAD.get(name, "pgregent sets it itself" + (f" to {wanted}" if wanted else ""))
+        return None if value.lower() == wanted else f"ignored: {why}; remove it"
     if local and name in CLUSTER_WIDE:
         return (
             "ignored: it has to be the same on all members; set it in bootstrap.dcs, or in the "
@@ -167,8 +168,3 @@ def _warning(name: str, value: str, names: set[str], local: bool) -> str | None:
             )
         case _:
             return None
-
-
-def _own_warning(name: str, wanted: str | None) -> str:
-    to = f" to {wanted}" if wanted else ""
-    return f"ignored: {_INSTEAD.get(name, f'pgregent sets it itself{to}')}; remove it"

@@ -333,9 +333,7 @@ class Tags(Section):
         if not isinstance(data, dict):
             return data
         items = cast(dict[Any, Any], data)
-        custom = {
-            k: v for k, v in items.items() if not isinstance(k, str) or not _resembles(k, _TAGS)
-        }
+        custom = {k: v for k, v in items.items() if nearest(str(k), _TAGS, _MISSPELT) is None}
         rest: dict[Any, Any] = {k: v for k, v in items.items() if k not in custom}
         return rest | {ANY_OTHER: {k: v for k, v in custom.items() if v is not None}}
 
@@ -359,10 +357,6 @@ class Tags(Section):
 
     def _excluded(self, flag: str, priority: int) -> bool:
         return getattr(self, flag) if flag in self.model_fields_set else priority == 0
-
-
-def _resembles(name: str, known: tuple[str, ...]) -> bool:
-    return nearest(name, known, alike=_MISSPELT) is not None
 
 
 class Watchdog(Section):

@@ -213,7 +213,7 @@ def parameter_text(value: object) -> str:
 
 
 def _scalar(value: object) -> Scalar:
-    if not isinstance(value, Scalar) or (isinstance(value, str) and "\n" in value):
+    if not isinstance(value, Scalar) or "\n" in str(value):
         raise ValueError("a text, a number or a boolean (one line)")
     return value
 

@@ -1,6 +1,6 @@
 """Warnings about settings that are valid, but ignored, weak or without effect."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any, cast
 
 from pydantic import BaseModel
@@ -8,7 +8,7 @@ from pydantic import BaseModel
 from pgregent.config.dynamic import Dcs
 from pgregent.config.parameters import RECOVERY, parameter_warnings
 from pgregent.config.schema import AgentConfig
-from pgregent.config.sections.base import NO_EFFECT, section_in, spellings
+from pgregent.config.sections.base import NO_EFFECT, all_keys
 from pgregent.config.yaml_document import Document, Finding, Keys
 
 _LOCAL: Keys = ("postgresql",)
@@ -21,11 +21,9 @@ def file_warnings(document: Document, config: AgentConfig) -> tuple[Finding, ...
     lines."""
     found = [
         *document.remarks,
-        *_parameters(document, _LOCAL, local=True),
-        *_parameters(document, _DYNAMIC, local=False),
-        *(w for section in (_LOCAL, _DYNAMIC) for w in _hba(document, section)),
-        *(w for section in (_LOCAL, _DYNAMIC) for w in _recovery_conf(document, section)),
-        *_without_effect(document, AgentConfig, ()),
+        *_postgresql(document, _LOCAL, local=True),
+        *_postgresql(document, _DYNAMIC, local=False),
+        *_without_effect(document, AgentConfig),
         *_initdb_hba(document, config),
         *_log(document),
         *_tags(document, config),
@@ -37,22 +35,13 @@ def file_warnings(document: Document, config: AgentConfig) -> tuple[Finding, ...
 
 def dynamic_warnings(document: Document) -> tuple[Finding, ...]:
     """The warnings about a dynamic configuration that has no mistakes."""
-    section: Keys = ("postgresql",)
-    return (
-        *_parameters(document, section, local=False),
-        *_hba(document, section),
-        *_recovery_conf(document, section),
-        *_without_effect(document, Dcs, ()),
-    )
+    return (*_postgresql(document, _LOCAL, local=False), *_without_effect(document, Dcs))
 
 
-def _without_effect(document: Document, model: type[BaseModel], around: Keys) -> Iterator[Finding]:
-    for name, info in model.model_fields.items():
-        for keys in ((*around, spelling) for spelling in spellings(name, info)):
-            if (section := section_in(info)) is not None:
-                yield from _without_effect(document, section, keys)
-            elif (info.description or "").startswith(NO_EFFECT) and document.at(keys) is not None:
-                yield document.finding(keys, info.description or "")
+def _without_effect(document: Document, model: type[BaseModel]) -> Iterator[Finding]:
+    for keys, info in all_keys(model).items():
+        if (info.description or "").startswith(NO_EFFECT) and document.at(keys) is not None:
+            yield document.finding(keys, info.description or "")
 
 
 def _initdb_hba(document: Document, config: AgentConfig) -> Iterator[Finding]:
@@ -117,16 +106,11 @@ def _tags(document: Document, config: AgentConfig) -> Iterator[Finding]:
         yield document.finding(("tags", "nostream"), text)
 
 
-def _parameters(document: Document, section: Keys, *, local: bool) -> list[Finding]:
-    given = document.at((*section, "parameters"))
-    if not isinstance(given, Mapping):
-        return []
-    parameters = cast(Mapping[Any, Any], given)
-    warnings = parameter_warnings(parameters, local=local)
-    return [document.finding((*section, "parameters", name), text) for name, text in warnings]
-
-
-def _recovery_conf(document: Document, section: Keys) -> Iterator[Finding]:
+def _postgresql(document: Document, section: Keys, *, local: bool) -> Iterator[Finding]:
+    key = (*section, "parameters")
+    for name, text in parameter_warnings(document.at(key) or {}, local=local):
+        yield document.finding((*key, name), text)
+    yield from _hba(document, section)
     key = (*section, "recovery_conf")
     for name, value in cast(dict[str, Any], document.at(key) or {}).items():
         if name not in RECOVERY and (name, value) != ("recovery_target_timeline", "latest"):
@@ -134,14 +118,11 @@ def _recovery_conf(document: Document, section: Keys) -> Iterator[Finding]:
             yield document.finding((*key, name), text)
 
 
-def _hba(document: Document, section: Keys) -> list[Finding]:
-    lines = cast(list[str], document.at((*section, "pg_hba")) or [])
-    return [
-        document.finding(
-            (*section, "pg_hba", i),
-            "md5 works (SCRAM passwords log in through it too), and lets md5 hashes log in, "
-            "which are weak; write scram-sha-256",
-        )
-        for i, line in enumerate(lines)
-        if "md5" in line.split("#")[0].split()[3:]
-    ]
+def _hba(document: Document, section: Keys) -> Iterator[Finding]:
+    for i, line in enumerate(cast(list[str], document.at((*section, "pg_hba")) or [])):
+        if "md5" in line.split("#")[0].split()[3:]:
+            text = (
+                "md5 works (SCRAM passwords log in through it too), and lets md5 hashes log in, "
+                "which are weak; write scram-sha-256"
+            )
+            yield document.finding((*section, "pg_hba", i), text)

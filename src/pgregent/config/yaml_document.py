@@ -80,16 +80,22 @@ class Document:
         """Remove the key `keys`; returns its value, or None."""
         return self.at(keys[:-1]).pop(keys[-1]) if self.has(keys) else None
 
-    def put(self, keys: Keys, value: Any, of: Keys) -> None:
-        """Set the value at the path `keys`. Findings about it name the place where the key `of`
-        stands. Sections around it that are missing or empty are made."""
+    def ensure_section(self, keys: Keys) -> dict[Any, Any] | None:
+        """Return the section at `keys`, creating it if it is missing or empty. Returns None if a
+        value on the path is not a mapping: the schema reports that error."""
         section = cast(dict[Any, Any], self.value)
-        for key in keys[:-1]:
+        for key in keys:
             if section.get(key) is None:
                 section[key] = {}
             if not isinstance(section[key], dict):
-                return  # The section is a mistake, which the schema reports.
+                return None
             section = section[key]
+        return section
+
+    def put(self, keys: Keys, value: Any, of: Keys) -> None:
+        """Set the value at the path `keys`. Findings about it point to the line of the key `of`."""
+        if (section := self.ensure_section(keys[:-1])) is None:
+            return
         section[keys[-1]] = value
         _copy_below(self.lines, of, keys)
         _copy_below(self.files, of, keys)

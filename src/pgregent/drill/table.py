@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Sequence
+from contextlib import closing
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.drill.session import DefiniteError, InDoubtError, Session
@@ -71,11 +72,8 @@ class Table:
 
     def _run(self, statement: str, values: Sequence[str] = ()) -> Rows:
         try:
-            session = Session(self._conninfo, _CONNECT_S)
-            try:
+            with closing(Session(self._conninfo, _CONNECT_S)) as session:
                 return session.execute(statement, values, _ANSWER_S)
-            finally:
-                session.close()
         except (DefiniteError, InDoubtError) as error:
             raise Unavailable("entry point", str(error).partition("\n")[0]) from None
 

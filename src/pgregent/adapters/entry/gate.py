@@ -19,8 +19,6 @@ from pgregent.adapters.entry.sockets import dial, listen, raise_descriptor_limit
 from pgregent.adapters.entry.splice import Splice
 from pgregent.core.routes import Address, Routes
 
-__all__ = ["Address", "Counters", "Gate", "Routes"]
-
 _ACCEPT_AGAIN_SECONDS = 0.1
 _OTHER_DESCRIPTORS = 64
 _DESCRIPTORS_PER_SESSION = 2
@@ -253,7 +251,7 @@ class Gate:
     async def _cancel_at(self, server: Address, request: bytes) -> None:
         loop = asyncio.get_running_loop()
         with contextlib.suppress(OSError):
-            sock = await dial(server, self._holder.connect_timeout)
+            sock = await dial(server, self._connect_timeout)
             with contextlib.closing(sock):
                 async with asyncio.timeout(self._connect_timeout):
                     await loop.sock_sendall(sock, request)

@@ -5,13 +5,13 @@ HAProxy sends its checks to a frontend of its own. The frontend answers from `WA
 `WATCH_EXPIRES_S`, so a watch that stopped has no influence.
 """
 
-import ipaddress
 import math
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
+from pgregent.adapters.dns import is_address
 from pgregent.core.errors import Refused
 
 PRIMARY = "primary"
@@ -259,20 +259,9 @@ def _fallback(node: Node) -> str:
 
 
 def _resolved(host: str, port: int) -> str:
-    ip = _ip(host)
-    if ip is not None:
-        return f"[{ip}]:{port}" if ip.version == 6 else f"{ip}:{port}"
-    if host == "localhost":
-        # No name service knows localhost.
-        return f"{host}:{port}"
+    if is_address(host) or host == "localhost":  # DNS does not resolve localhost.
+        return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
     return f"{host}:{port} resolvers names resolve-prefer ipv4 init-addr libc,none"
-
-
-def _ip(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
-    try:
-        return ipaddress.ip_address(host)
-    except ValueError:
-        return None
 
 
 def _checks(entry: Entry) -> str:
@@ -303,5 +292,5 @@ def _with_tls(tls: Tls, host: str) -> str:
     crt = "" if tls.crt is None else f" crt {tls.crt}"
     if tls.ca_file is None:
         return f" ssl verify none{crt}"
-    name = "" if _ip(host) else f" verifyhost {host}"
+    name = "" if is_address(host) else f" verifyhost {host}"
     return f" ssl verify required ca-file {tls.ca_file}{name}{crt}"

@@ -19,6 +19,7 @@ REFRESH_S = 0.25
 RETRY_S = 0.02
 SETTLE_S = 0.02
 TIMEOUT_S = 2.0
+_CLEAR = f"clear table {WATCH_TABLE}"
 
 
 class Word(Enum):
@@ -146,20 +147,14 @@ class HaproxyEntry:
     async def close(self) -> None:
         """Leave HAProxy to its checks at once."""
         with contextlib.suppress(Unavailable):
-            await self._runtime.run([f"clear table {WATCH_TABLE}"])
+            await self._runtime.run([_CLEAR])
 
     async def _apply(self) -> None:
         said, cut = self._said, frozenset(self._cut)
-        if said is None:
-            await self._command([f"clear table {WATCH_TABLE}"])
-        else:
-            await self._command([*_table(said), *_cuts(cut), *_states(said)])
-        self._cut -= cut
-
-    async def _command(self, commands: list[str]) -> None:
-        lines = await self._runtime.run(commands)
-        if lines:
+        commands = [_CLEAR] if said is None else [*_table(said), *_cuts(cut), *_states(said)]
+        if lines := await self._runtime.run(commands):
             raise Unavailable("haproxy", f"it answered {lines[0]!r}: is haproxy.cfg from pgregent?")
+        self._cut -= cut
 
     def _report(self, trouble: str) -> None:
         if trouble == self._trouble:

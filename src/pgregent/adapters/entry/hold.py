@@ -3,6 +3,7 @@
 import asyncio
 import os
 import socket
+from dataclasses import dataclass
 
 from pgregent.adapters.entry import protocol
 from pgregent.adapters.entry.protocol import Kind, Packet
@@ -27,26 +28,21 @@ class HeldInVain(Exception):
     """The hold timeout passed without an answer from a server."""
 
 
+@dataclass(slots=True, eq=False)
 class Client:
     """A client from accept to end. `target` is its server, or the one that is being tried; `term`
     is the term of the routes when `target` was chosen."""
 
-    __slots__ = (
-        *("gone", "key", "port", "scope", "server", "sock", "splice", "target", "term"),
-        "under_tls_at",
-    )
-
-    def __init__(self, port: Port, sock: socket.socket) -> None:
-        self.port = port
-        self.sock = sock
-        self.server: socket.socket | None = None
-        self.splice: Splice | None = None
-        self.target: Address | None = None
-        self.term = 0
-        self.key: bytes | None = None
-        self.under_tls_at: Address | None = None
-        self.scope: asyncio.Timeout | None = None
-        self.gone = False
+    port: Port
+    sock: socket.socket
+    server: socket.socket | None = None
+    splice: Splice | None = None
+    target: Address | None = None
+    term: int = 0
+    key: bytes | None = None
+    under_tls_at: Address | None = None
+    scope: asyncio.Timeout | None = None
+    gone: bool = False
 
     def interrupt(self) -> None:
         """If the client is held, have `Holder.reach` check its server and its end again."""
@@ -79,7 +75,6 @@ class Holder:
 
     def __init__(self, table: RouteTable, hold_timeout: float, connect_timeout: float) -> None:
         self.held: set[Client] = set()
-        self.connect_timeout = connect_timeout
         self._table = table
         self._hold_timeout = hold_timeout
         self._connect_timeout = connect_timeout
@@ -185,7 +180,7 @@ class Holder:
         loop = asyncio.get_running_loop()
         try:
             if client.server is None:
-                client.server = await dial(target, self.connect_timeout)
+                client.server = await dial(target, self._connect_timeout)
             await loop.sock_sendall(client.server, packet.data)
             answer = await loop.sock_recv(client.server, _REPLY_BYTES)
             if not answer and packet.kind is not Kind.OPAQUE:

@@ -17,17 +17,6 @@ class Splice:
     When one end is gone the other has `drain_seconds` to take what is buffered for it.
     """
 
-    __slots__ = (
-        "_aborted",
-        "_client",
-        "_drain_seconds",
-        "_on_end",
-        "_on_key",
-        "_scan",
-        "_server",
-        "flowing",
-    )
-
     def __init__(
         self,
         client: socket.socket,
@@ -39,7 +28,7 @@ class Splice:
         drain_seconds: float,
     ) -> None:
         self._client = _ClientEnd(self, client, b"")
-        self._server = _ServerEnd(self, server, greeting)
+        self._server = _End(self, server, greeting)
         self._client.other, self._server.other = self._server, self._client
         self._on_end = on_end
         self._on_key = on_key
@@ -105,7 +94,8 @@ class Splice:
 
 
 class _End(asyncio.Protocol):
-    """One of the two connections; `forward` takes what it receives."""
+    """One of the two connections; received data goes to `forward`. PostgreSQL never half-closes,
+    so EOF from the server ends the session (`eof_received` closes by default)."""
 
     __slots__ = ("_early", "eof", "forward", "lost", "other", "sock", "splice", "transport")
 
@@ -180,9 +170,3 @@ class _ClientEnd(_End):
         if self.splice.flowing and self.other.transport is not None and not self.other.lost:
             self.other.transport.write_eof()
         return True
-
-
-class _ServerEnd(_End):
-    """PostgreSQL never half-closes: its EOF ends the session (`eof_received` closes by default)."""
-
-    __slots__ = ()

@@ -25,6 +25,7 @@ MIN_VERSION = 1
 MAC_BYTES = 32
 MAX_HANDSHAKE_BYTES = 2048
 _LABEL = b"pgregent peer channel v1"
+_DIRECTIONS = (b"dialer to acceptor", b"acceptor to dialer")
 
 
 class Role(Enum):
@@ -101,15 +102,13 @@ def check_welcome(key: bytes, challenge: bytes, hello: bytes, frame: bytes) -> N
 
 def dialer_session(key: bytes, challenge: bytes, hello: bytes) -> tuple["Sealer", "Opener"]:
     """Return the dialer's two ends of the connection; the acceptor's are the other two."""
-    up = _mac(key, b"dialer to acceptor", challenge, hello)
-    down = _mac(key, b"acceptor to dialer", challenge, hello)
+    up, down = (_mac(key, direction, challenge, hello) for direction in _DIRECTIONS)
     return Sealer(up), Opener(down)
 
 
 def acceptor_session(key: bytes, challenge: bytes, hello: bytes) -> tuple["Sealer", "Opener"]:
     """Return the acceptor's two ends of the connection."""
-    up = _mac(key, b"dialer to acceptor", challenge, hello)
-    down = _mac(key, b"acceptor to dialer", challenge, hello)
+    up, down = (_mac(key, direction, challenge, hello) for direction in _DIRECTIONS)
     return Sealer(down), Opener(up)
 
 

@@ -1,6 +1,7 @@
 """The base class of the configuration's sections, and the types of their keys."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from functools import cache
 from pathlib import Path
 from types import UnionType
 from typing import Annotated, Any, Union, cast, get_args, get_origin
@@ -82,6 +83,18 @@ def key_names(section: type[BaseModel]) -> dict[str, type[BaseModel] | None]:
         for name, info in section.model_fields.items()
         for spelling in spellings(name, info)
     }
+
+
+@cache
+def all_keys(section: type[BaseModel]) -> Mapping[Keys, FieldInfo]:
+    """Return every key and subsection by its path, in schema order, including older spellings."""
+    found: dict[Keys, FieldInfo] = {}
+    for name, info in section.model_fields.items():
+        for spelling in spellings(name, info):
+            found[spelling,] = info
+            if (inner := section_in(info)) is not None:
+                found |= {(spelling, *keys): field for keys, field in all_keys(inner).items()}
+    return found
 
 
 def unknown_keys(section: type[BaseModel], given: object) -> Iterator[Keys]:

@@ -56,7 +56,6 @@ Options = Annotated[tuple[Option, ...], BeforeValidator(_options)]
 def arguments(options: tuple[Option, ...]) -> tuple[str, ...]:
     """The options as arguments of pg_basebackup."""
     return tuple(
-        f"--{option}" if isinstance(option, str) else f"--{name}={text}"
+        f"--{option}" if isinstance(option, str) else "--{}={}".format(*next(iter(option.items())))
         for option in options
-        for name, text in ({option: ""} if isinstance(option, str) else option).items()
     )

@@ -7,19 +7,16 @@ from typing import Annotated
 from pydantic import BeforeValidator, Field
 
 from pgregent.config.sections.base import Section
+from pgregent.config.sections.replica_methods import command_words
 
 
 def _command(value: object) -> str:
     expected = "a command, as in `/etc/pgregent/moved.sh --quiet`"
-    if not isinstance(value, str) or "\0" in value:
-        raise ValueError(expected)
     try:
-        words = shlex.split(value)
+        command_words(value, {}, left_out=())
     except ValueError as error:
-        raise ValueError(f"{expected} ({str(error).lower()})") from None
-    if not words:
-        raise ValueError(expected)
-    return value
+        raise ValueError(f"{expected} ({error})") from None
+    return str(value)
 
 
 Command = Annotated[str | None, BeforeValidator(_command)]

@@ -1,7 +1,7 @@
 """The section `etcd3`."""
 
 from typing import Annotated, Self
-from urllib.parse import unquote, urlsplit
+from urllib.parse import SplitResult, unquote, urlsplit
 
 from pydantic import Field, model_validator
 
@@ -44,25 +44,25 @@ class Etcd3(Section):
     )
 
     @property
+    def _url(self) -> SplitResult | None:
+        return None if self.url is None else urlsplit(self.url.get_secret_value())
+
+    @property
     def members(self) -> tuple[HostPort, ...]:
         """The members to connect to."""
-        if self.url is not None:
-            parts = urlsplit(self.url.get_secret_value())
+        if parts := self._url:
             return (HostPort(parts.hostname or "", parts.port or ETCD_PORT),)
         return self.hosts if self.host is None else (self.host,)
 
     @property
     def scheme(self) -> str:
         """`http` or `https`."""
-        if self.url is not None:
-            return urlsplit(self.url.get_secret_value()).scheme
-        return self.protocol
+        return self._url.scheme if self._url else self.protocol
 
     @property
     def login(self) -> tuple[str, str] | None:
         """The user and the password, if there is one."""
-        if self.url is not None and "@" in self.url.get_secret_value():
-            parts = urlsplit(self.url.get_secret_value())
+        if (parts := self._url) and "@" in parts.netloc:
             return unquote(parts.username or ""), unquote(parts.password or "")
         if self.username is None or self.password is None:
             return None
@@ -79,10 +79,6 @@ class Etcd3(Section):
             raise mistake("hosts", "etcd's members, as in `[etcd1:2379, etcd2:2379]`")
         if self.url is not None and not _is_usable(self.url.get_secret_value()):
             raise mistake("url", _URL)
-        return self
-
-    @model_validator(mode="after")
-    def _what_belongs_together(self) -> Self:
         in_url = self.url is not None and "@" in self.url.get_secret_value()
         for name in ("username", "password"):
             if in_url and getattr(self, name) is not None:
