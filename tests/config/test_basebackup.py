@@ -1,4 +1,4 @@
-"""pg_basebackup's options: which are let through, and what becomes of them."""
+"""pg_basebackup's options: which are accepted, and the resulting arguments."""
 
 import json
 from typing import Any
@@ -12,7 +12,7 @@ from tests.config.test_load import MINIMAL
 
 
 def options(given: Any, common: Any = None) -> tuple[str, ...] | str:
-    """The arguments, or the mistake."""
+    """Return the arguments, or the error."""
     content = yaml.safe_load(MINIMAL)
     content["postgresql"]["basebackup"] = given
     content["bootstrap"] = {"dcs": {"postgresql": {"basebackup": common}}}
@@ -31,7 +31,7 @@ def test_a_list_and_a_mapping_say_the_same() -> None:
 @pytest.mark.parametrize(
     ("given", "words"),
     [
-        (["pgdata"], "and of them only manifest-force-encode"),
+        (["pgdata"], "allowed are manifest-force-encode"),
         ([{"pgdata": "/etc"}], "with a value checkpoint"),
         ([{"wal-method": "none"}], "with a value"),
         ([{"wal": "none"}], "with a value"),

@@ -1,4 +1,4 @@
-"""How long writes can be out, from the settings."""
+"""The estimates of write downtime."""
 
 import pytest
 
@@ -18,10 +18,10 @@ def test_silence_costs_suspect_after_and_a_kill_does_not() -> None:
     fast = bounds(Pgregent(), WAITS)
     changed = {fault: (fast[fault], slow[fault]) for fault in fast if fast[fault] != slow[fault]}
     assert changed == {
-        "the node of the primary frozen or cut off (silence)": (1.5, 4.5),
-        "PostgreSQL of the primary hangs, its agent does not": (3.5, 12.5),
-        "the disk of the primary hangs": (5.5, 17.5),
-        "the only standby frozen or cut off": (1.5, 4.5),
+        "primary's host freezes, loses power or is cut off": (1.5, 4.5),
+        "primary's PostgreSQL hangs, its agent still runs": (3.5, 12.5),
+        "primary's disk hangs": (5.5, 17.5),
+        "the only standby freezes or is cut off": (1.5, 4.5),
     }
 
 
@@ -32,27 +32,29 @@ def test_patronis_timers_change_nothing() -> None:
 
 def test_strict_mode_waits_for_the_only_standby() -> None:
     found = bounds(Pgregent(), Dcs(synchronous_mode="on", synchronous_mode_strict=True))
-    assert found["the only standby lost"] is None
-    assert found["a standby lost while another one streams"] == 0
+    assert found["the only standby fails"] is None
+    assert found["a standby fails while another one streams"] == 0
 
 
 def test_with_two_to_confirm_the_last_but_one_standby_costs_a_change_of_the_rule() -> None:
     found = bounds(Pgregent(), Dcs(synchronous_mode="on", synchronous_node_count=2))
-    assert found["a standby lost while 2 others stream"] == 0
-    assert found["one of the last 2 standbys frozen or cut off"] == 1.5
+    assert found["a standby fails while 2 others stream"] == 0
+    assert found["one of the last 2 standbys freezes or is cut off"] == 1.5
     strict = bounds(
         Pgregent(),
         Dcs(synchronous_mode="on", synchronous_node_count=2, synchronous_mode_strict=True),
     )
-    assert strict["the only standby lost"] is None
-    assert strict["one of the last 2 standbys killed"] == found["one of the last 2 standbys killed"]
+    assert strict["the only standby fails"] is None
+    assert (
+        strict["one of the last 2 standbys crashes"] == found["one of the last 2 standbys crashes"]
+    )
 
 
 def test_losing_the_dcs_costs_nothing() -> None:
-    assert bounds(Pgregent(), WAITS)["the DCS lost"] == 0
+    assert bounds(Pgregent(), WAITS)["DCS is unavailable"] == 0
 
 
 def test_an_asynchronous_takeover_waits_for_the_lease() -> None:
     found = bounds(Pgregent(suspect_after=1, lease=4), Dcs())
-    assert found["the node of the primary killed, frozen or cut off"] == pytest.approx(5.95)
-    assert found["a standby lost"] == 0
+    assert found["primary's host crashes, freezes or is cut off"] == pytest.approx(5.95)
+    assert found["a standby fails"] == 0

@@ -69,7 +69,7 @@ def test_mistakes_are_those_of_the_file() -> None:
     with pytest.raises(Refused) as refused:
         parse_dynamic(text, WHERE)
     lines = str(refused.value).splitlines()
-    assert lines[0] == f"4 mistakes in {WHERE}"
+    assert lines[0] == f"4 errors in {WHERE}"
     assert lines[1].startswith(f'{WHERE}: ttl: found "fast", expected a number of seconds')
     assert any(
         line.startswith(f"{WHERE}: standby_cluster.port: found 0, expected a port from 1 to 65535")

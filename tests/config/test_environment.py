@@ -151,13 +151,17 @@ def test_a_secret_is_the_content_of_a_file(file: Path, tmp_path: Path) -> None:
         ("PATRONI_TAGS", "{nosync: 3}", "PATRONI_TAGS (tags.nosync): found 3, expected true or"),
         ("PATRONI_TAGS", "x", 'PATRONI_TAGS (tags): found "x", expected a mapping'),
         ("PATRONI_POSTGRESQL_PG_HBA", "{", "PATRONI_POSTGRESQL_PG_HBA (postgresql.pg_hba): found"),
-        ("PATRONI_SUPERUSER_PASSWORD_FILE", "/no/such", "PASSWORD_FILE: cannot read the secret in"),
+        (
+            "PATRONI_SUPERUSER_PASSWORD_FILE",
+            "/no/such",
+            "PASSWORD_FILE: could not read the secret from file",
+        ),
         ("PATRONI_ETCD3_SRV", "a", "PATRONI_ETCD3_SRV: not supported yet"),
         ("PATRONI_ETCD_SRV", "a", "PATRONI_ETCD_SRV: not supported yet"),
         ("PATRONI_CONSUL_HOST", "a", "PATRONI_CONSUL_HOST: not supported yet: expected `etcd3`"),
         ("PATRONI_RESTAPI_USERNAME", "a", "restapi.authentication.password: missing"),
         ("PATRONI_REWIND_SSLPASSWORD", "a", "PATRONI_REWIND_SSLPASSWORD: not supported yet"),
-        ("PATRONI_ZOOKEEPER_HOSTS", "a", "beside zookeeper, expected one DCS"),
+        ("PATRONI_ZOOKEEPER_HOSTS", "a", "zookeeper is also configured, expected one DCS"),
         ("PATRONI_TAGS_NOSTREAM", "x", "PATRONI_TAGS_NOSTREAM (tags.nostream): found"),
     ],
 )
@@ -169,7 +173,7 @@ def test_mistakes_name_the_variable(file: Path, name: str, value: str, words: st
 
 def test_a_secret_given_in_both_ways_is_refused(file: Path) -> None:
     text = refused(file, PATRONI_SUPERUSER_PASSWORD="s3cret", PATRONI_SUPERUSER_PASSWORD_FILE="/x")
-    assert "given beside PATRONI_SUPERUSER_PASSWORD_FILE" in text
+    assert "PATRONI_SUPERUSER_PASSWORD_FILE is also set" in text
     assert "s3cret" not in text
 
 
@@ -192,8 +196,8 @@ def test_misspelt_variables_get_a_warning_and_others_none(file: Path) -> None:
     }
     loaded = load(file, environ)
     assert loaded.warnings == (
-        "PATRONI_POSTGRESQL_DATADIR: no setting; did you mean PATRONI_POSTGRESQL_DATA_DIR?",
-        "PGREGENT_SUPERUSER_PASSWRD: no setting; did you mean PGREGENT_SUPERUSER_PASSWORD?",
+        "PATRONI_POSTGRESQL_DATADIR: unknown variable; did you mean PATRONI_POSTGRESQL_DATA_DIR?",
+        "PGREGENT_SUPERUSER_PASSWRD: unknown variable; did you mean PGREGENT_SUPERUSER_PASSWORD?",
     )
     assert loaded.variables == ()
 
@@ -202,10 +206,10 @@ def test_a_whole_configuration_without_a_file(file: Path) -> None:
     environ = {"PATRONI_CONFIGURATION": MINIMAL, "PATRONI_NAME": "other"}
     assert load(None, environ).config.name == "n1"
     warnings = load(file, environ).warnings
-    assert warnings == ("PATRONI_CONFIGURATION: ignored: a file is given",)
+    assert warnings == ("PATRONI_CONFIGURATION: ignored, because a configuration file is given",)
     with pytest.raises(Refused, match=r"^PGREGENT_CONFIGURATION:2: name: found 5"):
         load(None, {"PGREGENT_CONFIGURATION": MINIMAL.replace("name: n1", "name: 5")})
-    with pytest.raises(Refused, match="no configuration: expected a file"):
+    with pytest.raises(Refused, match="no configuration: name a file"):
         load(None, {})
 
 

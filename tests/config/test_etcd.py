@@ -57,7 +57,7 @@ def test_tls_and_access() -> None:
     [
         ("protocol: http", "hosts", "etcd's members"),
         ("hosts: []", "hosts", "a list of hosts, as in `[etcd1:2379"),
-        ("hosts: ['0.0.0.0:1']", "hosts", "connected to"),
+        ("hosts: ['0.0.0.0:1']", "hosts", "not a wildcard address"),
         ("host: 'a:b'", "host", "a port"),
         ("hosts: [a], url: 'me:s3cret@b'", "url", "not shown"),
         ("url: 'a:2379'", "url", "a URL, as in"),
@@ -65,7 +65,7 @@ def test_tls_and_access() -> None:
         ("url: 'http://a:99999'", "url", "a URL, as in"),
         ("url: 'http://a/v3'", "url", "a URL, as in"),
         ("url: 'http://s3cret@a'", "url", "a URL, as in"),
-        ("url: 'http://me:s3cret@a', username: me", "username", "url names one too"),
+        ("url: 'http://me:s3cret@a', username: me", "username", "url also contains them"),
         ("hosts: [a], protocol: tcp", "protocol", "one of http, https"),
         ("hosts: [a], username: me", "password", "username and password together"),
         ("hosts: [a], password: s3cret", "username", "username and password together"),
@@ -116,7 +116,7 @@ def test_of_several_ways_to_name_members_patronis_first_one_counts() -> None:
         config, found = check_config(MINIMAL.replace(LOCAL, f"etcd3: {{{section}}}"))
         assert config is not None and config.etcd3 is not None, found
         assert config.etcd3.members == (HostPort("a", 2379),)
-        assert f"no effect: etcd3.{counts} is given too" in found[0].text
+        assert f"no effect: etcd3.{counts} is also set" in found[0].text
 
 
 def test_one_dcs() -> None:

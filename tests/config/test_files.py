@@ -44,7 +44,7 @@ def test_a_mistake_names_the_file_that_it_is_in(directory: Path) -> None:
         load(directory, {"PATRONI_LOG_LEVEL": "loud"})
     lines = str(refused.value).splitlines()
     assert [line.partition(": ")[0].removeprefix(f"{directory}/") for line in lines] == [
-        f"6 mistakes in {directory}",
+        f"6 errors in {directory}",
         "PATRONI_LOG_LEVEL (log.level)",
         "20-more.yml:2",
         "20-more.yml:3",
@@ -57,7 +57,7 @@ def test_a_mistake_names_the_file_that_it_is_in(directory: Path) -> None:
 def test_a_warning_names_its_file(directory: Path) -> None:
     (directory / "20-more.yml").write_text("postgresql: {pg_hba: [host all all all md5]}\n")
     (warning,) = load(directory, {}).warnings
-    assert warning.startswith(f"{directory}/20-more.yml:1: postgresql.pg_hba.0: md5 works")
+    assert warning.startswith(f"{directory}/20-more.yml:1: postgresql.pg_hba.0: md5 also accepts")
 
 
 def test_config_check_reads_a_directory(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""docs/from-patroni.md names the keys of Patroni that are refused, are in vain, or differ.
+"""docs/from-patroni.md lists Patroni's keys that are rejected, are ignored, or differ.
 
 What each accepted key does is in test_effects.py.
 """

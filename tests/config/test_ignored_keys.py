@@ -1,4 +1,4 @@
-"""Keys that Patroni ignores, or that have no effect here: a remark each, or a refusal."""
+"""Keys that Patroni ignores, or that have no effect here: each gets a warning or an error."""
 
 from typing import Any
 
@@ -32,13 +32,13 @@ def test_what_is_in_vain_gets_one_remark(key: str) -> None:
         ("ttl", '; did you mean "bootstrap.dcs.ttl"?'),
         ("restapi.metrics", ""),
         ("postgresql.bin_dri", '; did you mean "postgresql.bin_dir"?'),
-        ("postgresql.work_mem", "; PostgreSQL's parameters stand below `parameters`"),
+        ("postgresql.work_mem", "; PostgreSQL parameters belong under `parameters`"),
         (
             "bootstrap.dcs.pg_hba",
             '; did you mean "bootstrap.dcs.postgresql.pg_hba"? Without any, all roles may log in '
             "by password",
         ),
-        ("postgresql.listen_addresses", "; PostgreSQL's parameters stand below `parameters`"),
+        ("postgresql.listen_addresses", "; PostgreSQL parameters belong under `parameters`"),
     ],
 )
 def test_an_unknown_key_gets_one_remark(key: str, hint: str) -> None:
@@ -46,7 +46,7 @@ def test_an_unknown_key_gets_one_remark(key: str, hint: str) -> None:
     assert accepted
     assert (remark.key, remark.text) == (
         key,
-        f"{NO_EFFECT}: an unknown key, as for Patroni{hint}",
+        f"{NO_EFFECT}: unknown key, which Patroni ignores too{hint}",
     )
 
 

@@ -1,4 +1,4 @@
-"""bootstrap.initdb: what is passed on, and what pgregent has to say itself."""
+"""bootstrap.initdb: which options are passed on, and which pgregent sets itself."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What Patroni reads in several ways, and what it takes for granted."""
+"""Patroni's older key locations, short forms and implicit defaults."""
 
 from pathlib import Path
 
@@ -44,10 +44,12 @@ def test_the_other_section_tells_the_hosts_address() -> None:
     text = MINIMAL.replace(LISTEN, "listen: '*:5433'").replace("127.0.0.1:8008", "db1:8008")
     config, said = read(text)
     assert config.postgresql.address == HostPort("db1", 5433)
-    assert said == ["postgresql.connect_address: missing: taken as db1:5433, after restapi.listen"]
+    assert said == [
+        "postgresql.connect_address: not set: using db1:5433, derived from restapi.listen"
+    ]
     config, said = read(text.replace("'*:5433'", "db1:5433\n  connect_address: 0.0.0.0:5433"))
     assert config.postgresql.address == HostPort("db1", 5433)
-    assert "to which nobody can connect" in said[0]
+    assert "found the wildcard address" in said[0]
 
 
 def test_a_host_without_an_address_is_refused() -> None:
@@ -81,13 +83,13 @@ def test_only_the_replication_password_is_needed() -> None:
     superuser = "    superuser: {username: postgres, password: s3cret-one}\n"
     config, said = read(MINIMAL.replace(superuser, ""))
     assert config.postgresql.authentication.superuser.username == "postgres"
-    assert said == ["postgresql.authentication.superuser.username: missing: taken as postgres"]
+    assert said == ["postgresql.authentication.superuser.username: not set: using postgres"]
     _, (remark,) = read(MINIMAL.replace(two, ""))
     assert "the agents have no key" in remark
     login = {"PATRONI_RESTAPI_USERNAME": "admin", "PATRONI_RESTAPI_PASSWORD": "s3cret"}
     config, found = check_config(MINIMAL.replace(two, ""), login)
     assert config is None
-    assert "derive the cluster's key from it" in found[0].text
+    assert "derive their key from it" in found[0].text
 
 
 def test_a_password_of_digits_is_text() -> None:
@@ -140,13 +142,15 @@ def test_recovery_conf_and_its_place_among_the_parameters() -> None:
     config, said = read(MINIMAL + shared)
     assert (config.restore_command(config.bootstrap.dcs), said) == ("b", [])
     _, said = read(MINIMAL + "  recovery_conf: {recovery_target_time: now}\n")
-    assert "no effect: the agent sets it itself" in said[0]
+    assert "no effect: the agent sets this parameter" in said[0]
 
 
 def test_initdb_makes_a_cluster_where_the_method_has_no_command() -> None:
     for method in ("initdb", "barman"):
         _, said = read(MINIMAL + f"bootstrap: {{method: {method}}}\n")
-        assert said == ["bootstrap.method: no effect: initdb makes a new cluster in any case"]
+        assert said == [
+            "bootstrap.method: no effect: without a `command`, initdb creates the cluster"
+        ]
 
 
 RESTORE = "bootstrap: {{method: mine, mine: {{command: {}, colour: 1, recovery_conf: {}}}}}\n"
@@ -160,7 +164,7 @@ def test_a_command_that_restores_a_backup() -> None:
     assert found.method.command == ("a", "b", "--colour=1")
     assert found.recovery == {"recovery_target_time": "2026-12-18 16:52:00+01:00"}
     key = "bootstrap.mine.recovery_conf.recovery_target_action"
-    assert said == [f"{key}: no effect: the recovery ends with a promotion"]
+    assert said == [f"{key}: no effect: recovery always ends with a promotion"]
 
 
 @pytest.mark.parametrize(
@@ -169,7 +173,12 @@ def test_a_command_that_restores_a_backup() -> None:
         ('"a \'b"', "{}", "command", "a command, as in `/a/script` (no closing quotation)"),
         ("a", "[b]", "recovery_conf", "found a list, expected a mapping"),
         ("a", "{recovery_target_tme: b}", "recovery_conf.recovery_target_tme", "one of the keys"),
-        ("a", "{restore_command: [b]}", "recovery_conf.restore_command", "a text, a number"),
+        (
+            "a",
+            "{restore_command: [b]}",
+            "recovery_conf.restore_command",
+            "a string of one line, a number",
+        ),
     ],
 )
 def test_a_mistake_beside_that_command(command: str, recovery: str, key: str, text: str) -> None:
@@ -187,7 +196,7 @@ def test_keys_may_be_directly_below_the_root() -> None:
 def test_the_last_of_two_equal_keys_counts() -> None:
     config, said = read("scope: a\n" + MINIMAL)
     assert config.scope == "demo"
-    assert said == ["scope: given twice, first in line 1: this one counts, as in Patroni"]
+    assert said == ["scope: given twice, first in line 1: the last value is used, as in Patroni"]
 
 
 def test_mappings_in_the_environment_may_lack_their_braces() -> None:

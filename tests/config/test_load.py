@@ -1,4 +1,4 @@
-"""Configuration files: what is read, and what is said about mistakes."""
+"""Configuration files: what is read, and how errors are reported."""
 
 from pathlib import Path
 
@@ -121,7 +121,7 @@ def test_all_mistakes_are_reported_at_once_with_their_lines(tmp_path: Path) -> N
     with pytest.raises(Refused) as refused:
         load_config(file)
     lines = str(refused.value).splitlines()
-    assert lines[0] == f"4 mistakes in {file}"
+    assert lines[0] == f"4 errors in {file}"
     assert lines[1] == f"{file}:2: name: found 5, expected a name (put it in quotes)"
     assert lines[2].startswith(f"{file}:5: postgresql.data_dir: missing")
     assert lines[3] == f'{file}:7: postgresql.data_dri: unknown key; did you mean "data_dir"?'
@@ -155,7 +155,7 @@ def test_all_mistakes_are_reported_at_once_with_their_lines(tmp_path: Path) -> N
             "scope: demo\nbootstrap: {dcs: {synchronous_node_count: .inf}}",
             2,
             "bootstrap.dcs.synchronous_node_count",
-            "a whole number",
+            "an integer",
         ),
         (
             "scope: demo",
@@ -172,7 +172,7 @@ def test_all_mistakes_are_reported_at_once_with_their_lines(tmp_path: Path) -> N
             "more than suspect_after",
         ),
         ("local: {path: /srv/demo/dcs.sqlite}\n", "", 0, "zookeeper", "missing"),
-        ("local:", "zookeeper: {hosts: [a]}\nlocal:", 5, "local", "beside zookeeper"),
+        ("local:", "zookeeper: {hosts: [a]}\nlocal:", 5, "local", "zookeeper is also configured"),
         (
             "scope: demo",
             "scope: demo\ntags: {nofailoverr: true}",
@@ -180,13 +180,19 @@ def test_all_mistakes_are_reported_at_once_with_their_lines(tmp_path: Path) -> N
             "tags.nofailoverr",
             "nofailover",
         ),
-        ("scope: demo", "scope: demo\ntags: {region: [a]}", 2, "tags.region", "a text"),
+        (
+            "scope: demo",
+            "scope: demo\ntags: {region: [a]}",
+            2,
+            "tags.region",
+            "a string of one line",
+        ),
         (
             "scope: demo",
             "scope: demo\nbootstrap: {dcs: {master_start_timeout: 1, primary_start_timeout: 2}}",
             2,
             "bootstrap.dcs.master_start_timeout",
-            "an older name",
+            "also set under its current name",
         ),
         (
             "scope: demo",
@@ -200,7 +206,7 @@ def test_all_mistakes_are_reported_at_once_with_their_lines(tmp_path: Path) -> N
             "postgresql:\n  parameters: {hot_standby: []}\n",
             6,
             "postgresql.parameters.hot_standby",
-            "a text",
+            "a string of one line",
         ),
         ("scope: demo", "scope: demo\ntags: {1: a}", 2, "tags.1", "put it in quotes"),
         (
@@ -215,7 +221,7 @@ def test_all_mistakes_are_reported_at_once_with_their_lines(tmp_path: Path) -> N
             "data_dir: /srv/demo/data\n  config_dir: /srv/demo/data/conf",
             8,
             "postgresql.config_dir",
-            "not below data_dir",
+            "outside data_dir",
         ),
         (
             "data_dir: /srv/demo/data",
@@ -236,14 +242,14 @@ def test_all_mistakes_are_reported_at_once_with_their_lines(tmp_path: Path) -> N
             "postgresql:\n  parameters: {wal_keep_segments: many}\n",
             6,
             "postgresql.parameters.wal_keep_segments",
-            "a whole number",
+            "an integer",
         ),
         (
             "postgresql:\n",
             "postgresql:\n  parameters: {'work mem': 1}\n",
             6,
             "postgresql.parameters.work mem",
-            "a parameter's name",
+            "a parameter name",
         ),
     ],
 )
@@ -304,7 +310,7 @@ def test_a_blank_from_a_web_page_is_named() -> None:
 def test_unreadable_files_are_refused(tmp_path: Path) -> None:
     with pytest.raises(Refused, match="No such file"):
         load_config(tmp_path / "absent.yml")
-    with pytest.raises(Refused, match=r"no \*\.yml and no \*\.yaml in it"):
+    with pytest.raises(Refused, match=r"contains no \*\.yml or \*\.yaml file"):
         load_config(tmp_path)
     binary = tmp_path / "binary.yml"
     binary.write_bytes(b"a: 1\n# caf\xe9\n")

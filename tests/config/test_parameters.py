@@ -20,14 +20,14 @@ def test_wal_keep_segments_becomes_wal_keep_size() -> None:
     parameters, warnings = local("wal_keep_segments: 8")
     assert parameters == {"wal_keep_size": "128MB"}
     assert len(warnings) == 1
-    assert "taken as wal_keep_size: 128MB" in warnings[0]
+    assert "using wal_keep_size: 128MB" in warnings[0]
 
 
 def test_wal_keep_size_wins_over_segments() -> None:
     parameters, warnings = local("wal_keep_segments: 8, wal_keep_size: 1GB")
     assert parameters == {"wal_keep_size": "1GB"}
     assert len(warnings) == 1
-    assert "wal_keep_size is given too, and wins" in warnings[0]
+    assert "wal_keep_size is also set and takes precedence" in warnings[0]
 
 
 def test_names_have_no_case() -> None:
@@ -105,7 +105,7 @@ def test_commits_are_worth_something_whatever_a_file_says(value: str) -> None:
     parameters, warnings = local(f"synchronous_commit: {value}")
     assert parameters == {}
     assert len(warnings) == 1
-    assert "no effect: it stays on" in warnings[0]
+    assert "no effect: synchronous_commit stays on" in warnings[0]
     assert local("synchronous_commit: remote_apply") == ({"synchronous_commit": "remote_apply"}, [])
 
 

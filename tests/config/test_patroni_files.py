@@ -1,6 +1,6 @@
-"""How the configuration files of Patroni's users come out.
+"""The result of loading the configuration files of Patroni's users.
 
-`python -m tests.config.test_patroni_files` prints the table anew.
+`python -m tests.config.test_patroni_files` regenerates the table.
 """
 
 import json
@@ -105,8 +105,8 @@ superuser-peer accepted
 unix-socket-check accepted: bootstrap.pg_hba
 users-remark accepted: bootstrap.users
 """
-"""Each file: whether it is accepted, and the keys that have a remark, or for which it is refused.
-`shared` stands for `bootstrap.dcs.postgresql`."""
+"""For each file: whether it is accepted, and the keys with a warning or an error. `shared` stands
+for `bootstrap.dcs.postgresql`."""
 
 
 def read(name: str) -> tuple[AgentConfig | None, tuple[Finding, ...]]:

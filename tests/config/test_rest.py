@@ -67,7 +67,7 @@ def test_patronis_variables() -> None:
         ("keyfile: /k", "", "restapi.certfile: expected the certificate that keyfile belongs to"),
         ("ciphers: HIGH", "", "restapi.certfile: expected the certificate that ciphers belongs"),
         ("verify_client: required, cafile: /a", "", "restapi.certfile: expected a certificate"),
-        ("verify_client: optional, certfile: /c", "", "restapi.cafile: expected the authorities"),
+        ("verify_client: optional, certfile: /c", "", "restapi.cafile: expected a CA file"),
         ("verify_client: maybe", "", "restapi.verify_client: found"),
         ("certfile: c.pem", "", "restapi.certfile: found"),
         ("allowlist: [10.0.0.0/99]", "", "expected a list of addresses, networks and host names"),

@@ -1,4 +1,4 @@
-"""Keys that are accepted and change nothing here: a remark says so, and why."""
+"""Keys that are accepted but have no effect: a warning says so, and why."""
 
 from typing import Any
 
@@ -35,7 +35,7 @@ def test_a_quorum_knows_no_priorities(mode: str, priority: int) -> None:
 
 
 def with_key(key: str, value: Any) -> str:
-    """A whole configuration with it."""
+    """Return a complete configuration with this key."""
     content = yaml.safe_load(MINIMAL)
     section, parts = content, key.split(".")
     for part in parts[:-1]:

@@ -59,7 +59,7 @@ def test_tls_and_access() -> None:
         ("hosts: []", "hosts", "a list of hosts"),
         ("hosts: 5", "hosts", "a list of hosts"),
         ("hosts: ['a:b']", "hosts", "a port"),
-        ("hosts: ['0.0.0.0:2181']", "hosts", "connected to"),
+        ("hosts: ['0.0.0.0:2181']", "hosts", "not a wildcard address"),
         ("hosts: [a], cert: /c/me.pem", "cert", "use_ssl: true"),
         ("hosts: [a], use_ssl: true, key: /c/me.key", "cert", "cert and key together"),
         ("hosts: [a], use_ssl: true, cert: /c/me.pem", "key", "cert and key together"),

@@ -159,7 +159,7 @@ async def test_a_look_up_outlives_those_who_gave_up(dns: NameService) -> None:
 
 
 async def test_changes_of_a_name(dns: NameService, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A name that is withdrawn still leads to its host, but lets nobody in."""
+    """A deleted name still resolves for outgoing connections, but no longer grants access."""
     monkeypatch.setattr(adapters_dns, "AGAIN_S", BOUND_S)
     for dns.address, dns.error, found, allowed in (
         ("127.0.0.2", 0, "127.0.0.2", True),

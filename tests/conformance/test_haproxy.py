@@ -1,4 +1,4 @@
-"""A real HAProxy with our configuration and our watch; small servers stand in for PostgreSQL."""
+"""A real HAProxy with our configuration and watcher; small servers stand in for PostgreSQL."""
 
 import asyncio
 import contextlib
@@ -143,7 +143,7 @@ class Member:
 
 @dataclass
 class Cluster:
-    """Two members, HAProxy, and the watch if it was started."""
+    """Two members, HAProxy, and the watcher if it was started."""
 
     one: Member
     two: Member
@@ -184,14 +184,14 @@ class Cluster:
         return Register(self.seq, term, term, primary.me, (rule,), electing, "1", ())
 
     def begin(self) -> None:
-        """Member one is the primary of term 1 and serves, by word and by check."""
+        """Member one is the serving primary of term 1, in its record and in its health check."""
         self.one.answers["primary"] = self.two.answers["replica"] = 200
         register = self.register(1, self.one)
         self.one.say(register=register, state=PgState.PRIMARY, serving=True)
         self.two.say(register=register, streaming=True)
 
     def appoint(self, term: int = 2) -> None:
-        """Member two is appointed; nobody serves yet."""
+        """Member two is elected; nobody serves yet."""
         register = self.register(term, self.two)
         self.two.say(register=register, streaming=False)
 
@@ -200,7 +200,7 @@ class Cluster:
         self.two.say(state=PgState.PRIMARY, serving=True)
 
     async def settled(self, name: str, *, listener: str = "primary", watched: bool = False) -> None:
-        """New sessions reach `name`, and the watch's word is there if it is to be."""
+        """New sessions reach `name`, and the watcher, if running, has filled its table."""
         runtime = Runtime(self.entry.socket)
 
         async def look() -> bool:
@@ -391,7 +391,7 @@ async def test_a_haproxy_that_was_restarted_is_told_again(cluster):
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM])
 async def test_when_the_watch_ends_the_checks_take_over(cluster, number):
-    """Whatever the watch said last: here, that nobody serves."""
+    """Regardless of the watcher's last state: here, that no member serves."""
     await cluster.ready()
     cluster.appoint()
     await cluster_state(cluster, "n1", DOWN)
@@ -420,7 +420,7 @@ async def test_a_watch_that_hears_nobody_leaves_it_to_the_checks(cluster):
 
 
 async def test_a_watch_that_starts_cuts_nobody(cluster):
-    """Though it hears one member before the other."""
+    """Even if it receives one member's record before the other's."""
     await cluster.ready(watched=False)
     await cluster.settled("n2", listener="replica")
     writer, reader = await connect(cluster.entry.port), await connect(cluster.entry.ro_port)
@@ -451,7 +451,7 @@ async def test_the_watch_says_what_is_wrong(cluster):
     cluster.start_haproxy("global\n stats socket " + cluster.entry.socket + " level admin\n")
     cluster.start_watch()
     await eventually(
-        lambda: "is haproxy.cfg from pgregent?" in cluster.log(), "the wrong file is told"
+        lambda: "check that haproxy.cfg was generated" in cluster.log(), "the wrong file is told"
     )
     await cluster.one.stop_agent()
     await eventually(lambda: "n1 at 127.0.0.1" in cluster.log(), "the absent agent is told")
@@ -637,7 +637,7 @@ async def test_clients_with_ipv6(cluster):
 
 
 async def test_a_file_of_the_first_release_works_with_this_watch(cluster):
-    """What `pgregent haproxy config` wrote then stays in place when pgregent is upgraded."""
+    """A haproxy.cfg of version 0.1.0 stays in place when pgregent is upgraded."""
     one, two, entry = cluster.one, cluster.two, cluster.entry
     text = (Path(__file__).parent / "haproxy_first_release.cfg").read_text()
     ports = {"ONE": one.port, "TWO": two.port, "API1": one.api_port, "API2": two.api_port}
@@ -656,7 +656,7 @@ async def test_a_file_of_the_first_release_works_with_this_watch(cluster):
     assert not held.done()
     cluster.open()
     assert await held == "n2"
-    assert "is haproxy.cfg from pgregent?" not in cluster.log()
+    assert "check that haproxy.cfg was generated" not in cluster.log()
 
 
 # What is refused
@@ -688,8 +688,8 @@ def test_haproxy_accepts_every_form(folder: Path):
 @pytest.mark.parametrize(
     ("nodes", "entry", "why"),
     [
-        ([], Entry(), "no member is given"),
-        ([Node("a", "h", 1, "h", 2)], Entry(ro_port=5432), "port 5432 is taken by --port"),
+        ([], Entry(), "no members given"),
+        ([Node("a", "h", 1, "h", 2)], Entry(ro_port=5432), "port 5432 is already used by --port"),
         ([Node("a", "h", 1, "h", 2)], Entry(hold=700), "found 700, expected 0 to 600"),
         ([Node("a", "h", 1, "h", 2)], Entry(socket="x.sock"), "found 'x.sock'"),
         ([Node("a", "h", 1, "h", 2)], Entry(socket="/a b"), "without spaces"),

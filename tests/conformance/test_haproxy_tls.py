@@ -1,4 +1,4 @@
-"""HAProxy and its watch beside agents whose port uses TLS, as the commands set them up."""
+"""HAProxy and its watcher with agents that use TLS, as the commands set them up."""
 
 import shutil
 import sys
@@ -146,7 +146,7 @@ async def test_checks_and_watch(
 
 
 async def not_believed(cluster: TlsCluster) -> None:
-    """HAProxy gives up the handshake with the agent of member one, which it holds for down."""
+    """HAProxy aborts the handshake with member one's agent, and marks the member down."""
     down = "Server agent_n1/n1 is DOWN, reason: Layer6"
     await eventually(lambda: down in cluster.log(), "HAProxy does not believe the agent")
 

@@ -1,4 +1,4 @@
-"""What the watch says of each server, without a HAProxy."""
+"""The state that the HAProxy watcher gives each server, tested without HAProxy."""
 
 from pgregent.adapters.entry.haproxy import Node
 from pgregent.adapters.entry.haproxy_runtime import HaproxyEntry, Word
@@ -25,7 +25,7 @@ def test_sessions_of_a_deposed_primary_are_cut() -> None:
 
 
 def test_after_a_deaf_time_nobody_is_cut_before_the_primary_is_known() -> None:
-    """A watch that was frozen over a failover hears of the new term before the new primary."""
+    """A watcher that was frozen during a failover learns of the new term before the new primary."""
     watch = entry()
     watch.set_routes(Routes(N1, 1))
     watch.set_routes(None)

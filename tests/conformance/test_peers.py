@@ -297,7 +297,7 @@ async def test_an_address_that_leads_to_another_node_is_refused(nodes):
 async def test_the_larger_name_never_dials_and_is_refused_if_it_does(nodes):
     two = await nodes("n2")
     two.know(n1=1, n3=1)
-    await expect_refusal(two, auth.Hello("n3", "n2", auth.Role.PEER), "n2 dials n3")
+    await expect_refusal(two, auth.Hello("n3", "n2", auth.Role.PEER), "n2 connects to n3")
     assert "has not connected to n2 yet" in two.channel.reasons()["n1"]
 
 
@@ -318,7 +318,7 @@ async def test_redialing_is_paced(nodes):
         await until(lambda: accepted >= 10, "n1 dials again")
         elapsed_s = time.monotonic() - start
     assert 0.4 <= elapsed_s < 3
-    assert "cannot connect" in one.channel.reasons()["n2"]
+    assert "could not connect" in one.channel.reasons()["n2"]
 
 
 async def test_the_newer_of_two_connections_of_one_name_wins(nodes):
@@ -477,7 +477,7 @@ async def test_an_unusable_host_is_a_reason_and_can_be_corrected(nodes, host):
     one, two = await nodes("n1"), await nodes("n2")
     two.know(n1=one.port)
     one.channel.set_peers({"n2": (host, two.port)})
-    await until(lambda: "cannot connect" in one.channel.reasons()["n2"], "n1 says why")
+    await until(lambda: "could not connect" in one.channel.reasons()["n2"], "n1 says why")
     one.channel.set_peers({"n2": ("localhost", two.port)})
     await until(lambda: one.connected("n2") and two.connected("n1"), "n1 dials by name")
 
@@ -812,7 +812,7 @@ async def test_a_member_with_a_new_key_is_still_understood(nodes, first: str) ->
 
 @pytest.mark.parametrize("learns", ["n1", "n2"])
 async def test_a_member_learns_the_key_that_its_file_has_already(nodes, learns: str) -> None:
-    """The other one was started anew, and knows only that key."""
+    """The other member was restarted, and knows only that key."""
     keys = {"n1": OTHER_KEY, "n2": OTHER_KEY, learns: ring(KEY, of_file=OTHER_KEY)}
     one, two = await nodes("n1", keys["n1"]), await nodes("n2", keys["n2"])
     one.know(n2=two.port)
@@ -829,7 +829,7 @@ def test_an_earlier_key_is_accepted_for_a_day(monkeypatch: pytest.MonkeyPatch) -
 
 
 async def test_a_peer_that_hangs_up_before_the_answer(caplog: pytest.LogCaptureFixture) -> None:
-    """As one does that has waited in vain for a frozen agent."""
+    """As a peer does that has timed out waiting for a frozen agent."""
     ended: asyncio.Queue[None] = asyncio.Queue()
 
     @web.middleware

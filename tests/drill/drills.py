@@ -1,4 +1,4 @@
-"""Drills that did not happen, for the tests of what is told about them."""
+"""Synthetic drills, for testing the reports."""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,4 @@
-"""What is frozen goes on, whatever becomes of the process that froze it."""
+"""A frozen process resumes even if the process that froze it dies."""
 
 import subprocess
 import sys

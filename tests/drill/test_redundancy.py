@@ -1,4 +1,4 @@
-"""A cluster is whole only if it survives the loss of any member."""
+"""A cluster is fully redundant only if it survives the loss of any member."""
 
 from collections.abc import Callable
 from typing import Any
@@ -15,7 +15,7 @@ Change = Callable[[dict[str, Any]], object]
 
 
 def told(change: Change) -> str:
-    """What is said of a whole cluster whose primary's answer was changed."""
+    """Return the verdict on a healthy cluster after `change` is applied to its primary's status."""
     state = with_register(primary(), rules=(Rule(N1, 1, (N2, N3)),))
     answer = status(node(state), dict)
     change(answer)
@@ -31,11 +31,11 @@ def without_a_standby(answer: dict[str, Any]) -> None:
     [
         (lambda _: None, ""),
         (lambda a: a.update(paused=True), "automatic failover is paused"),
-        (lambda a: a.update(serving=False), "no primary takes writes"),
+        (lambda a: a.update(serving=False), "no primary accepts writes"),
         (lambda a: a["members"][1].update(state="crashed"), "n2 is crashed, not streaming"),
         (lambda a: a["members"][2].update(timeline=2), "different timelines"),
-        (lambda a: a["register"].update(electing=True), "rule for commits is changing"),
-        (without_a_standby, "a standby is not in the rule"),
+        (lambda a: a["register"].update(electing=True), "synchronous standby set is changing"),
+        (without_a_standby, "a standby is not in the synchronous standby set"),
         (lambda a: a["dcs"].update(ok=False), "the DCS"),
     ],
 )

@@ -1,7 +1,7 @@
-"""Host names and their last known addresses, for all connections of a process.
+"""Resolves host names and caches their last known addresses, for all connections of a process.
 
-A look-up can take many seconds, and cannot be interrupted. So each runs in a thread of its own, one
-for a name at a time, and outlives the callers that gave up on it: the next one gets its result.
+A look-up can take many seconds and cannot be interrupted. So each runs in its own thread, at most
+one per name, and continues after its caller has timed out: the next caller gets the result.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 FIRST_S = 6.0
-"""Seconds to wait for the first look-up of a name. A dead name server costs five."""
+"""Seconds to wait for the first look-up of a name. An unreachable DNS server costs five."""
 AGAIN_S = 0.05
 """Seconds to wait for a later look-up, before the last known addresses are used."""
 FRESH_S = 1.0
@@ -28,8 +28,8 @@ _PREFETCH_EVERY_S = 1.0
 
 @dataclass(frozen=True, slots=True)
 class _Answer:
-    """How a look-up ended. After an `error`, `addresses` are those of an earlier one. `withdrawn`:
-    since then, the name service has said that there is no such name."""
+    """The result of a look-up. After an `error`, `addresses` are those of an earlier one.
+    `withdrawn` is True if DNS has since reported that the name does not exist."""
 
     at: float
     addresses: tuple[str, ...]
@@ -47,11 +47,11 @@ class _Name:
         self.answer: _Answer | None = None
 
     def look_up(self) -> Future[None]:
-        """The look-up that is under way, or a new one."""
+        """Return the look-up in progress, or start a new one."""
         if self._running is None or self._running.done():
             done = Future[None]()
             done.set_running_or_notify_cancel()  # No waiter can cancel it for the others.
-            # A daemon: the process must be able to end while the name service is silent.
+            # A daemon thread: the process must be able to exit while DNS does not respond.
             thread = threading.Thread(target=self._ask, args=(done,), name="look-up", daemon=True)
             try:
                 thread.start()
@@ -61,7 +61,7 @@ class _Name:
         return self._running
 
     async def refresh(self, first_s: float) -> None:
-        """Look the name up unless the answer is fresh, and wait as long as that is worth."""
+        """Look the name up unless the answer is fresh. Waits only briefly if one is cached."""
         known = self.answer
         if known is not None and known.error is None and time.monotonic() - known.at < FRESH_S:
             return
@@ -91,9 +91,9 @@ _names: dict[str, _Name] = {}
 async def addresses(
     host: str, *, first_s: float = FIRST_S, strict: bool = False
 ) -> tuple[str, ...]:
-    """The addresses of a host, at least one: the last known ones while the name service is slow or
-    fails. With `strict`, not those of a name that it no longer has. Waits up to `first_s` seconds
-    for the first look-up of the name. Raises OSError."""
+    """Return at least one address of a host: the last known ones while DNS is slow or failing. With
+    `strict`, a name that no longer exists is an error. Waits up to `first_s` seconds for the first
+    look-up of the name. Raises OSError."""
     if is_address(host):
         return (host,)
     name = _name(host)
@@ -103,11 +103,11 @@ async def addresses(
         return answer.addresses
     if answer is not None and answer.error is not None:
         raise socket.gaierror(*answer.error.args)
-    raise socket.gaierror(socket.EAI_AGAIN, f"the name service has not answered for {host} yet")
+    raise socket.gaierror(socket.EAI_AGAIN, f"DNS has not answered for {host} yet")
 
 
 async def learn(hosts: Iterable[str]) -> None:
-    """Wait for the first look-up of these hosts, so that it does not use up a time limit."""
+    """Wait for the first look-up of these hosts, so that it does not count against a timeout."""
     new = (_name(host) for host in hosts if not is_address(host))
     await asyncio.gather(*(name.refresh(FIRST_S) for name in new if name.answer is None))
 
@@ -143,7 +143,7 @@ async def open_connection(
 
 
 def family(address: str) -> socket.AddressFamily:
-    """The family of one of the results of `addresses`."""
+    """Return the address family of a result of `addresses`."""
     return socket.AF_INET6 if ":" in address else socket.AF_INET
 
 
@@ -161,6 +161,6 @@ def is_address(host: str) -> bool:
 
 
 def _text(found: Sequence[object]) -> str:
-    """The address in a result of getaddrinfo; a link-local one with its interface."""
+    """Return the address in a getaddrinfo result; a link-local one includes its interface."""
     address, scope = found[0], found[3:]
     return f"{address}%{scope[0]}" if any(scope) else str(address)

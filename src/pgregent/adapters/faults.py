@@ -1,4 +1,4 @@
-"""Faults, as machines cause them: for `pgregent drill`, the benchmarks and the tests."""
+"""Fault injection for `pgregent drill`, the benchmarks and the tests."""
 
 import os
 import signal
@@ -13,17 +13,17 @@ from pgregent.adapters.processes import descendants
 from pgregent.core.errors import Unavailable
 
 FREEZE_S = 5.0
-"""How long `freeze` lasts."""
+"""Seconds that a freeze or a network partition lasts."""
 
 _LOCK_TIMEOUT_S = 5.0
-# `read` ends when this process closes the pipe, or is gone in any way.
+# `read` returns when this process closes the pipe or dies.
 _HEAL = 'read -r _; kill -CONT "$@"'
 _FREEZE = 'kill -STOP "$@"; sleep "$0"; kill -CONT "$@"'
 
 
 def victims(what: str, processes: Mapping[str, int | None]) -> list[int]:
-    """The pids of a member that a fault hits, parents first: of its "agent", "postgres" or whole
-    "node". `processes`: the "agent", "guard" and "postmaster", None if there is none."""
+    """Return the pids that a fault affects, parents first. `what` is "agent", "postgres" or "node".
+    `processes` has the pids of "agent", "guard" and "postmaster", or None for each."""
     roots = {"agent": ["agent"], "postgres": ["postmaster"]}.get(what, list(processes))
     living = [pid for root in roots if (pid := processes[root]) is not None]
     below = [] if what == "agent" else [pid for root in living for pid in descendants(root)]
@@ -71,15 +71,15 @@ def freeze(pids: Iterable[int]) -> None:
 
 @contextmanager
 def locked(database: Path) -> Generator[float]:
-    """Lock an SQLite file, so that nobody else can write to it; yields the moment before. Raises
-    Unavailable if others do not let it go for 5 s."""
+    """Lock an SQLite file against other writers, and yield the time just before. Raises Unavailable
+    if the lock is not granted within 5 s."""
     conn = sqlite3.connect(database, timeout=_LOCK_TIMEOUT_S, isolation_level=None)
     try:
         moment = time.monotonic()
         try:
             conn.execute("BEGIN EXCLUSIVE")
         except sqlite3.OperationalError as error:
-            raise Unavailable("dcs", f"{database} cannot be locked: {error}") from None
+            raise Unavailable("dcs", f"could not lock {database}: {error}") from None
         yield moment
         conn.execute("ROLLBACK")
     finally:

@@ -1,4 +1,4 @@
-"""HTTP clients that take hosts' addresses from `names`."""
+"""HTTP clients that resolve host names through `adapters.dns`."""
 
 import socket
 import ssl
@@ -31,7 +31,7 @@ class _Resolver(AbstractResolver):
 
 
 def connector(tls: ssl.SSLContext | None, **options: Any) -> aiohttp.TCPConnector:
-    """A connector without a limit of connections; `options` are aiohttp's."""
+    """Return a connector without a connection limit; `options` are passed to aiohttp."""
     # With its own cache aiohttp shares look-ups among requests, and when a session is closed, it
     # raises CancelledError in those that wait.
     return aiohttp.TCPConnector(
@@ -44,6 +44,6 @@ def connector(tls: ssl.SSLContext | None, **options: Any) -> aiohttp.TCPConnecto
 
 
 def session(tls: ssl.SSLContext | None, timeout_s: float) -> aiohttp.ClientSession:
-    """A session in which each request has so many seconds."""
+    """Return a session in which each request times out after `timeout_s`."""
     limit = aiohttp.ClientTimeout(total=timeout_s)
     return aiohttp.ClientSession(connector=connector(tls), timeout=limit)

@@ -1,4 +1,4 @@
-"""Cuts this host off from others, as a broken switch does: for `pgregent drill`."""
+"""Simulates a network partition with nftables, for `pgregent drill`."""
 
 import ipaddress
 import shutil
@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from pgregent.adapters.faults import FREEZE_S
 from pgregent.core.errors import Refused
 
-# The kernel forgets the addresses after their timeout, whatever becomes of this process.
+# The kernel expires the addresses after their timeout, even if this process dies.
 _RULES = """\
 table inet pgregent_drill
 delete table inet pgregent_drill
@@ -31,16 +31,18 @@ table inet pgregent_drill {{
 
 
 def addresses(hosts: Iterable[str]) -> list[str]:
-    """The hosts' IP addresses. Raises Refused if one is this machine's, or unknown."""
+    """Resolve the hosts. Raises Refused if one is unknown or is this machine."""
     found: list[str] = []
     for host in hosts:
         try:
             infos = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
         except OSError as error:
-            raise Refused(f"the address of {host} is not known: {error.strerror}") from error
+            raise Refused(f"could not resolve host {host}: {error.strerror}") from error
         found += [str(info[4][0]) for info in infos]
     if here := [a for a in found if _is_own(a)]:
-        raise Refused(f"another member is on this machine ({here[0]}): nothing can come between")
+        raise Refused(
+            f"cannot partition the network: another member is on this machine ({here[0]})"
+        )
     return sorted(set(found))
 
 
@@ -56,8 +58,8 @@ def _is_own(address: str) -> bool:
 
 
 def cut_off(addresses: Iterable[str], *, only_try: bool = False) -> None:
-    """Drop all packets from and to these addresses for 5 s. `only_try`: see whether that works.
-    Raises Refused."""
+    """Drop all packets from and to these addresses for 5 s. With `dry_run`, only check that this is
+    possible. Raises Refused."""
     sets: dict[int, list[str]] = {4: [], 6: []}
     for address in addresses:
         sets[ipaddress.ip_address(address).version].append(f"{address} timeout {FREEZE_S:g}s")
@@ -75,4 +77,4 @@ def cut_off(addresses: Iterable[str], *, only_try: bool = False) -> None:
     )
     if done.returncode:
         why = done.stderr.strip().partition("\n")[0]
-        raise Refused(f"its agent may not change the firewall ({why}): it has to run as root")
+        raise Refused(f"could not change the firewall ({why}): the agent must run as root")

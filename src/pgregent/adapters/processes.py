@@ -1,4 +1,4 @@
-"""The processes of this machine, as /proc shows them, and descriptors that stand for one."""
+"""Inspects local processes through /proc, and signals them through pidfds."""
 
 import ctypes
 import os
@@ -11,8 +11,8 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def pidfd_open(pid: int) -> int:
-    """A descriptor for this process, never for a later one with its pid. It is readable once the
-    process has ended, and is not inherited. Raises OSError."""
+    """Open a descriptor for this process, never for a later one with its pid. It is readable once
+    the process has exited, and is not inherited. Raises OSError."""
     return _system_call(_PIDFD_OPEN, pid, 0)
 
 
@@ -30,13 +30,13 @@ def _system_call(*arguments: int) -> int:
 
 
 def is_alive(pid: int) -> bool:
-    """Whether the process exists and is more than a zombie."""
+    """True if the process exists and is not a zombie."""
     parent_and_state = _stat(pid)
     return parent_and_state is not None and parent_and_state[1] not in "ZX"
 
 
 def descendants(pid: int) -> list[int]:
-    """All processes below that one, parents first."""
+    """Return all descendants of the process, parents first."""
     children: dict[int, list[int]] = {}
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit() and (found := _stat(int(entry.name))) is not None:
@@ -48,7 +48,7 @@ def descendants(pid: int) -> list[int]:
 
 
 def _stat(pid: int) -> tuple[int, str] | None:
-    """The parent and the state of a process."""
+    """Return the parent pid and the state of a process, or None if it does not exist."""
     try:
         text = Path(f"/proc/{pid}/stat").read_text(errors="replace")
     except OSError:

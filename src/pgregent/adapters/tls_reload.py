@@ -1,4 +1,4 @@
-"""A TLS context that follows its files: renewed certificates count for the next connection."""
+"""Certificate renewal: a TLS context that rereads changed files for the next connection."""
 
 import logging
 import math
@@ -14,16 +14,17 @@ from pgregent.core.errors import Refused
 log = logging.getLogger("pgregent")
 
 RETRY_S = 60.0
-"""Seconds after which files that could not be used are tried again, even if they are the same."""
+"""Seconds after which unusable files are tried again, even if they have not changed."""
 
 _Stamp = tuple[int, int, int, int] | None
 
 
 class RenewingContext(ssl.SSLContext):
-    """Has each connection made by a context from `make`, a new one once one of `files` has changed.
+    """Delegates each connection to a context from `make`, rebuilt when one of `files` changes.
 
-    `make` reads the files, and raises Refused. OpenSSL cannot take an authority out of a context,
-    nor undo a certificate whose key does not fit. This object's own settings have no effect.
+    `make` reads the files, and raises Refused. Rebuilding is necessary because OpenSSL can neither
+    remove a CA from a context nor undo loading a certificate whose key does not match. This
+    object's own settings have no effect.
     """
 
     def __new__(cls, make: Callable[[], ssl.SSLContext], files: Iterable[Path | None]) -> Self:
@@ -38,18 +39,18 @@ class RenewingContext(ssl.SSLContext):
         self._retry_at = math.inf
 
     def renew(self) -> None:
-        """Read the files now. Raises Refused; then what was read before stays in use."""
+        """Read the files now. Raises Refused, and then keeps the previous context."""
         self._tried = self._stamps()
         self._retry_at = time.monotonic() + RETRY_S
         self._current = self._make()
         self._retry_at = math.inf
 
     def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
-        """What event loops call for a new connection."""
+        """Wrap a new connection of an event loop."""
         return self._newest().wrap_bio(*arguments, **options)
 
     def wrap_socket(self, *arguments: Any, **options: Any) -> ssl.SSLSocket:
-        """What blocking clients call for a new connection."""
+        """Wrap a new connection of a blocking client."""
         return self._newest().wrap_socket(*arguments, **options)
 
     def _newest(self) -> ssl.SSLContext:
@@ -57,7 +58,10 @@ class RenewingContext(ssl.SSLContext):
             try:
                 self.renew()
             except Refused as refused:
-                log.warning("the earlier certificates stay in use: %s", refused)
+                log.warning(
+                    "could not load the changed certificate files, keeping the previous ones: %s",
+                    refused,
+                )
         return self._current
 
     def _stamps(self) -> list[_Stamp]:
@@ -65,7 +69,7 @@ class RenewingContext(ssl.SSLContext):
 
 
 def system_authorities() -> Path | None:
-    """The file of the authorities that this system trusts."""
+    """Return the system's CA file, if there is one."""
     found = ssl.get_default_verify_paths().cafile
     return Path(found) if found else None
 

@@ -1,4 +1,4 @@
-"""Checks the files of several members against each other: each member has addresses of its own."""
+"""Checks that no two members' configuration files use the same address."""
 
 from collections.abc import Iterator, Mapping
 
@@ -8,8 +8,8 @@ from pgregent.core.errors import Refused
 
 
 def refuse_shared_addresses(configs: Mapping[str, AgentConfig]) -> None:
-    """Raise Refused if two members of a cluster tell others the same address, as after a file was
-    copied. `configs`: by the file's name. Two files may be the same member's."""
+    """Raise Refused if two members of a cluster advertise the same address, as after a file was
+    copied. `configs` is keyed by file name. Two files may describe the same member."""
     found: list[str] = []
     known: dict[tuple[str, str, str, HostPort], tuple[str, str, str]] = {}
     for file, config in configs.items():
@@ -18,15 +18,15 @@ def refuse_shared_addresses(configs: Mapping[str, AgentConfig]) -> None:
             member, where, theirs = known.setdefault(place, (config.name, file, key))
             if member != config.name:
                 found.append(
-                    f"{file}: {key}: found {address}, which is {theirs} in {where}: expected an "
-                    "address of its own for each member"
+                    f"{file}: {key}: found {address}, which is also {theirs} in {where}: give each "
+                    "member its own address"
                 )
     if found:
         raise Refused("\n".join(found))
 
 
 def _addresses(config: AgentConfig) -> Iterator[tuple[str, str, HostPort]]:
-    """The addresses that others connect to, each with its section and key."""
+    """Yield section, key and value of each address that other members connect to."""
     for section, given in (("postgresql", config.postgresql), ("restapi", config.restapi)):
         key = "listen" if given.connect_address is None else "connect_address"
         yield section, f"{section}.{key}", given.address

@@ -20,7 +20,7 @@ _ROLE = re.compile(r"\.(superuser|replication|rewind)\.")
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One key that is accepted."""
+    """One configuration key."""
 
     key: str
     aliases: tuple[str, ...]
@@ -28,7 +28,7 @@ class Row:
     values: str
     meaning: str
     restart: bool
-    """Whether a changed value waits for a restart of the agent."""
+    """True if a change takes effect only after a restart of the agent."""
 
 
 def rows(
@@ -38,8 +38,8 @@ def rows(
     *,
     restart: bool = True,
 ) -> Iterator[Row]:
-    """Every key of the schema, in its order. `optional`: the section around these keys that may be
-    left out. `restart`: whether a changed key without a mark of its own waits for a restart."""
+    """Yield every key in schema order. `optional` names the enclosing section that may be omitted.
+    `restart` is False inside a section that is reloaded as a whole."""
     for name, info in model.model_fields.items():
         names = spellings(name, info)
         key = f"{around}{names[0]}"
@@ -75,7 +75,7 @@ def _default(info: FieldInfo, optional: str) -> str:
 
 
 def key_tables() -> str:
-    """The keys in Markdown: a table for each section, and one for the keys without effect."""
+    """Return the keys as Markdown: a table per section, and one for the keys without effect."""
     sections: dict[str, dict[str, str]] = {}
     idle: list[str] = []
     for row in rows():
@@ -105,15 +105,19 @@ def _section_of(key: str) -> str:
 
 
 def tables() -> Mapping[str, str]:
-    """Each generated part by the name that its two marks in the page have."""
+    """Return the generated parts of the page, keyed by the name in their marker comments."""
     waits = outage_table(outages(Pgregent(), Dcs(synchronous_mode="on")))
     free = outage_table(outages(Pgregent(), Dcs()))
-    found = f"{waits}\n\nWith `synchronous_mode: off`, commits wait for no standby:\n\n{free}"
+    note = (
+        "With `synchronous_mode: off`, a failover can lose the latest commits. To prevent split "
+        "brain,\nit waits until the old primary's PostgreSQL has stopped or its lease has expired:"
+    )
+    found = f"{waits}\n\n{note}\n\n{free}"
     return {"keys": key_tables(), "outages": found}
 
 
 def fill(page: str, parts: Mapping[str, str]) -> str:
-    """The page with each part between its marks. Raises ValueError without the marks."""
+    """Insert each part between its marker comments. Raises ValueError if a marker is missing."""
     for name, text in parts.items():
         begin, end = f"<!-- {name} -->\n", f"\n<!-- end of {name} -->"
         head, rest = page[: page.index(begin) + len(begin)], page[page.index(end) :]

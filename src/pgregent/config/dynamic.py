@@ -1,8 +1,8 @@
-"""The dynamic configuration: the same for all members, kept in the DCS in Patroni's shape.
+"""The dynamic configuration: shared by all members, and stored in the DCS in Patroni's format.
 
-Members of an older release ignore a key that is new here, and members of the first release
-(e2f6530) refuse the whole configuration. So a setting that no member may ignore must not be a new
-key, but a new value of a key that all members know.
+Older releases ignore a key that is new here, and early 0.1.0 builds reject the whole configuration.
+So a setting that no member may ignore must be a new value of a key that all members know, never a
+new key.
 """
 
 import json
@@ -23,34 +23,35 @@ _WHOLE_NUMBER = re.compile(r"0|[1-9][0-9]{0,17}")
 
 
 class DcsPostgresql(Section):
-    """What the servers of all members have in common."""
+    """PostgreSQL settings that all members share."""
 
     use_pg_rewind: Flag = Field(
-        default=True, description="repair a diverged member with pg_rewind; false: clone it"
+        default=True,
+        description="use pg_rewind on a member whose WAL has diverged; `false`: reclone it",
     )
     use_slots: Flag = Field(
         default=True,
         description="keep a replication slot for every member on the primary; always true if"
         " synchronous_node_count is above 1",
     )
-    parameters: Parameters = Field(default={}, description="PostgreSQL's parameters")
+    parameters: Parameters = Field(default={}, description="PostgreSQL parameters of all members")
     pg_hba: Lines = Field(
-        default=(), description="lines of pg_hba.conf if postgresql.pg_hba is not given"
+        default=(), description="lines of pg_hba.conf, unless postgresql.pg_hba is set"
     )
     pg_ident: Lines = Field(
-        default=(), description="lines of pg_ident.conf if postgresql.pg_ident is not given"
+        default=(), description="lines of pg_ident.conf, unless postgresql.pg_ident is set"
     )
     basebackup: Options = Field(
         default=(),
-        description="options of pg_basebackup if postgresql.basebackup is not given",
+        description="pg_basebackup options, unless postgresql.basebackup is set",
     )
     recovery_conf: RecoveryConf = Field(
-        default={}, description="the same if postgresql.recovery_conf is not given"
+        default={}, description="recovery parameters, unless postgresql.recovery_conf is set"
     )
     pg_ctl_timeout: Annotated[float, seconds(1, 3600)] = Field(
         default=30,
-        description="how long a clean stop of PostgreSQL may make no progress before the agent "
-        "kills it",
+        description="seconds without progress after which the agent kills a PostgreSQL server that "
+        "is shutting down",
     )
 
 
@@ -59,113 +60,111 @@ class Dcs(Section):
 
     ttl: Annotated[float, seconds(1, 3600)] = Field(
         default=30,
-        description="silence after which a member is no longer listed; no failover waits for it",
+        description="seconds after which a silent member is no longer listed; does not delay "
+        "failover",
     )
     loop_wait: Annotated[float, seconds(0.1, 3600)] = Field(
-        default=10, description="accepted for Patroni's files: agents act on events at once"
+        default=10, description="accepted for compatibility with Patroni; agents do not poll"
     )
     retry_timeout: Annotated[float, seconds(0.1, 3600)] = Field(
         default=10,
-        description="accepted for Patroni's files: a primary goes on without the DCS while its "
-        "standbys answer",
+        description="accepted for compatibility with Patroni; a primary keeps running without the "
+        "DCS while its standbys respond",
     )
     maximum_lag_on_failover: Annotated[int, integer(0, 2**62)] = Field(
         default=1048576,
-        description="bytes that a standby may be behind and still be ready (`/readiness`). With "
-        "`synchronous_mode: off`, also how much WAL a new primary may lack; else it lacks no "
-        "acknowledged commit, whatever this says",
+        description="replication lag in bytes up to which a standby counts as ready "
+        "(`/readiness`). With `synchronous_mode: off`, also how much WAL a standby may lack and "
+        "still be promoted (RPO); otherwise it never lacks an acknowledged commit",
     )
     synchronous_mode: Annotated[
         Literal["off", "on", "quorum"], choice("off", "on", "quorum", true="on", false="off")
     ] = Field(
         default="off",
-        description="`on` and `quorum`: standbys confirm commits, any of them (`ANY k`), and a "
-        "failover loses none. `off`, Patroni's default: commits wait for no standby, and a "
-        "failover can lose the last ones",
+        description="`on` and `quorum`: synchronous replication (`ANY k`); a failover loses no "
+        "acknowledged commit (RPO 0). `off`, as in Patroni by default: asynchronous replication; a "
+        "failover can lose the latest commits",
     )
     synchronous_mode_strict: Flag = Field(
         default=False,
-        description="without a standby, writes wait instead of being acknowledged by the primary "
-        "alone",
+        description="block commits while there is no synchronous standby; `false`: the primary "
+        "then acknowledges them alone",
     )
     synchronous_node_count: Annotated[int, integer(1, 100)] = Field(
-        default=1, description="how many standbys confirm a commit; fewer if fewer stream"
+        default=1, description="standbys that must confirm a commit; fewer if fewer are streaming"
     )
     primary_start_timeout: Annotated[float, seconds(0, 86400)] = Field(
         default=300,
         validation_alias=AliasChoices("primary_start_timeout", "master_start_timeout"),
-        description="how long a starting server may make no progress, and how long standbys wait "
-        "for a planned restart; a failed primary is only started in place if no standby can take "
-        "over",
+        description="seconds that a starting server may make no progress, and that standbys wait "
+        "for a planned restart; a crashed primary is restarted in place only if no standby can be "
+        "promoted",
     )
     primary_stop_timeout: Annotated[float, seconds(0, 3600)] = Field(
         default=0,
         validation_alias=AliasChoices("primary_stop_timeout", "master_stop_timeout"),
-        description="how long a clean stop of PostgreSQL may take before the agent kills it; 0: as "
-        "long as it makes progress",
+        description="seconds that a clean shutdown of PostgreSQL may take before the agent kills "
+        "it; 0: as long as it makes progress",
     )
     maximum_lag_on_syncnode: Annotated[int, integer(-1, 2**62)] = Field(
         default=-1,
-        description=f"{NO_EFFECT}: any standby may confirm a commit, so it waits for the fastest "
-        "ones",
+        description=f"{NO_EFFECT}: a commit is confirmed by whichever standbys are fastest",
     )
     max_timelines_history: Annotated[int, integer(0, 2**31)] = Field(
         default=0, description=f"{NO_EFFECT}: the newest 32 terms are kept"
     )
     primary_race_backoff: Annotated[float, seconds(0, 86400)] = Field(
-        default=0, description=f"{NO_EFFECT}: members vote and do not race"
+        default=0, description=f"{NO_EFFECT}: members elect a primary; there is no leader race"
     )
     check_timeline: Flag = Field(
         default=False,
-        description=f"{NO_EFFECT}: a standby whose WAL ends on an older timeline never wins an "
-        "election",
+        description=f"{NO_EFFECT}: a standby on an older timeline never wins an election",
     )
     failsafe_mode: Flag = Field(
         default=False,
-        description=f"{NO_EFFECT}: a primary always goes on without the DCS while its standbys "
-        "answer",
+        description=f"{NO_EFFECT}: a primary always keeps running without the DCS while its "
+        "standbys respond",
     )
     member_slots_ttl: Annotated[float, DURATION] = Field(
         default=1800,
-        description="how long the primary keeps the slot of a silent member, and a standby an "
-        "unused one; `ttl` at least",
+        description="seconds for which the primary keeps the replication slot of an absent member, "
+        "and a standby keeps an unused slot; at least `ttl`",
     )
     slots: Slots = Field(
         default={},
         validation_alias=AliasChoices(*SLOTS_KEYS),
-        description="slots that agents create, and all members keep: `NAME: {type: physical}` "
+        description="permanent replication slots, kept on all members: `NAME: {type: physical}` "
         "(or just `NAME:`) or `NAME: {type: logical, database: …, plugin: …}`. Logical slots "
-        "follow the primary even if they are not listed; a standby cluster copies only listed "
-        "ones",
+        "survive a failover even if they are not listed; a standby cluster copies only listed ones",
     )
     ignore_slots: Ignored = Field(
         default=(),
-        description="slots that agents leave alone, matched by `name`, `type`, `database` and "
-        "`plugin`. Such a logical slot does not follow the primary. Agents drop other unused "
+        description="slots that agents do not manage, matched by `name`, `type`, `database` and "
+        "`plugin`. Such a logical slot does not survive a failover. Agents drop other unused "
         "physical slots that belong to no member, on a standby after `member_slots_ttl`",
     )
     standby_cluster: StandbyCluster = StandbyCluster()
     pause: Flag = Field(
         default=False,
-        description="no automatic failover, and servers that you shut down stay down: "
-        "`pgregent pause`, `pgregent resume`",
+        description="maintenance mode: no automatic failover, and a server that you shut down "
+        "stays down; set by `pgregent pause` and `pgregent resume`",
     )
     postgresql: DcsPostgresql = DcsPostgresql()
 
     @property
     def slot_ttl(self) -> float:
-        """After so many seconds nobody keeps the slot of a silent member."""
+        """Seconds after which the slot of an absent member is dropped."""
         return max(self.ttl, self.member_slots_ttl)
 
     @property
     def ends_standby_cluster(self) -> bool:
-        """Whether an empty section `standby_cluster` tells a standby cluster to get a primary. One
-        that is missing does not: an old copy of the configuration may have been stored again."""
+        """True if an empty `standby_cluster` section requests promotion. A missing section does
+        not: an old copy of the configuration may have been stored again."""
         return "standby_cluster" in self.model_fields_set and not self.standby_cluster.counts
 
 
 def document(dcs: Dcs) -> str:
-    """The JSON that is stored in the DCS: what was given, under Patroni's names, no defaults."""
+    """Return the JSON to store in the DCS: the given keys under Patroni's names, no defaults."""
     content: dict[str, Any] = {name: _plain(getattr(dcs, name)) for name in _given(dcs)}
     if "synchronous_mode" in content:
         content["synchronous_mode"] = {"on": True, "off": False}.get(
@@ -193,7 +192,7 @@ def _plain(value: object) -> Any:
 
 
 def _number_or_text(value: object) -> Any:
-    """A parameter's value as in an operator's file: a whole number without quotes."""
+    """Return a parameter's value as an operator would write it: an integer without quotes."""
     if not isinstance(value, str):
         return _plain(value)
     return int(value) if _WHOLE_NUMBER.fullmatch(value) else value

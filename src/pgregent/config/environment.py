@@ -1,7 +1,7 @@
 """Settings from the environment: PATRONI_<SECTION>_<KEY>, and the same with PGREGENT_.
 
-The environment wins over the file, PGREGENT_ over PATRONI_. Secrets can also be the content of a
-file: PGREGENT_SUPERUSER_PASSWORD_FILE. Variables that are empty count as absent.
+The environment overrides the file, and PGREGENT_ overrides PATRONI_. A secret can also be read from
+a file: PGREGENT_SUPERUSER_PASSWORD_FILE. Empty variables count as unset.
 """
 
 from collections.abc import Mapping, MutableMapping
@@ -22,7 +22,7 @@ from pgregent.config.yaml_document import Document, Finding, Keys
 
 PREFIXES = ("PGREGENT_", "PATRONI_")
 ETCD = "PATRONI_ETCD_"
-"""The beginning of the variables of Patroni's section `etcd`, which set those of `etcd3`."""
+"""Prefix of the variables of Patroni's `etcd` section, which set the keys of `etcd3`."""
 WHOLE = "CONFIGURATION"
 NOT_SETTINGS = frozenset({"PGREGENT_DIR", "PGREGENT_CONFIG_FILE"})
 """Variables that the command line reads."""
@@ -38,7 +38,7 @@ _ALIKE = 0.8
 
 @dataclass(frozen=True, slots=True)
 class _Setting:
-    """The key that a variable sets: `keys` is its path, `others` its older names."""
+    """The key that a variable sets: `keys` is its path, `older_names` its older spellings."""
 
     keys: Keys
     others: tuple[str, ...] = ()
@@ -51,7 +51,7 @@ class _Setting:
 
 @cache
 def _settings() -> Mapping[str, _Setting]:
-    """Every variable's name, without _FILE, and its setting. If two set one key, the later wins."""
+    """Map each variable name, without _FILE, to its setting. For one key, the later entry wins."""
     found: dict[str, _Setting] = {}
     for prefix in PREFIXES:
         found[f"{prefix}TAGS"] = _Setting(("tags",), is_collection=True, is_mapping=True, adds=True)
@@ -91,7 +91,7 @@ def _holds_secret(kind: Any) -> bool:
 
 
 def whole_text(environ: Mapping[str, str]) -> tuple[str, str]:
-    """The variable that holds a whole configuration, and its text; ("", "") if there is none."""
+    """Return name and value of the variable with a complete configuration, or ("", "")."""
     for name in _WHOLE_NAMES:
         if text := environ.get(name):
             return name, text
@@ -116,15 +116,15 @@ def forget_secrets(environ: MutableMapping[str, str]) -> tuple[str, ...]:
 
 
 def overlay(document: Document, environ: Mapping[str, str]) -> tuple[Finding, ...]:
-    """Lay the environment's settings over the document's values; returns warnings.
+    """Override the document's values with those of the environment, and return warnings.
 
-    Variables that cannot be used are added to the document's mistakes.
+    Variables that cannot be used are added to the document's errors.
     """
     if not isinstance(document.value, dict):
         return ()
     given = {n: v for n, v in environ.items() if n.startswith(PREFIXES) and v}
     _refuse_later(document, given)
-    # PATRONI_ first, so that PGREGENT_ is laid above it.
+    # PATRONI_ first, so that PGREGENT_ overrides it.
     for prefix in reversed(PREFIXES):
         for name, setting in _settings().items():
             if name.startswith(prefix):
@@ -133,8 +133,8 @@ def overlay(document: Document, environ: Mapping[str, str]) -> tuple[Finding, ..
 
 
 def _refuse_later(document: Document, given: Mapping[str, str]) -> None:
-    """Add the variables of functions that are not supported yet to the mistakes. One is enough for
-    each DCS, and none if the file has its section."""
+    """Add an error for each variable of an unsupported Patroni feature: only one per DCS, and none
+    if the file has that DCS's section."""
     told = set(cast(dict[str, Any], document.value))
     for name in filter(_is_later, sorted(given)):
         dcs = name.split("_")[1].lower()
@@ -150,7 +150,7 @@ def _refuse_later(document: Document, given: Mapping[str, str]) -> None:
 def _use(document: Document, given: Mapping[str, str], name: str, setting: _Setting) -> None:
     file = name + _FILE if setting.is_secret else ""
     if file in given and name in given:
-        text = f"given beside {file}, expected one of the two"
+        text = f"{file} is also set: unset one of the two"
         document.mistakes.append(Finding(0, "", text, name))
     elif file in given:
         content = _content(document, file, given[file])
@@ -171,7 +171,7 @@ def _content(document: Document, variable: str, path: str) -> str | None:
         reason = error.strerror or "unreadable"
     except UnicodeDecodeError:
         reason = "not UTF-8 text"
-    text = f"cannot read the secret in {path}: {reason}"
+    text = f"could not read the secret from file {path}: {reason}"
     document.mistakes.append(Finding(0, "", text, variable))
     return None
 
@@ -198,7 +198,7 @@ def _set(document: Document, variable: str, setting: _Setting, text: str) -> Non
 
 
 def _parsed(text: str) -> Any:
-    """The text's value in YAML; other text (Patroni's `'a:1','b:2'`) is left to the key's check."""
+    """Parse the text as YAML. Other text (Patroni's `'a:1','b:2'`) is left to the validator."""
     try:
         return yaml.safe_load(text)
     except (yaml.YAMLError, ValueError, RecursionError):
@@ -213,7 +213,7 @@ def _later() -> tuple[str, ...]:
 
 
 def _is_later(name: str) -> bool:
-    """Whether the variable sets a key of Patroni's that is not supported yet, see `LATER`."""
+    """True if the variable sets one of Patroni's keys in `UNSUPPORTED_KEYS`."""
     return not _known(name) and any(
         name == later or name.startswith(later + "_") for later in _later()
     )
@@ -229,7 +229,7 @@ def _known(name: str) -> bool:
 
 def _doubt(name: str, given: Mapping[str, str]) -> Finding | None:
     if name in _WHOLE_NAMES:
-        return Finding(0, "", "ignored: a file is given", name)
+        return Finding(0, "", "ignored, because a configuration file is given", name)
     if _known(name) or _is_later(name):
         return None
     role = name.removesuffix("_PASSWORD")
@@ -238,4 +238,4 @@ def _doubt(name: str, given: Mapping[str, str]) -> Finding | None:
     meant = nearest(name, _settings(), alike=_ALIKE)
     if meant is None:
         return None
-    return Finding(0, "", f"no setting; did you mean {meant}?", name)
+    return Finding(0, "", f"unknown variable; did you mean {meant}?", name)

@@ -1,4 +1,4 @@
-"""What pydantic finds wrong, in words: where, what was found, what was expected."""
+"""Turns pydantic's errors into messages: the key, what was found, and what was expected."""
 
 from typing import Any
 
@@ -12,7 +12,7 @@ from pgregent.config.yaml_document import Document, Finding, Keys, dotted, shown
 
 
 def worded(document: Document, error: Any, model: type[BaseModel], section: str) -> Finding:
-    """Word one of pydantic's errors about `model`, which stands at `section` of the schema."""
+    """Describe one of pydantic's errors about `model`, which is at `section` of the schema."""
     loc: Keys = tuple(part for part in error["loc"] if part not in ("[key]", ANY_OTHER))
     context: dict[str, Any] = error.get("ctx", {})
     match error["type"]:
@@ -31,7 +31,7 @@ def worded(document: Document, error: Any, model: type[BaseModel], section: str)
         case "model_type" | "dict_type" | "mapping_type":
             text = f"found {shown(loc, error['input'])}, expected a mapping of keys"
         case kind if kind == "invalid_key" or (kind == "string_type" and "[key]" in error["loc"]):
-            text = "this key is not text: put it in quotes"
+            text = "this key is not a string: put it in quotes"
         case "string_type":
             text = f"found {shown(loc, error['input'])}, expected a name (put it in quotes)"
         case _:
@@ -40,12 +40,12 @@ def worded(document: Document, error: Any, model: type[BaseModel], section: str)
 
 
 def unknown_key(model: type[BaseModel], section: str, loc: Keys) -> str:
-    """The message about the key at `loc`, which the schema `model` does not have."""
+    """Return the message for the key at `loc`, which the schema `model` does not accept."""
     whole: Keys = (*filter(None, section.split(".")), *loc)
     if instead := LATER.get(dotted(whole[:-1]), {}).get(str(loc[-1])):
         return f"not supported yet (a key of Patroni's): {instead}"
     if loc in all_keys(model):
-        return "an older name of a key that is given too: remove one of the two"
+        return "this key is also set under its current name: remove one of the two"
     known = meant(whole, guess=True)
     if known is None:
         return "unknown key"

@@ -12,19 +12,19 @@ _SUFFIXES = (".yml", ".yaml")
 
 
 def read_document(path: Path) -> Document:
-    """The values in the file. Of a directory: the merged values of its *.yml and *.yaml files, in
-    which a later name overrides an earlier one. Raises Refused for a file that cannot be read."""
+    """Read a file, or merge the *.yml and *.yaml files of a directory in the order of their names
+    (later files override earlier ones). Raises Refused if a file cannot be read."""
     try:
         return _of_directory(path) if path.is_dir() else parse_yaml(_text(path))
     except OSError as error:
         where = error.filename or path
-        raise Refused(f"cannot read the configuration {where}: {error.strerror}") from None
+        raise Refused(f"could not read configuration file {where}: {error.strerror}") from None
 
 
 def _of_directory(path: Path) -> Document:
     files = sorted(f for f in path.iterdir() if f.suffix in _SUFFIXES and f.is_file())
     if not files:
-        raise Refused(f"cannot read the configuration {path}: no *.yml and no *.yaml in it")
+        raise Refused(f"configuration directory {path} contains no *.yml or *.yaml file")
     whole, values = Document(), dict[Any, Any]()
     for file in files:
         part = parse_yaml(_text(file))
@@ -58,4 +58,4 @@ def _text(path: Path) -> str:
         return content.decode()
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1
-        raise Refused(f"{path}:{line}: not UTF-8 text: save the file in this encoding") from None
+        raise Refused(f"{path}:{line}: not UTF-8 text: save the file as UTF-8") from None

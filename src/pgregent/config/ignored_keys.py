@@ -1,5 +1,5 @@
-"""Takes the keys out of a configuration that Patroni ignores, or that have no effect here, with a
-remark for each that says what holds instead."""
+"""Removes the keys that Patroni ignores or that have no effect in pgregent, and adds a warning for
+each that says what applies instead."""
 
 from collections.abc import Mapping
 
@@ -11,9 +11,9 @@ from pgregent.config.sections.base import NO_EFFECT, all_keys, unknown_keys
 from pgregent.config.unsupported_keys import LATER
 from pgregent.config.yaml_document import Document, Keys, dotted
 
-_CLONED = "such a member is cloned, and its old data directory set aside"
-_REWIND = "pg_rewind gets no options of yours"
-_OF_ALL = "what counts is bootstrap.dcs.postgresql.{}, for all members"
+_CLONED = "such a member is recloned, and its old data directory is set aside"
+_REWIND = "pgregent passes no custom options to pg_rewind"
+_OF_ALL = "set bootstrap.dcs.postgresql.{} instead, which applies to all members"
 _ASYNCHRONOUS = (
     "as with Patroni, a new cluster replicates asynchronously, and a failover can lose commits; "
     'move this key to "bootstrap.dcs.synchronous_mode"'
@@ -24,7 +24,7 @@ IN_VAIN: Mapping[str, str] = {
     "instance in bootstrap.post_bootstrap",
     "postgresql.use_pg_rewind": _OF_ALL.format("use_pg_rewind"),
     "postgresql.use_slots": _OF_ALL.format("use_slots"),
-    "postgresql.pg_rewind": "pg_rewind logs in as postgresql.authentication.rewind, or as the "
+    "postgresql.pg_rewind": "pg_rewind connects as postgresql.authentication.rewind, or as the "
     "superuser",
     **{
         f"{section}.{key}": text
@@ -36,10 +36,10 @@ IN_VAIN: Mapping[str, str] = {
         }.items()
     },
 }
-"""Patroni's keys without an effect here, each with what holds instead."""
+"""Patroni's keys that have no effect in pgregent, each with what applies instead."""
 
 _OURS = ("pgregent", "local", "tags")
-"""The sections in which every unknown key is a mistake, or a key of the operator's own."""
+"""Sections in which an unknown key is never ignored: it is an error, or a custom tag."""
 _DANGEROUS = frozenset(
     f"{section}.{key}"
     for section, keys in {
@@ -54,14 +54,14 @@ _DANGEROUS = frozenset(
     }.items()
     for key in keys.split()
 )
-"""Without these keys commits could be lost, strangers get in, or clients lose the primary. Who has
-misspelt one, or put it into a wrong section, has to know before the agent starts. A misplaced
-`synchronous_mode` only gets a remark: clusters run with such files, asynchronously."""
+"""Without these keys, commits could be lost, unauthorized clients could connect, or clients could
+miss the primary. So a misspelt or misplaced one is an error. A misplaced `synchronous_mode` only
+gets a warning: existing clusters run with such files, asynchronously."""
 
 
 def take_out(document: Document, model: type[BaseModel] = AgentConfig, section: Keys = ()) -> None:
-    """Take the keys out that are in vain. `model` is the schema of the document, which stands at
-    `section` of an agent's file. Keys that have to be refused stay, for the schema to refuse."""
+    """Remove the ignored keys. `model` is the schema of the document, which is at `section` of an
+    agent's file. Keys that must be rejected stay, so that the schema reports them."""
     for keys in list(unknown_keys(model, document.value)):
         whole = (*section, *keys)
         if whole[0] in _OURS:
@@ -79,12 +79,12 @@ def take_out(document: Document, model: type[BaseModel] = AgentConfig, section: 
             document.remark(keys, f"{NO_EFFECT}: {_ASYNCHRONOUS}")
         else:
             hint = _hint(whole, known, document.at(keys))
-            document.remark(keys, f"{NO_EFFECT}: an unknown key, as for Patroni{hint}")
+            document.remark(keys, f"{NO_EFFECT}: unknown key, which Patroni ignores too{hint}")
         document.take(keys)
 
 
 def _is_missed(document: Document, known: Keys, section: Keys) -> bool:
-    """Whether `known` is a key that the configuration needs and does not have."""
+    """True if `known` is a key that the configuration needs but does not have."""
     is_here = known[: len(section)] == section
     if is_here and document.has(known[len(section) :]):
         return False
@@ -105,5 +105,5 @@ def _hint(keys: Keys, known: Keys | None, value: object) -> str:
     if known is not None:
         return f'; did you mean "{dotted(known)}"?'
     if keys[-2:-1] == ("postgresql",) and not isinstance(value, dict | list):
-        return "; PostgreSQL's parameters stand below `parameters`"
+        return "; PostgreSQL parameters belong under `parameters`"
     return ""

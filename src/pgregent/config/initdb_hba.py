@@ -14,13 +14,13 @@ _PEER_AND_IDENT: Mapping[tuple[str, str], str] = {
     ("local", "ident"): "peer",
     ("host", "peer"): "ident",
 }
-"""With its option `auth`, initdb takes one of the two for the other, since each is only for one
-kind of connection."""
+"""With `--auth`, initdb substitutes one of these methods for the other, because each works for only
+one connection type."""
 
 
 def auth_methods(options: Sequence[str]) -> Mapping[str, str]:
-    """How initdb's `options` (`--auth-local=peer`) let users of the host log in: the method by the
-    kind of connection, `local` or `host`."""
+    """Return the authentication method that initdb's `options` (`--auth-local=peer`) select for
+    each connection type, `local` and `host`."""
     methods = {"local": "trust", "host": "trust"}
     for option in options:
         name, _, method = option.partition("=")
@@ -33,5 +33,5 @@ def auth_methods(options: Sequence[str]) -> Mapping[str, str]:
 
 
 def initdb_hba(options: Sequence[str]) -> tuple[str, ...]:
-    """The lines that initdb writes into pg_hba.conf if it has these `options`."""
+    """Return the lines that initdb writes into pg_hba.conf with these `options`."""
     return tuple(line.format(**auth_methods(options)) for line in _INITDB_HBA)

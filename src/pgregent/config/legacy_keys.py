@@ -1,4 +1,4 @@
-"""Rewrites what Patroni reads and the schema does not: older places and shorter forms of keys."""
+"""Rewrites older locations and short forms of Patroni's keys into what the schema expects."""
 
 import os
 import re
@@ -30,19 +30,19 @@ _NEVER_SHARED = {
 }
 """Patroni, too, ignores these keys of `postgresql` in the dynamic configuration."""
 _ETCD = (
-    "read as `etcd3`: pgregent uses etcd's v3 API (etcd 3.4 or newer), and does not see the keys "
-    "of a Patroni that uses v2; to take over its cluster, let Patroni use `etcd3` first"
+    "read as `etcd3`: pgregent uses etcd's v3 API (etcd 3.4 or newer) and cannot see keys written "
+    "through v2; before you adopt such a cluster, switch Patroni to `etcd3`"
 )
 
 _COMMIT = (
-    f"{NO_EFFECT}: it stays on, since an acknowledged commit could be lost; sessions, and roles by "
-    "ALTER ROLE, may set it for themselves"
+    f"{NO_EFFECT}: synchronous_commit stays on, because acknowledged commits could be lost "
+    "otherwise; set it per session, or per role with ALTER ROLE"
 )
 
 
 def rename_etcd(document: Document) -> None:
-    """Read the section `etcd` as `etcd3`. Call this before the environment is laid over the file:
-    its variables are those of `etcd3`."""
+    """Rename the `etcd` section to `etcd3`. Call this before the environment is applied, because
+    its variables set the keys of `etcd3`."""
     old, new = ("etcd",), ("etcd3",)
     if not isinstance(document.value, dict) or document.at(old) is None:
         return
@@ -50,13 +50,13 @@ def rename_etcd(document: Document) -> None:
         document.remark(old, _ETCD)
         document.move(old, new)
     else:
-        text = "given beside etcd3, expected one DCS: remove one of the two"
+        text = "etcd3 is also configured, expected one DCS: remove one of the two"
         document.mistakes.append(document.finding(old, text))
         document.take(old)
 
 
 def respell(document: Document) -> None:
-    """Rewrite the file's other keys, once the environment is laid over it."""
+    """Rewrite all other legacy keys. Call this after the environment is applied."""
     used = sorted(name for name in document.variables.values() if name.startswith(ETCD))
     if used and not any(remark.key == "etcd" for remark in document.remarks):
         document.remarks.append(Finding(0, "", _ETCD, used[0]))
@@ -72,7 +72,7 @@ def respell(document: Document) -> None:
 
 
 def _port_of_etcd(document: Document) -> None:
-    """Patroni's key for the port of those hosts that are given without one."""
+    """Apply Patroni's `etcd3.port` to the hosts that are given without a port."""
     port = document.take(("etcd3", "port"))
     for key in (("etcd3", "hosts"), ("etcd3", "host")):
         given = document.at(key)
@@ -84,13 +84,13 @@ def _port_of_etcd(document: Document) -> None:
 
 
 def _paths(document: Document) -> None:
-    """Relative paths count from the directory in which the agent is started."""
+    """Resolve relative paths against the agent's working directory."""
     for name in ("data_dir", "config_dir", "bin_dir", "pgpass"):
         key = ("postgresql", name)
         given = document.at(key)
         if isinstance(given, str) and given.strip() and not os.path.isabs(given):
             whole = os.path.abspath(given)
-            text = f"taken as {whole}, from the directory in which the agent is started"
+            text = f"using {whole}, relative to the agent's working directory"
             document.remark(key, f"found {given}: {text}")
             document.put(key, whole, of=key)
 
@@ -98,13 +98,13 @@ def _paths(document: Document) -> None:
 def _one_way_to_name_etcd(document: Document) -> None:
     given = [key for key in ("url", "hosts", "host") if document.at(("etcd3", key))]
     for key in given[1:]:
-        text = f"{NO_EFFECT}: etcd3.{given[0]} is given too, and counts, as in Patroni"
+        text = f"{NO_EFFECT}: etcd3.{given[0]} is also set and takes precedence, as in Patroni"
         document.remark(("etcd3", key), text)
         document.take(("etcd3", key))
 
 
 def _logins(document: Document) -> None:
-    """Patroni's older places for user names and passwords, and its user without a name."""
+    """Move credentials from Patroni's older locations, and default the superuser's name."""
     for section in ("restapi", "ctl"):
         login = document.at((section, "auth"))
         if isinstance(login, str) and not document.has((section, "authentication")):
@@ -122,7 +122,7 @@ def _logins(document: Document) -> None:
     name = (*_LOGINS, "superuser", "username")
     if isinstance(document.at(_POSTGRESQL), dict) and not document.at(name):
         document.put(name, "postgres", of=(*_LOGINS, "superuser"))
-        document.remark(name, "missing: taken as postgres")
+        document.remark(name, "not set: using postgres")
 
 
 def _move_if_there(document: Document, old: Keys, new: Keys) -> None:
@@ -131,13 +131,13 @@ def _move_if_there(document: Document, old: Keys, new: Keys) -> None:
 
 
 def _members_own_keys(document: Document) -> None:
-    """Patroni merges `postgresql` of the dynamic configuration into that of the member. Here some
-    of its keys are the member's own."""
+    """Move per-member keys from the dynamic configuration to the member's `postgresql` section.
+    Patroni merges the two sections; pgregent does not."""
     own = key_names(Postgresql).keys() - key_names(DcsPostgresql).keys() - _NEVER_SHARED
     for key in sorted(own):
         old, new = (*_SHARED, key), (*_POSTGRESQL, key)
         if document.at(old) is not None and not document.has(new):
-            text = f"read as {dotted(new)}: here each member's file says this for itself"
+            text = f"read as {dotted(new)}: in pgregent, each member sets this in its own file"
             document.remark(old, text)
             document.move(old, new)
 
@@ -156,8 +156,8 @@ def _addresses(document: Document) -> None:
 
 
 def _address_of_host(document: Document, section: str, other: str) -> None:
-    """Where a section does not say at which address others reach it, the other section may: both
-    are about the same host."""
+    """If a section has no usable connect address, take the host from the other section: both
+    describe the same machine."""
     address, listen = (section, "connect_address"), document.at((section, "listen"))
     given, port = document.at(address), str(listen).rpartition(":")[2]
     if not _is_wildcard(given or listen) or not port.isdigit():
@@ -166,8 +166,8 @@ def _address_of_host(document: Document, section: str, other: str) -> None:
         theirs = document.at((other, key))
         if isinstance(theirs, str) and "," not in theirs and not _is_wildcard(theirs):
             found = f"{theirs.rpartition(':')[0]}:{port}"
-            what = "missing" if given is None else f"found {given}, to which nobody can connect"
-            document.remark(address, f"{what}: taken as {found}, after {other}.{key}")
+            what = "not set" if given is None else f"found the wildcard address {given}"
+            document.remark(address, f"{what}: using {found}, derived from {other}.{key}")
             document.put(address, found, of=address)
             return
 
@@ -178,8 +178,8 @@ def _is_wildcard(address: object) -> bool:
 
 
 def settle(document: Document) -> None:
-    """Take out what is the same for all clusters. The document may also be a whole dynamic
-    configuration, whose section `postgresql` has these keys, too."""
+    """Drop a weak synchronous_commit, and move restore_command to `recovery_conf`. The document may
+    also be a dynamic configuration, whose `postgresql` section has the same keys."""
     for section in (_POSTGRESQL, _SHARED):
         commit = (*section, "parameters", "synchronous_commit")
         if is_weak_commit(document.at(commit)):

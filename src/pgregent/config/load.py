@@ -1,4 +1,4 @@
-"""Read an agent's configuration: typed, with warnings, or every mistake in it at once."""
+"""Loads an agent's configuration: returns typed models and warnings, or reports all errors."""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -26,14 +26,14 @@ from pgregent.core.errors import Refused
 
 _DYNAMIC = "bootstrap.dcs"
 FINDINGS_MAX = 30
-"""How many mistakes, and how many warnings, are worded for a dynamic configuration: the search for
-a key that was meant takes time."""
+"""At most this many errors, and warnings, are reported for a dynamic configuration: searching for a
+similar key is slow."""
 
 
 @dataclass(frozen=True, slots=True)
 class Loaded:
-    """A configuration without mistakes, what is worth a warning in it (one line each), and the
-    environment variables that were used."""
+    """A valid configuration, its warnings (one line each), and the environment variables that were
+    used."""
 
     config: AgentConfig
     warnings: tuple[str, ...]
@@ -42,7 +42,7 @@ class Loaded:
 
 @dataclass(frozen=True, slots=True)
 class LoadedDynamic:
-    """A dynamic configuration without mistakes, and what is worth a warning in it."""
+    """A valid dynamic configuration and its warnings."""
 
     dcs: Dcs
     warnings: tuple[str, ...]
@@ -50,8 +50,8 @@ class LoadedDynamic:
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """What was found in a configuration. `config` is None if the document has mistakes; `right` is
-    the configuration without the keys that are mistakes, if that leaves a whole one."""
+    """The result of reading a configuration. `config` is None if there are errors. `valid_part` is
+    the configuration without the erroneous keys, or None if that is incomplete."""
 
     where: str
     document: Document
@@ -61,14 +61,14 @@ class Read:
 
 
 def read(path: Path | None, environ: Mapping[str, str]) -> Read:
-    """Read the file, or the directory of files; settings in the environment override it. If `path`
-    is None, the text is in PGREGENT_CONFIGURATION or PATRONI_CONFIGURATION, and other variables
-    are ignored. Raises Refused for what cannot be read at all."""
+    """Read a file or a directory of files; the environment overrides it. If `path` is None, read
+    the text in PGREGENT_CONFIGURATION or PATRONI_CONFIGURATION, and ignore other variables. Raises
+    Refused if nothing can be read."""
     if path is not None:
         return _validate_document(str(path), read_document(path), environ)
     where, text = whole_text(environ)
     if not where:
-        raise Refused(f"no configuration: expected a file, or its text in PGREGENT_{WHOLE}")
+        raise Refused(f"no configuration: name a file, or put its text into PGREGENT_{WHOLE}")
     return _validate_document(where, parse_yaml(text), {})
 
 
@@ -83,7 +83,7 @@ def _validate_document(where: str, document: Document, environ: Mapping[str, str
 
 
 def _without_mistakes(document: Document) -> Document:
-    """The document without the keys that are mistakes."""
+    """Return a copy of the document without the keys that have errors."""
     rest = replace(document, value=deepcopy(cast(object, document.value)), mistakes=[])
     places = {dotted(keys): keys for keys in (*document.lines, *document.variables)}
     for mistake in document.mistakes:
@@ -92,7 +92,7 @@ def _without_mistakes(document: Document) -> Document:
 
 
 def load(path: Path | None, environ: Mapping[str, str]) -> Loaded:
-    """Read a configuration like `read`. Raises Refused with one line per mistake. Call
+    """Read a configuration like `read`. Raises Refused with one line per error. Call
     `environment.forget_secrets` afterwards."""
     found = read(path, environ)
     if found.config is None:
@@ -102,23 +102,23 @@ def load(path: Path | None, environ: Mapping[str, str]) -> Loaded:
 
 
 def load_config(path: Path) -> AgentConfig:
-    """Read the file or directory alone. Raises Refused with one line per mistake."""
+    """Read a file or directory, ignoring the environment. Raises Refused like `load`."""
     return load(path, {}).config
 
 
 def check_config(
     text: str, environ: Mapping[str, str] | None = None
 ) -> tuple[AgentConfig | None, tuple[Finding, ...]]:
-    """The configuration and its warnings, or None and its mistakes, in order of their lines."""
+    """Return the configuration and its warnings, or None and its errors, in line order."""
     found = _validate_document("", parse_yaml(text), environ or {})
     return found.config, found.warnings if found.config else tuple(found.document.mistakes)
 
 
 def parse_dynamic(text: str, where: str, stored: object = None) -> LoadedDynamic:
-    """Read the JSON of a dynamic configuration. Raises Refused naming `where` it was found.
+    """Parse a dynamic configuration. Raises Refused with a message that begins with `where`.
 
-    `stored` is the configuration that the DCS holds already. Unknown keys that `text` has with the
-    same value as `stored` are ignored with a warning: members of a newer release may use them.
+    `stored` is the configuration currently in the DCS. An unknown key with the same value in `text`
+    and `stored` is ignored with a warning: members of a newer release may use it.
     """
     document = _parse_json(text, where)
     return _dynamic(document, where, _ignore_stored(document, Document(stored)))
@@ -138,8 +138,8 @@ def _dynamic(document: Document, where: str, ignored: list[Finding]) -> LoadedDy
 
 
 def parse_patronis(text: str, where: str) -> LoadedDynamic:
-    """Read the JSON of a dynamic configuration that Patroni used: keys that are in vain are ignored
-    with a warning. Raises Refused naming `where` it was found."""
+    """Parse a dynamic configuration that Patroni wrote. Keys without effect are ignored with a
+    warning. Raises Refused with a message that begins with `where`."""
     document = _parse_json(text, where)
     if isinstance(document.value, dict):
         settle(document)
@@ -149,8 +149,8 @@ def parse_patronis(text: str, where: str) -> LoadedDynamic:
 
 
 def parse_stored(text: str, where: str) -> LoadedDynamic:
-    """Read a configuration from the DCS, or from a copy: unknown keys are ignored with a warning.
-    Raises Refused naming `where` it was found."""
+    """Parse a configuration from the DCS or its local copy. Unknown keys are ignored with a
+    warning. Raises Refused with a message that begins with `where`."""
     return parse_dynamic(text, where, _parse_json(text, where).value)
 
 
@@ -165,32 +165,32 @@ def _parse_json(text: str, where: str) -> Document:
     try:
         json.dumps(document.value, ensure_ascii=False).encode()
     except UnicodeEncodeError:
-        raise Refused(f"{where}: found half a character, \\ud800 to \\udfff") from None
+        raise Refused(f"{where}: found an unpaired Unicode surrogate, \\ud800 to \\udfff") from None
     return document
 
 
 def _ignore_stored(document: Document, stored: Document) -> list[Finding]:
-    """Take the unknown keys that `stored` has, too, out of the document; returns the warnings."""
+    """Remove the unknown keys that `stored` also has, and return a warning for each."""
     found: list[Finding] = []
     for keys in list(unknown_keys(Dcs, document.value)):
         if stored.has(keys) and stored.at(keys) == document.at(keys):
             what = unknown_key(Dcs, _DYNAMIC, keys) if len(found) < FINDINGS_MAX else "unknown key"
-            found.append(document.finding(keys, f"{what}; ignored, a newer pgregent may have it"))
+            found.append(document.finding(keys, f"{what}; ignored, a newer pgregent may use it"))
             document.take(keys)
     return found
 
 
 def all_of(where: str, mistakes: Sequence[Finding], more: int = 0) -> str:
-    """The mistakes, one a line, below their number if there are several. `more` are left out."""
+    """Format the errors one per line, with a count if there are several. `more` were omitted."""
     lines = [m.worded(where) for m in mistakes]
     if len(lines) > 1:
-        shown = f", the first {len(lines)} of them" if more else ""
-        lines.insert(0, f"{len(lines) + more} mistakes in {where}{shown}")
+        shown = f", showing the first {len(lines)}" if more else ""
+        lines.insert(0, f"{len(lines) + more} errors in {where}{shown}")
     return "\n".join(lines)
 
 
 def _checked(document: Document) -> AgentConfig | None:
-    """The configuration, or None: then the document has mistakes, in order of their lines."""
+    """Return the configuration, or None if the document has errors, which are sorted by line."""
     config = None
     _judge_doubles(document)
     if isinstance(document.value, dict):
@@ -203,12 +203,12 @@ def _checked(document: Document) -> AgentConfig | None:
 
 
 def _judge_doubles(document: Document) -> None:
-    """Patroni takes the last one of two equal keys; for pgregent's own keys this is a mistake."""
+    """Warn about duplicate keys (Patroni uses the last); under `pgregent` they are errors."""
     for double in document.doubles:
         if double.key.startswith("pgregent."):
             document.mistakes.append(double)
         else:
-            text = f"{double.text}: this one counts, as in Patroni"
+            text = f"{double.text}: the last value is used, as in Patroni"
             document.remarks.append(replace(double, text=text))
 
 
@@ -225,7 +225,7 @@ def _expect_one_dcs(document: Document) -> None:
     known = ("zookeeper", "etcd3", "local")
     ours = [name for name in known if document.at((name,)) is not None]
     for name in ours[1:]:
-        text = f"given beside {ours[0]}, expected one DCS: remove one of the two"
+        text = f"{ours[0]} is also configured, expected one DCS: remove one of the two"
         document.mistakes.append(document.finding((name,), text))
     variables = (mistake.variable.lower().split("_") for mistake in document.mistakes)
     others = {*document.value, *(words[1] for words in variables if len(words) > 1)}

@@ -1,10 +1,10 @@
-"""A lock file that says who holds it: how processes of one directory find each other.
+"""Lock files that name their holder, so that the processes of one directory can find each other.
 
-The lock is flock's: the kernel drops it when the process ends in any way, so a file left behind
-means nothing. The file holds the owner's pid.
+The lock is an flock: the kernel releases it however the process ends, so a leftover file means
+nothing. The file contains the holder's pid.
 
-Whoever starts a process that is to hold a lock takes the lock first, and hands it on. So no other
-process can take the lock during the start, which may last a second.
+A parent takes the lock before it starts a child, and passes it on. That way no other process can
+take the lock while the child starts, which may take a second.
 """
 
 import fcntl
@@ -22,7 +22,7 @@ _POLL_S = 0.02
 
 @dataclass(slots=True)
 class Lock:
-    """A lock that this process holds until `release` or its own end."""
+    """A lock that this process holds until it calls `release` or exits."""
 
     path: Path
     fd: int
@@ -37,7 +37,7 @@ class Lock:
 
 
 def take_free_lock(path: Path) -> Lock | None:
-    """Take the lock for a process that is to be started; None if another process holds it."""
+    """Take the lock without waiting. Returns None if another process holds it."""
     fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -49,15 +49,14 @@ def take_free_lock(path: Path) -> Lock | None:
 
 
 def hand_on(lock: Lock, pid: int) -> None:
-    """Leave the lock to the process `pid`, which has inherited the lock's file descriptor."""
+    """Pass the lock to the process `pid`, which has inherited its file descriptor."""
     os.pwrite(lock.fd, f"{pid}\n".encode(), 0)
     os.close(lock.fd)
     lock.fd = -1
 
 
 def _handed_on(path: Path) -> int | None:
-    """The inherited descriptor of a lock that was handed on to this process; None if there is
-    none."""
+    """Return the descriptor of the lock if this process has inherited it, otherwise None."""
     for fd in (int(name) for name in os.listdir("/proc/self/fd")):
         with suppress(OSError):
             if os.get_inheritable(fd) and os.path.samestat(os.fstat(fd), path.stat()):
@@ -67,11 +66,10 @@ def _handed_on(path: Path) -> int | None:
 
 
 def hold_lock(path: Path) -> Lock:
-    """Take the lock, unless it was handed on to this process, and write this process's pid into the
-    file (0600).
+    """Take the lock, or use the inherited one, and write this process's pid into the file (0600).
 
-    Raises Refused if another process still holds the lock after 0.5 s. It waits that long because
-    `lock_holder` in another process takes the lock for a moment to see whether it is free.
+    Raises Refused if another process still holds the lock after 0.5 s. The wait is needed because
+    `lock_holder` in another process takes the lock briefly to test it.
     """
     inherited = _handed_on(path)
     lock = None if inherited is None else Lock(path, inherited)
@@ -81,8 +79,8 @@ def hold_lock(path: Path) -> Lock:
             pid = lock_holder(path)
             who = f"process {pid}" if pid else "another process"
             raise Refused(
-                f"{who} holds {path}: another pgregent runs with this directory already; stop "
-                "it, or start this one with a directory of its own"
+                f"{who} holds {path}: another pgregent already uses this directory; stop it, or "
+                "choose a different directory"
             )
         time.sleep(_POLL_S)
     os.ftruncate(lock.fd, 0)
@@ -91,7 +89,7 @@ def hold_lock(path: Path) -> Lock:
 
 
 def lock_holder(path: Path) -> int | None:
-    """The pid of the living process that holds the lock, or None. Waits at most 0.5 s."""
+    """Return the pid of the live process that holds the lock, or None. Waits at most 0.5 s."""
     try:
         fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     except FileNotFoundError:
@@ -102,7 +100,7 @@ def lock_holder(path: Path) -> int | None:
             try:
                 fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
             except BlockingIOError:
-                # Held, but perhaps so freshly that the pid is not there yet.
+                # The lock is held, but its holder may not have written its pid yet.
                 pid = os.pread(fd, 32, 0).strip()
                 if pid.isdigit() and os.path.exists(f"/proc/{int(pid)}"):
                     return int(pid)

@@ -1,4 +1,4 @@
-"""Finds the key that a wrong one probably stands for: a misspelt one, or one of another section."""
+"""Suggests the intended key for one that is misspelt or in the wrong section."""
 
 from functools import cache
 
@@ -12,9 +12,9 @@ _ALIKE = 0.7
 
 
 def meant(keys: Keys, *, guess: bool = False) -> Keys | None:
-    """The known key that the unknown key `keys` of an agent's file resembles in its own section;
-    else the one of the same name in the nearest other section; None where there is neither. With
-    `guess`, a fainter resemblance is enough at last."""
+    """Return a known key of the same section that resembles the unknown key `keys`, or else a key
+    of the same name in the nearest other section, or None. With `guess`, a weaker resemblance is
+    accepted as a last resort."""
     around, name = keys[:-1], str(keys[-1])
     siblings = {known[-1]: known for known in _known() if known[:-1] == around}
     if match := nearest(name, map(str, siblings), _ALIKE):
@@ -26,7 +26,7 @@ def meant(keys: Keys, *, guess: bool = False) -> Keys | None:
 
 
 def _shared(one: Keys, other: Keys) -> int:
-    """How many sections two keys have in common."""
+    """Return how many leading sections two key paths have in common."""
     pairs = list(zip(one, other, strict=False))
     return next((n for n, (a, b) in enumerate(pairs) if a != b), len(pairs))
 

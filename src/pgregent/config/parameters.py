@@ -27,15 +27,15 @@ OWN = frozenset(
 
 _OWN_VALUES = {"hot_standby": "on", "wal_log_hints": "on", "restart_after_crash": "off"}
 _INSTEAD = {
-    "listen_addresses": "postgresql.listen says it",
-    "port": "postgresql.listen says it",
-    "restore_command": "postgresql.recovery_conf says it",
-    "synchronous_standby_names": "pgregent sets it as synchronous_mode says",
+    "listen_addresses": "it is derived from postgresql.listen",
+    "port": "it is derived from postgresql.listen",
+    "restore_command": "it belongs in postgresql.recovery_conf",
+    "synchronous_standby_names": "pgregent sets it according to synchronous_mode",
 }
-"""What holds instead of a parameter in `OWN`, where more can be said than that pgregent sets it."""
+"""Specific explanations for some of the parameters in `MANAGED`."""
 
 RECOVERY = ("restore_command", "archive_cleanup_command", "recovery_min_apply_delay")
-"""What counts in `recovery_conf`. The agent sets the rest itself, as Patroni does on a standby."""
+"""The keys of `recovery_conf` that are used. The agent sets the rest, as Patroni does."""
 
 _WEAK_COMMIT = frozenset({"off", "false", "no", "0", "local", "remote_write"})
 
@@ -48,11 +48,11 @@ CLUSTER_WIDE = frozenset(
 
 
 def normalise(given: Any) -> Any:
-    """The parameters with names in lower case, without nulls and those in `OWN`; wal_keep_segments
-    becomes wal_keep_size.
+    """Return the parameters with lower-case names, without nulls and those in `MANAGED`;
+    wal_keep_segments is converted to wal_keep_size.
 
-    A value that is not a mapping is returned as it is, for pydantic to refuse. Raises a `mistake`
-    at a wrong key.
+    A value that is not a mapping is returned unchanged, for pydantic to reject. Raises a
+    `config_error` for an invalid key.
     """
     if not isinstance(given, Mapping):
         return given
@@ -65,9 +65,9 @@ def normalise(given: Any) -> Any:
             _expect_plain(key, value)
             continue
         if isinstance(name, str) and not _NAME.fullmatch(name):
-            raise mistake(str(key), "a parameter's name: letters, digits, '_' and one '.'")
+            raise mistake(str(key), "a parameter name: letters, digits, '_' and at most one '.'")
         if name in parameters:
-            raise mistake(str(key), "each parameter once (their names have no case)")
+            raise mistake(str(key), "each parameter only once (names are case-insensitive)")
         parameters[name] = value
     segments = parameters.pop("wal_keep_segments", None)
     if segments is not None:
@@ -99,7 +99,7 @@ def _expect_plain(key: str, value: object) -> None:
 def _segments_as_size(segments: object) -> str:
     text = str(segments)
     if isinstance(segments, bool) or not re.fullmatch(r"\d{1,9}", text):
-        raise mistake("wal_keep_segments", "a whole number of segments")
+        raise mistake("wal_keep_segments", "an integer number of segments")
     count = int(text)
     if count > _WAL_SEGMENTS_MAX:
         raise mistake("wal_keep_segments", f"at most {_WAL_SEGMENTS_MAX} segments")
@@ -107,19 +107,19 @@ def _segments_as_size(segments: object) -> str:
 
 
 def merge(dynamic: Mapping[str, str], local: Mapping[str, str]) -> dict[str, str]:
-    """The parameters of one member: `local` overrides `dynamic`, except those in CLUSTER_WIDE."""
+    """Return a member's parameters: `local` overrides `dynamic`, except for CLUSTER_WIDE."""
     return {**dynamic, **{n: v for n, v in local.items() if n not in CLUSTER_WIDE}}
 
 
 def is_weak_commit(value: object) -> bool:
-    """Whether with this synchronous_commit an acknowledged commit could be lost."""
+    """True if this value of synchronous_commit could lose an acknowledged commit."""
     return isinstance(value, str | int) and parameter_text(value).lower() in _WEAK_COMMIT
 
 
 def parameter_warnings(given: Mapping[Any, Any], *, local: bool) -> list[tuple[str, str]]:
-    """(name as given, warning) for each parameter that is ignored, changed or advised against.
+    """Return (name as given, warning) for each ignored, converted or discouraged parameter.
 
-    `local`: `given` is from one member's own configuration. `normalise` has accepted `given`.
+    `local` is True if `given` is from a member's own file. `normalise` has accepted `given`.
     """
     names = {str(name).lower() for name, value in given.items() if value is not None}
     found: list[tuple[str, str]] = []
@@ -138,33 +138,30 @@ def _warning(name: str, value: str, names: set[str], local: bool) -> str | None:
         return None if value.lower() == wanted else f"ignored: {why}; remove it"
     if local and name in CLUSTER_WIDE:
         return (
-            "ignored: it has to be the same on all members; set it in bootstrap.dcs, or in the "
-            "dynamic configuration of a cluster that exists"
+            "ignored: this parameter must be the same on all members; set it with `pgregent "
+            "edit-config`, or in bootstrap.dcs for a new cluster"
         )
     match name:
         case "wal_keep_segments" if "wal_keep_size" in names:
-            return "ignored: wal_keep_size is given too, and wins; remove it"
+            return "ignored: wal_keep_size is also set and takes precedence; remove it"
         case "wal_keep_segments":
             size = _segments_as_size(value)
-            return (
-                f"PostgreSQL 13 and newer do not know it: taken as wal_keep_size: {size}; "
-                "write that instead"
-            )
+            return f"removed in PostgreSQL 13: using wal_keep_size: {size}; write that instead"
         case "unix_socket_directories" if any(
             not d.strip().startswith(("/", "@", "..")) for d in value.split(",") if d.strip()
         ):
             return (
-                "in the data directory a socket keeps pg_rewind from working: it is put into "
-                "<data_dir>.pgregent/socket instead"
+                "a socket in the data directory breaks pg_rewind: using <data_dir>.pgregent/socket "
+                "instead"
             )
         case "password_encryption" if value.lower() == "md5":
             return "passwords are stored as md5 hashes, which are weak; write scram-sha-256"
         case "archive_command" if _UNSAFE_COPY.search(value):
             return (
-                "`test ! -f … && cp` has two faults: after a failover, a history file that is in "
-                "the archive already stops archiving for ever, and an interrupted cp leaves a "
-                "short segment that blocks both archiving and recovery; "
-                "use `pgregent wal-archive push --archive DIR %p`, which has neither"
+                "`test ! -f … && cp` has two faults: after a failover, a history file that is "
+                "already archived stops archiving permanently, and an interrupted cp leaves a "
+                "truncated segment that blocks archiving and recovery; use `pgregent wal-archive "
+                "push --archive DIR %p` instead"
             )
         case _:
             return None

@@ -1,4 +1,4 @@
-"""Parses and validates beside the event loop, which has a lease to renew meanwhile."""
+"""Runs parsing and validation in a thread, so that the event loop can keep renewing the lease."""
 
 import asyncio
 from collections.abc import Callable
@@ -8,11 +8,11 @@ from typing import TypeVar, TypeVarTuple
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
 
-# One thread, however many requests come: each further one would take the interpreter's lock from
-# the event loop, and the loop's own threads have to stay free for work on PostgreSQL.
+# One thread, however many requests arrive: each further one would compete with the event loop for
+# the GIL, and the loop's own threads must stay free for work on PostgreSQL.
 _THREAD = ThreadPoolExecutor(max_workers=1, thread_name_prefix="parse")
 
 
 async def off_loop(work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
-    """What `work` returns. It only computes: it waits neither for a disk nor for the network."""
+    """Run `work` in the parse thread. It must only compute: no disk or network I/O."""
     return await asyncio.get_running_loop().run_in_executor(_THREAD, work, *arguments)

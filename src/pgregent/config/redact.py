@@ -1,10 +1,10 @@
-"""Hides what could be a password in the texts of a configuration, so that they can be shown."""
+"""Masks possible passwords in configuration values, so that the values can be displayed."""
 
 import re
 from collections.abc import Iterable
 
 HIDDEN = "(hidden)"
-"""Has no blank: what is hidden already stays as it is."""
+"""Contains no space, so that masking a text twice changes nothing."""
 _NAME = r"[\w.-]*(?:pass|pwd|secret|token|credential|api[_-]?key)[\w.-]*"
 _VALUE = r"""(?:"[^"]*"|'[^']*'|[^\s,;'"]+)"""
 _SECRET_NAME = re.compile(f"{_NAME}|authorization", re.IGNORECASE)
@@ -15,16 +15,16 @@ _SECRETS = (
     re.compile(r"(://[^/\s:@]*:)[^/\s@]+(?=@)"),
     re.compile(r"((?:^|\s)(?:-u|--user|--proxy-user)[\s=]*[^\s:]+:)\S+"),
 )
-"""What comes before a secret, then the secret: `password=…`, `--token …`, `https://user:…@host`."""
+"""Each matches a prefix, then a secret: `password=…`, `--token …`, `https://user:…@host`."""
 
 
 def is_secret_name(name: str) -> bool:
-    """Whether what has this name is probably a secret."""
+    """True if a setting of this name probably holds a secret."""
     return name != "password_encryption" and _SECRET_NAME.search(name) is not None
 
 
 def masked(text: str, known: Iterable[str]) -> str:
-    """The text without the `known` secrets, and without what looks like one."""
+    """Return the text with the `known` secrets, and anything that looks like one, masked."""
     for secret in sorted(filter(None, known), key=len, reverse=True):
         text = text.replace(secret, HIDDEN)
     for pattern in _SECRETS:

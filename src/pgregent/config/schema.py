@@ -1,7 +1,7 @@
 """The agent's configuration: Patroni's YAML as typed, frozen models.
 
-Durations are plain numbers of seconds. `load.py` reads a file into an `AgentConfig` and words
-the mistakes; `dynamic.py` holds what all members have in common.
+Durations are plain numbers of seconds. `load.py` reads a file into an `AgentConfig` and reports its
+errors; `dynamic.py` holds the settings that all members share.
 """
 
 import os
@@ -57,7 +57,7 @@ from pgregent.ports.postgres import ReplicaMethod, Restoration
 ANY_OTHER = "(any other)"
 _MISSPELT = 0.8
 _LEAST_LEASE = 4
-"""Seconds: with a watchdog device, the guard stops PostgreSQL 2 s before the lease ends."""
+"""Minimum lease in seconds with a watchdog: the guard stops PostgreSQL 2 s before it expires."""
 _OURS = ("postgresql.conf", "postgresql.custom.conf", "pgregent.role.conf")
 SSL_MODES = ("disable", "allow", "prefer", "require", "verify-ca", "verify-full")
 _SOCKET_BYTES_MAX = 107
@@ -69,7 +69,7 @@ class _Listening(Section):
     listen: Address = Field(description="the address and port to listen on")
     connect_address: Address | None = Field(
         default=None,
-        description="the address that others connect to; required if listen is every address",
+        description="the address that other members use; required if listen is a wildcard",
     )
 
     @property
@@ -82,40 +82,40 @@ class _Listening(Section):
         if self.connect_address is None and self.listen.is_wildcard:
             raise mistake("connect_address", f"an address, because listen is {self.listen}")
         if self.connect_address is not None and self.connect_address.is_wildcard:
-            raise mistake("connect_address", "the one address that other members connect to")
+            raise mistake("connect_address", "a single address that other members can connect to")
         return self
 
 
 class RestApi(RestSecurity, _Listening):
-    """The agent's own port: REST and the channel between agents."""
+    """The agent's port, which serves the REST API and the channel between agents."""
 
 
 class Credentials(Section):
-    """One role of the database."""
+    """One database role."""
 
     username: Text = Field(description="the role's name")
     password: Annotated[Secret | None, RELOADED] = Field(
         default=None,
-        description="the role's password; it may be missing where pg_hba lets the role in without "
-        "one; that of `replication` is also [the agents' key](security.md#the-agents-key)",
+        description="the role's password; optional if pg_hba does not ask for one. The "
+        "`replication` password is also [the agents' key](security.md#the-agents-key)",
     )
     sslmode: Annotated[str | None, choice(*SSL_MODES), RELOADED] = Field(
-        default=None, description="whether to use TLS, and what to check, as in libpq"
+        default=None, description="whether to use TLS and verify the server, as in libpq"
     )
     sslcert: Annotated[AbsolutePath | None, RELOADED] = Field(
-        default=None, description="the file of the role's certificate; without it none is sent"
+        default=None, description="the role's client certificate file; by default none is sent"
     )
     sslkey: Annotated[AbsolutePath | None, RELOADED] = Field(
-        default=None, description="the certificate's private key"
+        default=None, description="the private key file of sslcert"
     )
     sslrootcert: Annotated[AbsolutePath | None, RELOADED] = Field(
-        default=None, description="the file of the authorities that servers are checked against"
+        default=None, description="the CA file used to verify servers"
     )
     sslcrl: Annotated[AbsolutePath | None, RELOADED] = Field(
-        default=None, description="the file of revoked certificates"
+        default=None, description="a certificate revocation list (CRL) file"
     )
     sslcrldir: Annotated[AbsolutePath | None, RELOADED] = Field(
-        default=None, description="a directory with files of revoked certificates"
+        default=None, description="a directory of CRL files"
     )
     gssencmode: Annotated[str | None, choice("disable", "prefer", "require"), RELOADED] = Field(
         default=None, description="whether to use GSSAPI encryption, as in libpq"
@@ -123,13 +123,13 @@ class Credentials(Section):
     channel_binding: Annotated[str | None, choice("disable", "prefer", "require"), RELOADED] = (
         Field(
             default=None,
-            description="whether SCRAM must be bound to the TLS connection, as in libpq",
+            description="whether to use SCRAM channel binding, as in libpq",
         )
     )
 
     @property
     def secret(self) -> str:
-        """The password, or an empty text."""
+        """The password, or an empty string."""
         return self.password.get_secret_value() if self.password is not None else ""
 
     @property
@@ -146,7 +146,7 @@ class Authentication(Section):
     replication: Credentials = Field(description="username and password")
     rewind: Credentials | None = Field(
         default=None,
-        description="username and password of pg_rewind's role; without it the superuser",
+        description="username and password of pg_rewind's role; default: the superuser",
     )
 
 
@@ -155,72 +155,70 @@ class Postgresql(_Listening):
 
     proxy_address: Annotated[Address | None, RELOADED] = Field(
         default=None,
-        description="a connection pool or proxy before this member: `proxy_url` in its key in the "
-        "DCS, for tools that look there",
+        description="a connection pooler (such as PgBouncer) in front of this member; only "
+        "published as `proxy_url` in the DCS, for other tools",
     )
     data_dir: AbsolutePath = Field(
-        description="the data directory's absolute path; the agent's state is in "
+        description="the absolute path of the data directory; the agent keeps its state in "
         "`<data_dir>.pgregent`"
     )
     bin_dir: AbsolutePath | None = Field(
         default=None,
-        description="the directory of PostgreSQL's programs; without it that of the version that "
+        description="the directory of PostgreSQL's programs; default: that of the version that "
         "created data_dir, else the newest installed one",
     )
     pgpass: AbsolutePath | None = Field(
         default=None,
-        description="a password file for your programs, in which a standby's agent keeps the "
-        "replication password; its other lines stay",
+        description="a password file for your own programs: a standby's agent keeps the "
+        "replication password in it, and preserves the other lines",
     )
     authentication: Authentication = Field(description="superuser and replication")
     parameters: Annotated[Parameters, RELOADED] = Field(
         default={},
-        description="PostgreSQL's parameters for this member; they override those of "
-        "bootstrap.dcs, except parameters that must be the same on all members",
+        description="PostgreSQL parameters of this member; they override the dynamic "
+        "configuration, except those that must be the same on all members",
     )
     pg_hba: Annotated[Lines, RELOADED] = Field(
         default=(),
-        description="lines of this member's pg_hba.conf; without any, "
-        "[the file is yours](#who-may-log-in)",
+        description="lines of this member's pg_hba.conf; if unset, [you manage the "
+        "file](#who-may-log-in)",
     )
     pg_ident: Annotated[Lines, RELOADED] = Field(
         default=(),
-        description="lines of this member's pg_ident.conf; without any, the file is yours",
+        description="lines of this member's pg_ident.conf; if unset, you manage the file",
     )
     config_dir: AbsolutePath | None = Field(
         default=None,
-        description="the directory for PostgreSQL's configuration files, which the agent writes; "
-        "without it data_dir",
+        description="where the agent writes PostgreSQL's configuration files; default: data_dir",
     )
     custom_conf: Annotated[AbsolutePath | None, RELOADED] = Field(
         default=None,
-        description="a configuration file of your own, which PostgreSQL reads instead of "
-        "postgresql.base.conf",
+        description="your own configuration file, used instead of postgresql.base.conf",
     )
     callbacks: Annotated[Callbacks, RELOADED] = Callbacks()
     basebackup: Annotated[Options, RELOADED] = Field(
         default=(),
-        description="options of pg_basebackup, which clones new standbys",
+        description="pg_basebackup options for cloning this member",
     )
     create_replica_methods: Annotated[Methods, RELOADED] = Field(
         default=(),
-        description="how this member is cloned, by the first method that works: `basebackup`, or "
-        "the name of a section of `postgresql` with a `command` of yours; see [Scripts](#scripts)",
+        description="methods for cloning this member, tried in order: `basebackup`, or the name of "
+        "a section of `postgresql` with your own `command`; see [Scripts](#scripts)",
     )
     recovery_conf: Annotated[RecoveryConf, RELOADED] = Field(
         default={},
-        description="`restore_command` gets a standby the WAL that the primary has removed; also "
-        "`archive_cleanup_command` and `recovery_min_apply_delay`",
+        description="`restore_command` (fetches WAL that the primary has removed), "
+        "`archive_cleanup_command` and `recovery_min_apply_delay` (for a delayed standby)",
     )
     pg_ctl_timeout: Annotated[float | None, seconds(1, 3600), RELOADED] = Field(
         default=None,
-        description="how long a clean stop of this member's server may make no progress before the "
-        "agent kills it",
+        description="seconds without progress after which the agent kills this member's server "
+        "during a shutdown; default: the dynamic configuration's value",
     )
     use_unix_socket: Flag = Field(
         default=False,
-        description="the agent connects to its own server through a socket in "
-        "`<data_dir>.pgregent/socket` instead of TCP; pg_hba then needs a line `local`",
+        description="the agent connects to its own server through a Unix socket in "
+        "`<data_dir>.pgregent/socket` instead of TCP; pg_hba then needs a `local` line",
     )
     use_unix_socket_repl: Flag = Field(
         default=False,
@@ -229,7 +227,7 @@ class Postgresql(_Listening):
 
     @property
     def log_file(self) -> Path:
-        """The server's log."""
+        """The server's log file."""
         return self.data_dir.parent / "log" / "postgresql.log"
 
     @field_validator("config_dir")
@@ -241,7 +239,7 @@ class Postgresql(_Listening):
     def _files_are_the_operators(self) -> Self:
         data, folder, custom = self.data_dir, self.config_dir or self.data_dir, self.custom_conf
         if folder != data and folder.is_relative_to(data):
-            raise mistake("config_dir", "a directory that is not below data_dir")
+            raise mistake("config_dir", "a directory outside data_dir")
         if custom is not None and custom.parent in (data, folder) and custom.name in _OURS:
             raise mistake("custom_conf", "a file that pgregent does not write: rename it")
         socket = f"{data}.pgregent/socket/.s.PGSQL.{self.listen.port}"
@@ -258,78 +256,78 @@ def _restoration(value: object) -> Restoration:
 
 
 class Bootstrap(Section):
-    """How a new cluster is created; without effect on a cluster that exists."""
+    """How a new cluster is created. Has no effect on an existing cluster."""
 
     dcs: Dcs = Dcs()
     initdb: Annotated[tuple[str, ...], INITDB] = Field(
         default=(),
-        description="options of initdb, added to UTF8, C.UTF-8 and checksums; `auth`, `auth-local` "
-        "and `auth-host` say how users of the host log in where no other key `pg_hba` is given",
+        description="initdb options, added to UTF8, C.UTF-8 and data checksums; `auth`, "
+        "`auth-local` and `auth-host` apply only if `postgresql.pg_hba` is not set",
     )
     method: Annotated[Restoration | None, PlainValidator(_restoration)] = Field(
         default=None,
-        description="the name of a section of `bootstrap` with a `command` of yours that restores "
-        "a backup, from which the new cluster is created; see [Scripts](#scripts)",
+        description="creates the cluster from a backup (for example for PITR): the name of a "
+        "section of `bootstrap` with your own `command`; see [Scripts](#scripts)",
     )
     post_bootstrap: Command = Field(
         default=None,
         validation_alias=AliasChoices("post_bootstrap", "post_init"),
-        description="a command that completes a new cluster; if it fails, the cluster is not "
+        description="a command to run once in a new cluster; if it fails, the cluster is not "
         "created",
     )
     pg_hba: Lines = Field(
         default=(),
-        description="lines that are added to a new cluster's pg_hba.conf if the two other keys "
-        "`pg_hba` are not given; without any of them, all roles may log in with scram-sha-256",
+        description="lines added to a new cluster's pg_hba.conf, unless `postgresql.pg_hba` is set "
+        "here or under `dcs`; without any `pg_hba`, all roles may connect with scram-sha-256",
     )
 
     @property
     def initdb_options(self) -> tuple[str, ...]:
-        """The options for initdb itself: who may log in is written later."""
+        """The options to pass to initdb; the agent writes pg_hba.conf itself later."""
         return tuple(option for option in self.initdb if not option.startswith("--auth"))
 
 
 class Tags(Section):
-    """What this member must not be used for, and the operator's own tags."""
+    """Tags that restrict or prefer this member for certain jobs, and custom tags."""
 
-    nofailover: Flag = Field(default=False, description="this member never becomes the primary")
+    nofailover: Flag = Field(default=False, description="never promote this member")
     noloadbalance: Flag = Field(
-        default=False, description="read-only clients are not sent to this member"
+        default=False, description="do not send read-only clients to this member"
     )
     clonefrom: Flag = Field(
         default=False,
-        description="other members are cloned from this one, if it is a standby that streams",
+        description="clone other members from this one while it is a streaming standby",
     )
-    nosync: Flag = Field(default=False, description="commits never wait for this member")
+    nosync: Flag = Field(default=False, description="never make this member a synchronous standby")
     nostream: Flag = Field(
         default=False,
-        description="this standby gets its WAL from the archive alone, by `restore_command`",
+        description="do not stream: fetch WAL only from the archive, with `restore_command`",
     )
     failover_priority: Annotated[int, integer(0, 1000)] = Field(
         default=1,
         description="0 means nofailover. The highest priority wins a switchover among the standbys "
-        "that keep up, and a failover among those with equally much WAL",
+        "that are caught up, and a failover among those with the same end of WAL",
     )
     sync_priority: Annotated[int, integer(0, 1000)] = Field(
         default=1,
-        description="0 means nosync; with `synchronous_mode: on`, commits wait for this standby "
-        "only while too few standbys with a higher priority stream",
+        description="0 means nosync. With `synchronous_mode: on`, this standby is synchronous only "
+        "while too few standbys with a higher priority are streaming",
     )
     replicatefrom: Text | None = Field(
         default=None,
-        description="the standby from which this one streams, while that one streams itself; then "
-        "commits do not wait for this member",
+        description="cascading replication: stream from the named standby while that one is "
+        "streaming; this member is then not a synchronous standby",
     )
     custom: Mapping[str, Annotated[Scalar, SCALAR]] = Field(
         default={},
         validation_alias=ANY_OTHER,
-        description="a tag of your own, a single value; `/replica?tag_KEY=VALUE` asks for it",
+        description="a custom tag with a scalar value; `/replica?tag_KEY=VALUE` tests for it",
     )
 
     @model_validator(mode="before")
     @classmethod
     def _gather_custom(cls, data: Any) -> Any:
-        """Move the operator's own tags into `custom`; a misspelt known tag stays and is refused."""
+        """Move custom tags into `custom`. A misspelt known tag stays, and is rejected."""
         if not isinstance(data, dict):
             return data
         items = cast(dict[Any, Any], data)
@@ -339,7 +337,7 @@ class Tags(Section):
 
     @property
     def all(self) -> Mapping[str, Scalar]:
-        """The tags that the REST API shows: known ones that are set, and the operator's own."""
+        """The tags that the REST API shows: known tags that are set, and custom tags."""
         flags = {name: True for name in _FLAGS if getattr(self, name)}
         others = ("failover_priority", "sync_priority", "replicatefrom")
         given = {name: getattr(self, name) for name in others if name in self.model_fields_set}
@@ -347,12 +345,12 @@ class Tags(Section):
 
     @property
     def never_primary(self) -> bool:
-        """Whether this member never becomes the primary. The flag wins over the priority."""
+        """True if this member is never promoted. The flag overrides the priority."""
         return self._excluded("nofailover", self.failover_priority)
 
     @property
     def never_synchronous(self) -> bool:
-        """Whether commits never wait for this member. The flag wins over the priority."""
+        """True if this member is never synchronous. The flag overrides the priority."""
         return self._excluded("nosync", self.sync_priority)
 
     def _excluded(self, flag: str, priority: int) -> bool:
@@ -368,20 +366,20 @@ class Watchdog(Section):
         choice("off", "automatic", "required", false="off"),
     ] = Field(
         default="off",
-        description="`required`: this member becomes the primary only if it can use the device; "
-        "`automatic` means `off`",
+        description="`required`: promote this member only if it can use the watchdog device, a "
+        "last defence against split brain; `automatic` means `off`",
     )
     device: AbsolutePath = Field(
         default=Path("/dev/watchdog"),
-        description="for `required`; its module must not have `nowayout`",
+        description="the watchdog device for `required`; its driver must not use `nowayout`",
     )
     safety_margin: Annotated[int, integer(-1, 86400)] = Field(
-        default=5, description=f"{NO_EFFECT}: the device waits for 2 s, or the least that it can"
+        default=5, description=f"{NO_EFFECT}: the device's timeout is 2 s, or its minimum"
     )
 
 
 class LocalDcs(Section):
-    """The store of one machine: an SQLite file that all its agents share."""
+    """The DCS for a single machine: an SQLite file that all its agents share."""
 
     path: AbsolutePath = Field(description="the SQLite file's absolute path")
 
@@ -390,36 +388,37 @@ class Pgregent(Section):
     """pgregent's own settings."""
 
     suspect_after: Annotated[float, seconds(0.2, 60), RELOADED] = Field(
-        default=1.0, description="silence after which the standbys suspect the primary"
+        default=1.0,
+        description="seconds of silence after which standbys suspect that the primary has failed",
     )
     lease: Annotated[float, seconds(1, 300), RELOADED] = Field(
         default=5.0,
-        description="how long a primary may serve without hearing from its standbys or the DCS; "
-        "more than suspect_after",
+        description="seconds that a primary may keep serving without contact to its standbys or "
+        "the DCS (prevents split brain); must exceed suspect_after",
     )
     standby_grace: Annotated[float, seconds(0, 86400), RELOADED] = Field(
         default=5.0,
-        description="how long a missing standby stays in synchronous_standby_names while others "
-        "can confirm commits",
+        description="seconds that an absent standby stays in synchronous_standby_names while "
+        "others can confirm commits",
     )
     hold_timeout: Annotated[float, seconds(0, 600), RELOADED] = Field(
         default=15.0,
-        description="how long the entry point holds a new connection while there is no primary; "
-        "the same in all members' files",
+        description="seconds that the entry point holds a new connection while there is no "
+        "primary; the same on all members. After a change, restart `pgregent up` or regenerate "
+        "haproxy.cfg",
     )
     drill: Annotated[Flag, RELOADED] = Field(
         default=False,
-        description="whether `pgregent drill` may kill and freeze this member: only `true` on a "
-        "staging cluster",
+        description="allow `pgregent drill` to kill and freeze this member; for staging only",
     )
     key: Annotated[Secret | None, RELOADED] = Field(
         default=None,
-        description="the secret with which agents, commands and HAProxy's watch sign their "
-        "messages, the same on all members; without it the replication password",
+        description="the secret with which agents, commands and the HAProxy watcher sign their "
+        "messages; the same on all members; default: the replication password",
     )
     peers: Mapping[Name, Address] = Field(
         default={},
-        description="the other members' agents, name to address; members also find each other "
+        description="the other members' agents, as `name: host:port`; members also find each other "
         "through the DCS",
     )
 
@@ -437,13 +436,13 @@ class AgentConfig(Section):
     scope: Name = Field(description="the cluster's name")
     name: Name = Field(description="this member's name")
     namespace: Annotated[str, NAMESPACE] = Field(
-        default="/service", description="the path of the cluster's keys in the DCS"
+        default="/service", description="the path prefix of the cluster's keys in the DCS"
     )
     thread_pool_size: Annotated[int, integer(5, 2**31)] = Field(
-        default=5, description=f"{NO_EFFECT}: the agent's work is not done by threads"
+        default=5, description=f"{NO_EFFECT}: the agent has no such thread pool"
     )
     thread_stack_size: Annotated[int, size(64 << 10)] = Field(
-        default=512 << 10, description=f"{NO_EFFECT}: the agent's work is not done by threads"
+        default=512 << 10, description=f"{NO_EFFECT}: the agent has no such thread pool"
     )
     restapi: RestApi = Field(description="a section with listen")
     ctl: Ctl = Ctl()
@@ -460,7 +459,9 @@ class AgentConfig(Section):
     @model_validator(mode="after")
     def _lease_outlasts_the_watchdog(self) -> Self:
         if self.watchdog.mode == "required" and self.pgregent.lease < _LEAST_LEASE:
-            raise mistake("watchdog", f"pgregent.lease to be at least {_LEAST_LEASE} s with it")
+            raise mistake(
+                "watchdog", f"pgregent.lease of at least {_LEAST_LEASE} s in mode `required`"
+            )
         return self
 
     @model_validator(mode="after")
@@ -470,14 +471,14 @@ class AgentConfig(Section):
         if protected and not self.secret:
             raise mistake(
                 ("postgresql", "authentication", "replication", "password"),
-                "a password, or pgregent.key: the agents derive the cluster's key from it, and "
-                "without a key anybody on their hosts would get past the checks of `restapi`",
+                "a password, or pgregent.key: the agents derive their key from it, and without a "
+                "key any user of their hosts could bypass the checks of `restapi`",
             )
         return self
 
     @property
     def secret(self) -> str:
-        """What the cluster's key is derived from; empty if the key is no secret."""
+        """The secret that the cluster's key is derived from; empty if there is none."""
         if self.pgregent.key is not None:
             return self.pgregent.key.get_secret_value()
         return self.postgresql.authentication.replication.secret
@@ -492,13 +493,13 @@ class AgentConfig(Section):
         return bool(self.bootstrap.pg_hba) or methods or without_password
 
     def server_parameters(self, dcs: Dcs) -> Mapping[str, str]:
-        """The parameters of this member's server under the dynamic configuration `dcs`."""
+        """Return this member's PostgreSQL parameters under the dynamic configuration `dcs`."""
         given = merge(dcs.postgresql.parameters, self.postgresql.parameters)
         recovery = self._recovery_conf(dcs).items()
         return {**given, **{name: text for name, text in recovery if name != "restore_command"}}
 
     def restore_command(self, dcs: Dcs) -> str:
-        """The command that gets this member WAL from an archive; empty if there is none."""
+        """Return this member's restore_command, or an empty string."""
         return self._recovery_conf(dcs).get("restore_command", "")
 
     def _recovery_conf(self, dcs: Dcs) -> Mapping[str, str]:
@@ -506,7 +507,7 @@ class AgentConfig(Section):
         return {**own, **dcs.standby_cluster.recovery}
 
     def replica_methods(self, dcs: Dcs) -> tuple[ReplicaMethod, ...]:
-        """What may clone this member, in order; (): pg_basebackup."""
+        """Return the methods for cloning this member, in order; () means pg_basebackup."""
         own, wanted = self.postgresql.create_replica_methods, dcs.standby_cluster
         if not wanted.counts or not wanted.create_replica_methods:
             return own
@@ -514,17 +515,17 @@ class AgentConfig(Section):
         return tuple(known[name] for name in wanted.create_replica_methods if name in known)
 
     def server_hba(self, dcs: Dcs) -> tuple[str, ...]:
-        """The lines of this member's pg_hba.conf; () if the configuration has none."""
+        """Return the lines of this member's pg_hba.conf; () if none are configured."""
         return self.postgresql.pg_hba or dcs.postgresql.pg_hba
 
     def server_ident(self, dcs: Dcs) -> tuple[str, ...]:
-        """The lines of this member's pg_ident.conf."""
+        """Return the lines of this member's pg_ident.conf."""
         return self.postgresql.pg_ident or dcs.postgresql.pg_ident
 
     def basebackup(self, dcs: Dcs) -> tuple[str, ...]:
-        """The configured options for the pg_basebackup that clones this member."""
+        """Return the configured pg_basebackup options for cloning this member."""
         return arguments(self.postgresql.basebackup or dcs.postgresql.basebackup)
 
     def stop_timeout(self, dcs: Dcs) -> float:
-        """Seconds for which a clean stop of this member's server may make no progress."""
+        """Return the seconds for which a clean shutdown may make no progress."""
         return self.postgresql.pg_ctl_timeout or dcs.postgresql.pg_ctl_timeout

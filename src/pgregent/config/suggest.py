@@ -1,14 +1,14 @@
-"""The nearest known name to a misspelt one."""
+"""Suggests the closest known name for a misspelt one."""
 
 from collections.abc import Iterable
 from difflib import get_close_matches
 
 _CHARS_MAX = 100
-"""Comparing takes longer than in proportion to the length, and no known name is this long."""
+"""Comparison time grows faster than the length, and no known name is this long."""
 
 
 def nearest(name: str, known: Iterable[str], alike: float = 0.6) -> str | None:
-    """The known name that was probably meant, or None; `alike`: 0 (anything) to 1 (the same)."""
+    """Return the closest known name, or None. `cutoff` is from 0 (anything) to 1 (equal)."""
     if len(name) > _CHARS_MAX:
         return None
     by_lower = {k.lower(): k for k in known}
@@ -17,6 +17,6 @@ def nearest(name: str, known: Iterable[str], alike: float = 0.6) -> str | None:
 
 
 def did_you_mean(name: str, known: Iterable[str]) -> str:
-    """ "; did you mean X?" or an empty text."""
+    """Return '; did you mean "X"?', or an empty string if no known name is close."""
     match = nearest(name, known)
     return f'; did you mean "{match}"?' if match else ""

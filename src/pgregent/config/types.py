@@ -22,7 +22,7 @@ ETCD_PORT = 2379
 _PERMISSIONS = ("READ", "WRITE", "CREATE", "DELETE", "ADMIN", "ALL")
 
 _INITDB_AUTH = ("auth", "auth-local", "auth-host")
-# initdb's options that pgregent sets itself, or that would break what it promises.
+# initdb options that pgregent sets itself, or that would break its guarantees.
 _INITDB_OWN = frozenset(
     {"pgdata", "pwfile", "pwprompt", "username", "no-sync", "nosync", "sync-only", "no-clean"}
     | {"waldir", "version", "show", *_INITDB_AUTH}
@@ -40,7 +40,7 @@ class HostPort:
 
     @property
     def is_wildcard(self) -> bool:
-        """Whether this means every address of the machine, so that nobody can connect to it."""
+        """True if this stands for all addresses of the machine, so clients cannot use it."""
         return any(h.strip() in ("*", "0.0.0.0", "::") for h in self.host.split(","))
 
     def __str__(self) -> str:
@@ -71,7 +71,7 @@ def parse_host_port(value: object) -> HostPort:
 
 @dataclass(frozen=True, slots=True)
 class Expecting(BeforeValidator):
-    """A check that can say which values it lets through."""
+    """A validator that describes the values it accepts, for the manual."""
 
     expects: str = ""
 
@@ -88,7 +88,7 @@ def _number(value: object) -> float | int | None:
 
 
 def seconds(low: float, high: float) -> Expecting:
-    """A duration in seconds, both ends allowed."""
+    """Return a validator for a number of seconds from `low` to `high`, inclusive."""
 
     def check(value: object) -> float:
         number = _number(value)
@@ -100,32 +100,34 @@ def seconds(low: float, high: float) -> Expecting:
 
 
 def integer(low: int, high: int) -> Expecting:
-    """A whole number, both ends allowed."""
+    """Return a validator for an integer from `low` to `high`, inclusive."""
 
     def check(value: object) -> int:
         number = _number(value)
         if number is None or not low <= number <= high or number != int(number):
-            raise ValueError(f"a whole number from {low} to {high}")
+            raise ValueError(f"an integer from {low} to {high}")
         return int(number)
 
     return Expecting(check, expects=f"{low} to {high}")
 
 
 def size(low: int) -> Expecting:
-    """A number of bytes from `low`, or a text with one of PostgreSQL's units."""
+    """Return a validator for at least `low` bytes, optionally with one of PostgreSQL's units."""
 
     def check(value: object) -> int:
         found = _SIZE.fullmatch(str(value)) if isinstance(value, str | int) else None
         number = int(found[1]) * _UNITS[found[2]] if found else -1
         if number < low:
-            raise ValueError(f"a number of bytes from {low}, or with a unit as in {low >> 10}kB")
+            raise ValueError(
+                f"at least {low} bytes, as a number or with a unit as in {low >> 10}kB"
+            )
         return number
 
     return Expecting(check, expects=f"from {low >> 10}kB")
 
 
 def choice(*allowed: str, **spelt: str) -> Expecting:
-    """One of `allowed`; YAML's booleans stand for "on" and "off"; `spelt` maps other spellings."""
+    """Return a validator for one of `allowed` or of `aliases`. Booleans mean "on" and "off"."""
 
     def check(value: object) -> str:
         if isinstance(value, bool):
@@ -155,7 +157,7 @@ def duration(value: object) -> float:
 
 
 def version_number(value: object) -> int:
-    """PostgreSQL's version as its server_version_num: "15.4" is 150004. Raises ValueError."""
+    """Convert a version to server_version_num: "15.4" is 150004. Raises ValueError."""
     found = _VERSION.fullmatch(str(value))
     if found is None:
         raise ValueError("a version as in 15.4")
@@ -164,14 +166,14 @@ def version_number(value: object) -> int:
 
 def _text(value: object) -> str:
     if not isinstance(value, str):
-        raise ValueError("text (put it in quotes)")
+        raise ValueError("a string (put it in quotes)")
     if not value.strip() or "\0" in value or "\n" in value:
-        raise ValueError("text of one line that is not empty")
+        raise ValueError("a non-empty string of one line")
     return value
 
 
 def _secret(value: object) -> str:
-    """A password of digits is a number in YAML. Patroni uses it as the text of that number."""
+    """Accept a password of digits, which YAML reads as a number, as Patroni does."""
     return _text(str(value) if type(value) in (int, float) else value)
 
 
@@ -200,7 +202,7 @@ def _absolute(value: object) -> str:
 
 
 def parameter_text(value: object) -> str:
-    """The value as text for postgresql.conf, without quotes. Raises ValueError."""
+    """Return the value as text for postgresql.conf, without quotes. Raises ValueError."""
     match value:
         case bool():
             return "on" if value else "off"
@@ -209,17 +211,17 @@ def parameter_text(value: object) -> str:
         case str() if "\0" not in value and "\n" not in value:
             return value
         case _:
-            raise ValueError("a text, a number or a boolean (one line)")
+            raise ValueError("a string of one line, a number or a boolean")
 
 
 def _scalar(value: object) -> Scalar:
     if not isinstance(value, Scalar) or "\n" in str(value):
-        raise ValueError("a text, a number or a boolean (one line)")
+        raise ValueError("a string of one line, a number or a boolean")
     return value
 
 
 def _hosts(name: str, port: int) -> PlainValidator:
-    """Read a list, or Patroni's text of one: `a:2181,b:2181`, each in quotes or not."""
+    """Return a validator for a list of hosts, or Patroni's `a:2181,b:2181` (quoted or not)."""
     expected = f"a list of hosts, as in `[{name}1:{port}, {name}2:{port}]`"
 
     def check(value: object) -> tuple[HostPort, ...]:
@@ -238,7 +240,7 @@ def _host(item: object, port: int, expected: str) -> HostPort:
     text = item.strip().strip("'\"").strip()
     host = parse_host_port(text if re.search(r":\d+$", text) else f"{text}:{port}")
     if host.is_wildcard:
-        raise ValueError(f"{expected}, which can be connected to")
+        raise ValueError(f"{expected}, not a wildcard address")
     return host
 
 
@@ -261,7 +263,7 @@ def _items(value: object, expected: str) -> list[Any]:
 
 
 def _lines(value: object) -> tuple[str, ...]:
-    expected = "a list of texts, each of one line"
+    expected = "a list of strings, each of one line"
     items = _items(value, expected)
     if not all(isinstance(item, str) and "\n" not in item and "\0" not in item for item in items):
         raise ValueError(expected)
@@ -287,7 +289,7 @@ def _initdb(value: object) -> tuple[str, ...]:
 def _initdb_option(name: object, text: object, expected: str) -> str:
     if not isinstance(name, str) or not re.fullmatch(r"[a-z][a-z-]*", name):
         raise ValueError(expected)
-    # initdb takes the beginning of an option's name for the whole.
+    # initdb accepts any prefix of an option's name.
     own = name not in _INITDB_AUTH and any(full.startswith(name) for full in _INITDB_OWN)
     if own:
         raise ValueError(f"initdb's options without {name!r}, which pgregent sets itself")

@@ -17,8 +17,7 @@ _DYNAMIC: Keys = ("bootstrap", "dcs", "postgresql")
 
 
 def file_warnings(document: Document, config: AgentConfig) -> tuple[Finding, ...]:
-    """The warnings about an agent's file without mistakes, which says `config`, in order of their
-    lines."""
+    """Return the warnings about an agent's valid file, parsed as `config`, in line order."""
     found = [
         *document.remarks,
         *_postgresql(document, _LOCAL, local=True),
@@ -34,7 +33,7 @@ def file_warnings(document: Document, config: AgentConfig) -> tuple[Finding, ...
 
 
 def dynamic_warnings(document: Document) -> tuple[Finding, ...]:
-    """The warnings about a dynamic configuration that has no mistakes."""
+    """Return the warnings about a valid dynamic configuration."""
     return (*_postgresql(document, _LOCAL, local=False), *_without_effect(document, Dcs))
 
 
@@ -45,23 +44,23 @@ def _without_effect(document: Document, model: type[BaseModel]) -> Iterator[Find
 
 
 def _initdb_hba(document: Document, config: AgentConfig) -> Iterator[Finding]:
-    """What initdb has to say about who may log in."""
+    """Yield warnings about initdb's authentication options and `bootstrap.pg_hba`."""
     options = config.bootstrap.initdb
     methods = [n for n, option in enumerate(options) if option.startswith("--auth")]
     if not config.uses_initdb_hba:
         if methods:
-            text = f"{NO_EFFECT}: `pg_hba` says who may log in"
+            text = f"{NO_EFFECT}: `pg_hba` is set and determines authentication"
             yield document.finding(("bootstrap", "initdb", methods[0]), text)
         if config.bootstrap.pg_hba:
-            text = f"{NO_EFFECT}: the other `pg_hba` takes its place, as in Patroni"
+            text = f"{NO_EFFECT}: `postgresql.pg_hba` replaces these lines, as in Patroni"
             yield document.finding(("bootstrap", "pg_hba"), text)
         return
     yield from _hba(document, _BOOTSTRAP)
     if config.bootstrap.pg_hba and not methods:
         text = (
-            "a new cluster gets initdb's own lines first, as with Patroni: they let every user of "
-            "this host in without a password; `- auth: scram-sha-256` in bootstrap.initdb asks for "
-            "one"
+            "as with Patroni, initdb's lines come first in a new cluster, and they let every user "
+            "of this host connect without a password; to require one, add `- auth: scram-sha-256` "
+            "to bootstrap.initdb"
         )
         yield document.finding(("bootstrap", "pg_hba"), text)
 
@@ -70,24 +69,24 @@ def _log(document: Document) -> Iterator[Finding]:
     log: Keys = ("log",)
     fields: Keys = (*log, "static_fields")
     if document.at(fields) and document.at((*log, "type")) != "json":
-        yield document.finding(fields, f"{NO_EFFECT}: they need `type: json`")
+        yield document.finding(fields, f"{NO_EFFECT}: static fields need `type: json`")
     for name in document.at((*log, "loggers")) or ():
         if str(name).startswith("patroni"):
-            text = f"{NO_EFFECT}: no logger has this name here; pgregent's own is `pgregent`"
+            text = f"{NO_EFFECT}: there is no such logger; pgregent's logger is `pgregent`"
             yield document.finding((*log, "loggers", name), text)
 
 
 def _drill(document: Document, config: AgentConfig) -> Iterator[Finding]:
     if config.pgregent.drill:
-        text = "`pgregent drill` may kill and freeze this member: only for a staging cluster"
+        text = "`pgregent drill` may kill and freeze this member: use only on a staging cluster"
         yield document.finding(("pgregent", "drill"), text)
 
 
 def _without_key(document: Document, config: AgentConfig) -> Iterator[Finding]:
     if not config.secret:
         text = (
-            "no password, so the agents have no key: they trust everybody on the members' hosts "
-            "and in restapi.allowlist; give all members the same pgregent.key"
+            "no password, so the agents have no key: they trust every user of the members' hosts "
+            "and of restapi.allowlist; set the same pgregent.key on all members"
         )
         yield document.finding(("postgresql", "authentication", "replication"), text)
 
@@ -96,7 +95,7 @@ def _tags(document: Document, config: AgentConfig) -> Iterator[Finding]:
     for flag, name in (("nofailover", "failover_priority"), ("nosync", "sync_priority")):
         key = ("tags", name)
         if str(document.at(key)) == "0" and document.at(("tags", flag)) in (False, "false"):
-            yield document.finding(key, f"{NO_EFFECT}: `{flag}: false` wins over it")
+            yield document.finding(key, f"{NO_EFFECT}: `{flag}: false` takes precedence")
     priority = ("tags", "sync_priority")
     if config.tags.sync_priority > 1 and config.bootstrap.dcs.synchronous_mode == "quorum":
         text = f"{NO_EFFECT}: with `synchronous_mode: quorum`, any standby may confirm a commit"
@@ -114,7 +113,9 @@ def _postgresql(document: Document, section: Keys, *, local: bool) -> Iterator[F
     key = (*section, "recovery_conf")
     for name, value in cast(dict[str, Any], document.at(key) or {}).items():
         if name not in RECOVERY and (name, value) != ("recovery_target_timeline", "latest"):
-            text = f"{NO_EFFECT}: the agent sets it itself, so that standbys follow the primary"
+            text = (
+                f"{NO_EFFECT}: the agent sets this parameter, so that standbys follow the primary"
+            )
             yield document.finding((*key, name), text)
 
 
@@ -122,7 +123,6 @@ def _hba(document: Document, section: Keys) -> Iterator[Finding]:
     for i, line in enumerate(cast(list[str], document.at((*section, "pg_hba")) or [])):
         if "md5" in line.split("#")[0].split()[3:]:
             text = (
-                "md5 works (SCRAM passwords log in through it too), and lets md5 hashes log in, "
-                "which are weak; write scram-sha-256"
+                "md5 also accepts SCRAM passwords, but allows weak md5 hashes; write scram-sha-256"
             )
             yield document.finding((*section, "pg_hba", i), text)

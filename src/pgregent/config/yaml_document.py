@@ -1,4 +1,4 @@
-"""A YAML text as plain values, and the line in which each key stands."""
+"""Parses YAML into plain values, and records the line of each key."""
 
 import json
 import re
@@ -17,7 +17,7 @@ Keys = tuple[str | int, ...]
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One mistake or warning about a configuration.
+    """One error or warning about a configuration.
 
     `line` counts from 1; 0 means no particular line. `variable` is the environment variable that
     the value came from, "" for the file. `file` is set if the configuration has several files.
@@ -30,7 +30,7 @@ class Finding:
     file: str = ""
 
     def worded(self, where: str) -> str:
-        """The finding as one line; `where` names the configuration, for instance its file."""
+        """Format the finding as one line. `where` names the configuration, such as its file."""
         if self.variable:
             of = f" ({self.key})" if self.key else ""
             return f"{self.variable}{of}: {self.text}"
@@ -41,9 +41,9 @@ class Finding:
 
 @dataclass(slots=True)
 class Document:
-    """A configuration as it was read. `variables` has the environment variable that a value comes
-    from, `files` the file that a line is in if there are several. `doubles` are keys that stand
-    twice in a section, where the last one counts."""
+    """A configuration as it was read. `variables` maps a key to the environment variable that set
+    it, `files` to its file if there are several. `duplicates` are keys that occur twice in a
+    section; the last value is used."""
 
     value: Any = None
     lines: dict[Keys, int] = field(default_factory=dict[Keys, int])
@@ -54,14 +54,14 @@ class Document:
     variables: dict[Keys, str] = field(default_factory=dict[Keys, str])
 
     def finding(self, keys: Keys, text: str) -> Finding:
-        """A finding at the line, or the variable, of the key or of the section around it."""
+        """Return a finding located at the key's line or variable, or else at its section's."""
         if variable := _nearest_around(self.variables, keys):
             return Finding(0, dotted(keys), text, variable)
         line, file = _nearest_around(self.lines, keys), _nearest_around(self.files, keys)
         return Finding(line or 0, dotted(keys), text, file=file or "")
 
     def at(self, keys: Keys) -> Any:
-        """The value at the path `keys`, or None."""
+        """Return the value at the path `keys`, or None."""
         value = self.value
         for key in keys:
             value = value.get(key) if isinstance(value, dict) else None  # pyright: ignore
@@ -73,11 +73,11 @@ class Document:
         return isinstance(around, dict) and keys[-1] in around
 
     def remark(self, keys: Keys, text: str) -> None:
-        """Add a finding to the remarks."""
+        """Add a warning about the key `keys`."""
         self.remarks.append(self.finding(keys, text))
 
     def take(self, keys: Keys) -> Any:
-        """Remove the key `keys`; returns its value, or None."""
+        """Remove the key `keys` and return its value, or None."""
         return self.at(keys[:-1]).pop(keys[-1]) if self.has(keys) else None
 
     def ensure_section(self, keys: Keys) -> dict[Any, Any] | None:
@@ -93,7 +93,7 @@ class Document:
         return section
 
     def put(self, keys: Keys, value: Any, of: Keys) -> None:
-        """Set the value at the path `keys`. Findings about it point to the line of the key `of`."""
+        """Set the value at the path `keys`. Findings about it point to the line of `like`."""
         if (section := self.ensure_section(keys[:-1])) is None:
             return
         section[keys[-1]] = value
@@ -102,7 +102,7 @@ class Document:
         _copy_below(self.variables, of, keys)
 
     def move(self, old: Keys, new: Keys) -> None:
-        """Give the key `old` another path."""
+        """Move the key `old` to the path `new`."""
         self.put(new, self.take(old), old)
 
 
@@ -120,12 +120,12 @@ def _copy_below(places: dict[Keys, T], old: Keys, new: Keys) -> None:
 
 
 def dotted(keys: Keys) -> str:
-    """The path as messages write it: `postgresql.listen`."""
+    """Return the path as it appears in messages: `postgresql.listen`."""
     return ".".join(str(key) for key in keys)
 
 
 def parse_yaml(text: str) -> Document:
-    """The text as a document; errors in the YAML are among its `mistakes`."""
+    """Parse the text. Syntax errors are added to the document's `errors`."""
     document = Document()
     loader = yaml.SafeLoader(text)
     try:
@@ -153,12 +153,12 @@ def parse_yaml(text: str) -> Document:
 
 
 def _look_alike(text: str, line: int) -> str:
-    """The likely cause of a mistake in YAML at `line`, if a line up to there was pasted from a web
+    """Return a hint if a line up to `line` has a no-break space, as after pasting from a web
     page."""
     lines = [n for n, one in enumerate(text.splitlines()[:line], 1) if _NO_BREAK_SPACE in one]
     if not lines:
         return ""
-    return f"; line {lines[-1]} has a no-break space, which only looks like a blank: replace it"
+    return f"; line {lines[-1]} has a no-break space: replace it with a normal space"
 
 
 def _note_lines(document: Document, node: yaml.Node, path: Keys) -> None:
@@ -182,7 +182,7 @@ def _note_lines(document: Document, node: yaml.Node, path: Keys) -> None:
 
 
 def shown(loc: Keys, value: object) -> str:
-    """The value as a message may show it: secrets are hidden, long texts are cut."""
+    """Format a value for a message: hide secrets, and truncate long strings."""
     match value:
         case None:
             return "nothing"

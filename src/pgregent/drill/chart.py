@@ -1,4 +1,4 @@
-"""The rows that clients were acknowledged over the time of a drill, as a chart."""
+"""Draws the chart of acknowledged rows per second during a drill."""
 
 from collections import Counter
 
@@ -9,11 +9,11 @@ _BINS_MAX = 600
 _BIN_MIN_S = 0.1
 _HEIGHT = 100
 _NAMED_MAX = 12
-"""How many faults have room for their names."""
+"""With more faults than this, their names do not fit into the chart."""
 
 
 def chart(drill: Drill) -> Element:
-    """Rows per second; a band covers the time from each fault until the cluster is whole again."""
+    """Draw rows per second, with a band from each fault until full redundancy is restored."""
     ends = [a.end - drill.moment for a in drill.history if a.outcome == "ok"]
     length = max(ends, default=1.0)
     width = max(_BIN_MIN_S, length / _BINS_MAX)
@@ -39,6 +39,6 @@ def chart(drill: Drill) -> Element:
         make(
             "p",
             {"class": "facts"},
-            "Each band begins with a fault, and ends when the cluster is whole again.",
+            "Each band starts at a fault and ends when the cluster is fully redundant again.",
         ),
     )

@@ -1,4 +1,4 @@
-"""The faults that a drill knows."""
+"""The faults that a drill can inject."""
 
 from dataclasses import dataclass
 
@@ -7,8 +7,8 @@ from pgregent.adapters.faults import FREEZE_S
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """`strikes`: what hits the primary, and then each successor as soon as that one takes writes.
-    `lasts`: for how many seconds. `restarts`: whether the members that are hit start again."""
+    """One fault. The first of `injections` hits the primary, and each further one hits the next
+    primary as soon as it accepts writes. `restarts` is True if the affected members restart."""
 
     what: str
     strikes: tuple[str, ...]
@@ -21,13 +21,15 @@ FAULTS = {
     "postgres": Fault("PostgreSQL killed", ("postgres",)),
     "agent": Fault("agent killed", ("agent",)),
     "node": Fault("agent, guard and PostgreSQL killed", ("node",)),
-    "freeze": Fault("all of them frozen for 5 s", ("freeze",), FREEZE_S, restarts=False),
-    "dcs": Fault("DCS gone for 5 s", ("dcs",), FREEZE_S, restarts=False),
+    "freeze": Fault(
+        "agent, guard and PostgreSQL frozen for 5 s", ("freeze",), FREEZE_S, restarts=False
+    ),
+    "dcs": Fault("DCS unavailable for 5 s", ("dcs",), FREEZE_S, restarts=False),
     "partition": Fault(
-        "primary's host cut off from the other members' for 5 s",
+        "primary cut off from the other members for 5 s",
         ("partition",),
         FREEZE_S,
         restarts=False,
     ),
-    "twice": Fault("PostgreSQL killed, at once the successor's, too", ("postgres", "postgres")),
+    "twice": Fault("PostgreSQL killed, then again on the new primary", ("postgres", "postgres")),
 }

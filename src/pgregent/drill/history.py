@@ -1,19 +1,19 @@
-"""What clients saw: a record of each insert that they tried."""
+"""The history of a drill: one record for each insert that a client attempted."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Literal
 
 Outcome = Literal["ok", "fail", "unknown"]
-"""`ok`: acknowledged without a warning. `fail`: surely not committed. `unknown`: in doubt."""
+"""`ok`: acknowledged without a warning. `fail`: definitely not committed. `unknown`: in doubt."""
 
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """One insert of one key. `path` is the entry point, or the member that was asked directly.
+    """One insert of one key. `path` is the entry point, or the member that was contacted directly.
 
-    `start` and `end` are time.monotonic() seconds. `timeline` and `node` tell who acknowledged the
-    insert; they are None and "" unless it is `ok`. `detail` is the error.
+    `start` and `end` are time.monotonic() seconds. `timeline` and `node` identify the server that
+    acknowledged the insert; they are None and "" unless it is `ok`. `detail` is the error.
     """
 
     key: int
@@ -27,5 +27,5 @@ class Attempt:
 
 
 def acknowledged(history: Iterable[Attempt]) -> list[Attempt]:
-    """The acknowledged attempts in the order of their acknowledgement."""
+    """Return the acknowledged attempts in the order of their acknowledgement."""
     return sorted((a for a in history if a.outcome == "ok"), key=lambda a: a.end)

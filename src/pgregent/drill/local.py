@@ -1,4 +1,4 @@
-"""Faults on the cluster from `up`: this machine has all its processes, and the DCS is a file."""
+"""Injects faults into a cluster of `pgregent up`: all processes are local, the DCS is a file."""
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
@@ -18,15 +18,15 @@ class LocalCluster:
     directory: ClusterDir
     look: Callable[[], Statuses]
     hand_over: Callable[[str], None]
-    """Asks the primary of this name for a switchover."""
+    """Asks the named primary to switch over."""
 
     def check(self) -> None:
-        """Raise Unavailable if nothing would start again what is killed."""
+        """Raise Unavailable unless `pgregent up` is running to restart what a drill kills."""
         if processes.up_pid(self.directory) is None:
             raise Unavailable(
                 "up",
-                f"it does not run for {self.directory.path}, so nothing would start again what a "
-                f"drill kills: run `pgregent up {self.directory.path}` in another terminal",
+                f"not running for {self.directory.path}, so nothing would restart what a drill "
+                f"kills: run `pgregent up {self.directory.path}` in another terminal",
             )
 
     def strike(self, what: str, member: str) -> AbstractContextManager[object]:

@@ -9,7 +9,7 @@ _POLICY = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-
 
 
 def make(tag: str, attributes: Mapping[str, str], *children: Child) -> Element:
-    """An element with children; those that are None are left out."""
+    """Return an element with these children, omitting those that are None."""
     element = Element(tag, dict(attributes))
     for child in children:
         if isinstance(child, str):
@@ -23,7 +23,7 @@ def make(tag: str, attributes: Mapping[str, str], *children: Child) -> Element:
 
 
 def document(title: str, style: str, *body: Child) -> str:
-    """A page that stands alone: a browser that opens it asks for nothing else."""
+    """Return a self-contained page, which loads no other resources."""
     head = make(
         "head",
         {},

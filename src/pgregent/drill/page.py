@@ -1,4 +1,4 @@
-"""The report of a drill as a page: one HTML file that needs no other."""
+"""Renders the report of a drill as a single, self-contained HTML file."""
 
 import time
 from collections.abc import Sequence
@@ -19,7 +19,7 @@ _STYLES = (
 
 
 def page(report: Report, drill: Drill) -> str:
-    """The page's text."""
+    """Return the HTML of the report."""
     wrong = bool(drill.violations)
     began = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(drill.began))
     return document(
@@ -35,26 +35,26 @@ def page(report: Report, drill: Drill) -> str:
             "main",
             {},
             _verdict(report, "bad" if wrong else "warn" if report.trouble else "ok"),
-            *_list("Wrong rows", report.violations),
-            make("h2", {}, "How long writes were out"),
+            *_list("Lost, duplicate or unexpected rows", report.violations),
+            make("h2", {}, "Write downtime"),
             _outages(report),
-            make("h2", {}, "The whole drill"),
+            make("h2", {}, "Throughput"),
             chart(drill),
-            make("h2", {}, "Every fault"),
+            make("h2", {}, "Rounds"),
             _rounds(report),
-            *_list("What clients were told", [f"{n:,} × {t}" for t, n in report.errors.items()]),
+            *_list("Client errors", [f"{n:,} × {t}" for t, n in report.errors.items()]),
         ),
     )
 
 
 def _verdict(report: Report, kind: str) -> Element:
     last = report.last
-    before = "" if last is None else f"last time {last.outage_ms:.0f} ms"
+    before = "" if last is None else f"previous drill {last.outage_ms:.0f} ms"
     figures = (
-        ("Writes out, median", f"{report.outage_ms.median:.0f} ms", before),
+        ("Write downtime, median", f"{report.outage_ms.median:.0f} ms", before),
         ("95th percentile", f"{report.outage_ms.p95:.0f} ms", ""),
         ("Worst", f"{report.outage_ms.worst:.0f} ms", ""),
-        ("Whole again, worst", f"{report.whole_s.worst:.1f} s", ""),
+        ("Redundancy restored, worst", f"{report.whole_s.worst:.1f} s", ""),
     )
     faults = count(len(report.rounds), "fault")
     return make(
@@ -86,10 +86,10 @@ def _outages(report: Report) -> Element:
     longest = max(1.0, report.outage_ms.worst, *(median or 0.0 for median in medians))
     bars = [_outage(*each, longest) for each in zip(report.faults, medians, strict=True)]
     about = (
-        f"{CLIENTS} clients insert rows; the time is the longest gap between two acknowledgements."
+        f"{CLIENTS} clients insert rows. Downtime is the longest gap between two acknowledgements."
     )
     if report.last is not None:
-        about += f" A line marks the time of the last report, {report.last.file}."
+        about += f" A line marks the result of the previous drill, {report.last.file}."
     return make(
         "div",
         {"class": "card"},
@@ -104,7 +104,7 @@ def _outage(found: OfFault, last: float | None, longest: float) -> Element:
 
     of_all = found.outage_ms
     several = f"; {found.rounds} rounds, worst {of_all.worst:.0f} ms" if found.rounds > 1 else ""
-    before = "" if last is None else f"; last time {last:.0f} ms"
+    before = "" if last is None else f"; previous drill {last:.0f} ms"
     return make(
         "li",
         {},
@@ -122,7 +122,7 @@ def _outage(found: OfFault, last: float | None, longest: float) -> Element:
 
 
 def _rounds(report: Report) -> Element:
-    heads = ("Fault", "Member", "Writes out", "Whole again after", "Errors of clients")
+    heads = ("Fault", "Member", "Write downtime", "Redundancy restored after", "Client errors")
     rows = [
         (r.fault, ", ".join(r.members), f"{r.outage_ms} ms", f"{r.whole_s} s", str(r.errors))
         for r in report.rounds

@@ -1,4 +1,4 @@
-"""Whether a cluster is whole: it survives the loss of any one member."""
+"""Checks whether a cluster is fully redundant: it would survive the loss of any one member."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -9,14 +9,14 @@ Tags = Mapping[str, Any]
 
 
 def why_not_whole(statuses: Statuses) -> str:
-    """What the cluster still lacks, in words; "" if it is whole."""
+    """Return why the cluster is not fully redundant, or "" if it is."""
     best: Any = statuses.best
     if best is None or statuses.silent:
         return f"no answer from the agents of {', '.join(statuses.silent)}"
     if best["paused"]:
-        return "automatic failover is paused: `pgregent resume` ends the pause"
+        return "automatic failover is paused: run `pgregent resume`"
     if not best["serving"]:
-        return f"no primary takes writes: {best['why']}"
+        return f"no primary accepts writes: {best['why']}"
     tags = {name: _tags(status) for name, status in statuses.by_node.items()}
     # No failover needs a standby that only replays the archive.
     members = [m for m in best["members"] if not tags.get(m["name"], {}).get("nostream")]
@@ -28,11 +28,11 @@ def why_not_whole(statuses: Statuses) -> str:
         return "the members are on different timelines"
     register = best["register"]
     if len(register["rules"]) != 1 or register["electing"]:
-        return "the rule for commits is changing"
+        return "the primary or the synchronous standby set is changing"
     standbys = {m["name"]: tags.get(m["name"], {}) for m in members if m["name"] != best["primary"]}
     named = {member["name"] for member in register["rules"][0]["members"]}
     if _missed(standbys, named):
-        return "a standby is not in the rule for commits yet"
+        return "a standby is not in the synchronous standby set yet"
     return "" if best["dcs"]["ok"] else f"the DCS: {best['dcs']['why']}"
 
 
@@ -41,7 +41,7 @@ def _tags(status: Status | None) -> Tags:
 
 
 def _missed(standbys: Mapping[str, Tags], named: set[str]) -> bool:
-    """Whether the rule, which has the members `named`, lacks a standby that no tag keeps out."""
+    """True if the synchronous standby set `named` lacks a standby that its tags do not exclude."""
     priorities = {name: tags.get("sync_priority", 1) for name, tags in standbys.items()}
     least = min((priorities[name] for name in named & priorities.keys()), default=1)
     return any(

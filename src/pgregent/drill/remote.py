@@ -1,4 +1,4 @@
-"""Faults on a cluster of several hosts: each agent hits its own member, if its file allows that."""
+"""Injects faults into a cluster of several hosts, through each member's own agent."""
 
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, nullcontext
@@ -15,26 +15,25 @@ class StagingCluster:
 
     look: Callable[[], Statuses]
     ask: Callable[[str, str, Mapping[str, object]], object]
-    """Sends a signed request to the agent of a member: its name, a path, and the request."""
+    """Sends a signed request to a member's agent. Arguments: member name, path, request body."""
     hand_over: Callable[[str], None]
-    """Asks the primary of this name for a switchover."""
+    """Asks the named primary to switch over."""
 
     def check(self) -> None:
-        """Raise Refused unless all members' files allow a drill, and Unavailable if that is not
-        known."""
+        """Raise Refused unless all members allow drills, or Unavailable if one does not respond."""
         answers = self.look()
         if answers.silent:
             raise Unavailable("agents", f"no answer from {', '.join(answers.silent)}")
         told = answers.by_node.items()
         if unwilling := [name for name, status in told if not (status or {}).get("drill")]:
             raise Refused(
-                f"a drill kills and freezes servers, which the files of {', '.join(unwilling)} do "
-                "not allow: on a staging cluster, set `pgregent.drill: true` in all members' "
-                "files, and run `pgregent reload`"
+                f"drills are not enabled on {', '.join(unwilling)}; a drill kills and freezes "
+                "servers, so only on a staging cluster, set `pgregent.drill: true` in all members' "
+                "files and run `pgregent reload`"
             )
 
     def strike(self, what: str, member: str) -> AbstractContextManager[object]:
-        """See rounds.Cluster. A frozen member is thawed by itself."""
+        """See rounds.Cluster. A frozen member resumes automatically."""
         if what == "switchover":
             self.hand_over(member)
         else:

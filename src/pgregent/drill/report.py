@@ -1,4 +1,4 @@
-"""The figures of a drill, and the JSON file that keeps them for the next one to compare with."""
+"""The results of a drill, and the JSON file that stores them for comparison with the next one."""
 
 import json
 import time
@@ -24,13 +24,13 @@ class Rows:
 
     acknowledged: int
     lost: int
-    """Acknowledged, but not there."""
+    """Acknowledged, but missing from the table."""
     repeated: int
-    """There more than once."""
+    """In the table more than once."""
     unexplained: int
-    """There, but reported as failed or written by nobody."""
+    """In the table, although the insert was reported as failed or was never attempted."""
     in_doubt: int
-    """The connection broke before the answer."""
+    """The connection was lost before the server answered."""
     in_doubt_there: int
 
 
@@ -47,7 +47,7 @@ class OfFault:
 
 @dataclass(frozen=True, slots=True)
 class Last:
-    """The medians of an earlier report, in milliseconds: of all faults, and of each."""
+    """The median downtime in an earlier report, in milliseconds: overall, and per fault."""
 
     file: str
     outage_ms: float
@@ -72,17 +72,17 @@ class Report:
     faults: Sequence[OfFault]
     rounds: Sequence[Round]
     errors: Mapping[str, int]
-    """What clients were told instead of an acknowledgement, and how often."""
+    """The errors that clients received, each with its count."""
     violations: Sequence[str]
     last: Last | None
 
     def median_before(self, fault: str) -> float | None:
-        """The median outage of this fault in the last report, in milliseconds."""
+        """Return this fault's median downtime in the previous report, in milliseconds."""
         return None if self.last is None else self.last.faults.get(fault)
 
 
 def report(drill: Drill, scope: str, last: Last | None) -> Report:
-    """The report of a drill that has played a round."""
+    """Build the report of a drill that has completed at least one round."""
     rounds = drill.rounds
     told = (a.detail.partition("\n")[0] for a in drill.history if a.outcome != "ok")
     return Report(
@@ -144,12 +144,12 @@ def _of_fault(fault: str, rounds: Sequence[Round]) -> OfFault:
 
 
 def as_json(found: Report) -> str:
-    """The text of the JSON file."""
+    """Return the content of the JSON file."""
     return json.dumps(asdict(found), indent=2, ensure_ascii=False) + "\n"
 
 
 def read_last(folder: Path) -> Last | None:
-    """The newest readable report in the folder: its name begins with its time."""
+    """Return the newest readable report in the folder. File names begin with a timestamp."""
     for file in sorted(folder.glob("*.json"), reverse=True):
         try:
             found: Any = json.loads(file.read_text(encoding="utf-8"))

@@ -15,7 +15,7 @@ from pgregent.drill.writers import ENTRY, Writers
 
 _WHOLE_WITHIN_S = 180.0
 _STEADY_S = 0.5
-"""How long a cluster has to be whole before a drill believes that."""
+"""Seconds for which a cluster must stay fully redundant to count as recovered."""
 _WRITTEN_WITHIN_S = 60.0
 _LOOK_EVERY_S = 0.1
 
@@ -24,34 +24,34 @@ class Cluster(Protocol):
     """What a drill needs of the cluster."""
 
     def look(self) -> Statuses:
-        """What every agent says now."""
+        """Return the current status of every agent."""
         ...
 
     def strike(self, what: str, member: str) -> AbstractContextManager[object]:
-        """Hit a member; the block's end heals what was done."""
+        """Inject a fault into a member. Leaving the context ends the fault."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Round:
-    """One fault, and what became of it."""
+    """One fault and its measured effects."""
 
     fault: str
     members: list[str]
-    """The members that were hit, each of them the primary at that time."""
+    """The affected members; each was the primary at the time."""
     at: float
-    """When it began, in seconds since 1970."""
+    """Start of the fault, in seconds since the epoch."""
     outage_ms: int
-    """For how long no row was acknowledged."""
+    """Write downtime: the longest time without an acknowledged row."""
     whole_s: float
-    """How long it took from the fault until the cluster was whole again."""
+    """Seconds from the fault until the cluster was fully redundant again."""
     errors: int
     """How many inserts failed or ended in doubt."""
 
 
 @dataclass(slots=True)
 class Player:
-    """Plays rounds on a cluster to which `writers` write. `tell` gets what is waited for."""
+    """Runs rounds on a cluster to which `writers` write. `progress` receives status lines."""
 
     cluster: Cluster
     writers: Writers
@@ -59,11 +59,11 @@ class Player:
     _doing: str = ""
     """The fault of this round."""
     _started: dict[str, object] = field(default_factory=dict[str, object])
-    """When the members that were hit had started, as they told it before."""
+    """The start time that each affected member reported before the fault."""
 
     def play(self, name: str) -> Round:
-        """Hit the primary with a fault, and wait until the cluster is whole again. Raises
-        Unavailable if that takes too long."""
+        """Inject a fault into the primary, and wait until the cluster is fully redundant again.
+        Raises Unavailable on timeout."""
         fault, self._doing = FAULTS[name], name
         self._started.clear()
         self.wait_whole()
@@ -86,7 +86,8 @@ class Player:
         )
 
     def _strike(self, what: str, lasts: float) -> str:
-        """Hit the primary, and wait until a row is acknowledged again; returns who was hit."""
+        """Inject a fault, wait until a row is acknowledged again, and return the affected
+        member."""
         primary, start = "", None
 
         def lacks() -> str:
@@ -94,7 +95,7 @@ class Player:
             statuses = self.cluster.look()
             primary = statuses.primary or ""
             start = _start(statuses, primary)
-            return "no other primary" if start == self._started.get(primary) else ""
+            return "no new primary" if start == self._started.get(primary) else ""
 
         self._wait(lacks, _WRITTEN_WITHIN_S)
         self._started[primary] = start
@@ -106,9 +107,8 @@ class Player:
         return primary
 
     def wait_whole(self, within_s: float = _WHOLE_WITHIN_S) -> float:
-        """Wait until the cluster is whole, and the members that were hit have started again.
-
-        Returns since when, as time.monotonic()."""
+        """Wait until the cluster is fully redundant and the affected members have restarted.
+        Returns the time.monotonic() at which that state was reached."""
         since = time.monotonic()
 
         def lacks() -> str:
@@ -118,7 +118,7 @@ class Player:
             if why:
                 since = now
             return why or (
-                "" if now - since > _STEADY_S else "looking whether the cluster stays whole"
+                "" if now - since > _STEADY_S else "checking that the cluster stays healthy"
             )
 
         self._wait(lacks, within_s)
@@ -142,17 +142,17 @@ class Player:
     def _pause(self, why: str) -> None:
         silence = self.writers.silence()
         waits = silence > 2 * _LOOK_EVERY_S
-        writes = f"writes have waited for {silence:.1f} s" if waits else "clients write"
+        writes = f"no commit for {silence:.1f} s" if waits else "clients are writing"
         doing = f"{self._doing}: {writes}" if self._doing else ""
         self.tell("; ".join(filter(None, (doing, why))))
         time.sleep(_LOOK_EVERY_S)
 
 
 def _start(statuses: Statuses, name: str) -> object:
-    """What is new after each start of the member's PostgreSQL or agent."""
+    """Return a value that changes with each start of the member's PostgreSQL or agent."""
     return (statuses.by_node.get(name) or {}).get("started_at")
 
 
 def _not_again(statuses: Statuses, before: Mapping[str, object]) -> str:
     old = (name for name, start in before.items() if _start(statuses, name) == start)
-    return next((f"{name} has not started again" for name in old), "")
+    return next((f"{name} has not restarted yet" for name in old), "")

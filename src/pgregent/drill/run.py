@@ -1,4 +1,4 @@
-"""A whole drill: clients write, faults strike, and in the end every row is accounted for."""
+"""Runs a drill: clients write while faults are injected, and every row is verified at the end."""
 
 import time
 from collections.abc import Callable, Sequence
@@ -18,13 +18,12 @@ _WHOLE_AT_FIRST_S = 30.0
 
 @dataclass(frozen=True, slots=True)
 class Drill:
-    """What happened. `trouble` says why the drill ended early; it is empty if all rounds were
-    played."""
+    """The record of a drill. `trouble` says why it ended early; it is empty if all rounds ran."""
 
     began: float
-    """In seconds since 1970."""
+    """In seconds since the epoch."""
     moment: float
-    """The same time as time.monotonic(), which the history has."""
+    """The same instant as time.monotonic(), the clock of `history`."""
     seconds: float
     """How long it took."""
     rounds: Sequence[Round]
@@ -43,11 +42,11 @@ def run(
     tell: Callable[[str], None],
     played: Callable[[Round], None],
 ) -> Drill:
-    """Hit the cluster with one fault after the other. Ctrl-C heals the fault and ends the drill.
+    """Inject the faults one after the other. Ctrl-C ends the current fault and the drill.
 
-    Clients connect by `conninfo`. `tell` gets what is waited for, `played` each round at its end.
-    Raises Refused and Unavailable while nothing is hit yet, and Unavailable if the rows cannot be
-    read at the end.
+    Clients connect with `conninfo`. `progress` receives status lines, `on_round` each finished
+    round. Raises Refused or Unavailable before the first fault, and Unavailable if the rows cannot
+    be read at the end.
     """
     writers = Writers(TABLE, [Client(number, conninfo) for number in range(CLIENTS)])
     player = Player(cluster, writers, tell)
@@ -72,7 +71,7 @@ def run(
         keys = table.keys()
         table.remove()
     except Unavailable as error:
-        left = f"the rows in the schema {SCHEMA} are left, and were not checked"
+        left = f"schema {SCHEMA} was left behind, and its rows were not checked"
         raise Unavailable("entry point", f"{error.reason}; {left}; {trouble}") from None
     history = writers.history
     return Drill(

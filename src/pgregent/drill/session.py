@@ -13,7 +13,7 @@ _TUPLES = (pq.ExecStatus.TUPLES_OK, pq.ExecStatus.COMMAND_OK)
 
 
 class DefiniteError(Exception):
-    """The server answered with an error and the session lives, or nothing was sent."""
+    """The server returned an error and the session is still open, or nothing was sent."""
 
 
 class InDoubtError(Exception):
@@ -68,7 +68,8 @@ class Session:
             raise InDoubtError(str(error).strip()) from error
 
     def collect(self, timeout: float) -> list[tuple[str | None, ...]]:
-        """Wait for the answer to what was sent; may be called again after it was late."""
+        """Wait for the result of the statement that was sent. May be called again after a
+        timeout."""
         deadline = time.monotonic() + timeout
         while self._conn.flush():
             if not self._wait(select.POLLOUT | select.POLLIN, deadline):

@@ -1,35 +1,35 @@
-"""The verdict of a drill in words, for the terminal and for the page."""
+"""The verdict of a drill as text, for the terminal and the HTML report."""
 
 from pgregent.drill.report import Rows
 from pgregent.drill.run import INTERRUPTED
 
 NOT_SYNCHRONOUS = (
-    "Commits waited for no standby: with synchronous_mode, no acknowledged row is lost."
+    "Replication was asynchronous. With `synchronous_mode: on`, no acknowledged row is lost."
 )
 
 
 def headline(rows: Rows, trouble: str) -> str:
-    """The verdict in a few words."""
+    """Return the verdict in a few words."""
     if rows.lost:
         return f"{count(rows.lost, 'acknowledged row')} lost"
     if rows.repeated or rows.unexplained:
-        return f"{count(rows.repeated + rows.unexplained, 'row')} wrong"
+        return f"{count(rows.repeated + rows.unexplained, 'row')} duplicated or unexpected"
     if trouble and trouble != INTERRUPTED:
         return "Nothing was lost, but the cluster did not recover"
     return "Nothing was lost"
 
 
 def account(rows: Rows) -> str:
-    """What became of all rows, in a sentence or two."""
+    """Return one sentence that accounts for all rows."""
     parts = [f"{count(rows.acknowledged, 'row')} acknowledged"]
     parts.append(f"{rows.lost:,} lost")
-    parts.append(f"{rows.repeated:,} there more than once")
+    parts.append(f"{rows.repeated:,} duplicated")
     if rows.unexplained:
-        parts.append(f"{rows.unexplained:,} there that no client was acknowledged")
-    parts.append(f"{rows.in_doubt:,} in doubt, of which {rows.in_doubt_there:,} are there")
+        parts.append(f"{rows.unexplained:,} unexpected")
+    parts.append(f"{rows.in_doubt:,} in doubt, of which {rows.in_doubt_there:,} were committed")
     return ", ".join(parts)
 
 
 def count(number: int, thing: str) -> str:
-    """As in "1 row" or "1,200 rows"."""
+    """Return a number with its noun, as in "1 row" or "1,200 rows"."""
     return f"{number:,} {thing}" if number == 1 else f"{number:,} {thing}s"

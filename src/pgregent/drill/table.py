@@ -1,4 +1,4 @@
-"""The table that a drill writes to. It has a schema of its own, so that it meets no user's data."""
+"""The table that a drill writes to. It has its own schema, to stay apart from user data."""
 
 import time
 from collections.abc import Sequence
@@ -14,7 +14,7 @@ APPLICATION = "pgregent drill"
 """The application_name of a drill's clients."""
 
 MARK = "pgregent drill made this schema, and removes it"
-"""The comment on the schema, by which a drill knows what a killed one has left."""
+"""The comment on the schema, by which a drill recognises what a killed drill left behind."""
 
 _CONNECT_S, _ANSWER_S = 5.0, 10.0
 _INSIST_S = 30.0
@@ -24,7 +24,7 @@ Rows = list[tuple[str | None, ...]]
 
 
 class Table:
-    """The table at the end of the connection string `conninfo`."""
+    """The drill's table in the database that `conninfo` connects to."""
 
     def __init__(self, conninfo: str) -> None:
         self._conninfo = conninfo
@@ -34,13 +34,13 @@ class Table:
         ((found,),) = self._run("SELECT system_identifier::text FROM pg_control_system()")
         if found != system_id:
             raise Refused(
-                "the entry point leads to another cluster than the one to be hit: check PGHOST and "
-                "PGPORT"
+                "the entry point leads to a different cluster than the one in the drill: check "
+                "PGHOST and PGPORT"
             )
 
     def make(self) -> None:
-        """Make the table anew. Raises Refused if the schema has another maker, or another drill
-        writes to it."""
+        """Create the table, replacing a leftover one. Raises Refused if the schema was not created
+        by a drill, or another drill is writing to it."""
         found = self._run(
             "SELECT coalesce(obj_description(oid, 'pg_namespace'), ''), (SELECT count(*)"
             " FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND application_name = $1)"
@@ -49,11 +49,11 @@ class Table:
         )
         if found and found[0][0] != MARK:
             raise Refused(
-                f"the database has a schema {SCHEMA} that no drill made: rename that schema, since "
-                "a drill makes one of this name and removes it at the end"
+                f"schema {SCHEMA} exists and was not created by a drill: rename it, because a "
+                "drill creates a schema of this name and drops it at the end"
             )
         if found and found[0][1] != "0":
-            raise Refused("another drill writes to this cluster: wait until that has ended")
+            raise Refused("another drill is running on this cluster: wait until it has finished")
         if found:
             self.remove()
         self._run(
@@ -62,7 +62,7 @@ class Table:
         )
 
     def keys(self) -> list[int]:
-        """The keys of all rows."""
+        """Return the keys of all rows."""
         return [int(key or 0) for (key,) in self._insist(f"SELECT key FROM {TABLE}")]
 
     def remove(self) -> None:
@@ -78,7 +78,7 @@ class Table:
             raise Unavailable("entry point", str(error).partition("\n")[0]) from None
 
     def _insist(self, statement: str) -> Rows:
-        """Run a statement that may be repeated, again and again for 30 s if that fails."""
+        """Run an idempotent statement, retrying for up to 30 s."""
         deadline = time.monotonic() + _INSIST_S
         while True:
             try:

@@ -1,4 +1,4 @@
-"""How long nothing was acknowledged."""
+"""Measures write downtime from a history of inserts."""
 
 import statistics
 from collections.abc import Iterable, Sequence
@@ -10,16 +10,16 @@ from pgregent.drill.history import Attempt, acknowledged
 
 @dataclass(frozen=True, slots=True)
 class Outage:
-    """The longest silence between acknowledgements, and the time from the fault to the end of that
-    silence, in seconds."""
+    """The longest gap between acknowledgements, and the time from the fault to the end of that gap,
+    in seconds."""
 
     gap: float
     resumed_after: float
 
 
 def outage(history: Iterable[Attempt], path: str, fault: float, until: float) -> Outage:
-    """The outage on one path around a fault. Raises ValueError if there are no acknowledgements on
-    both sides of the fault."""
+    """Measure the downtime on one path around a fault. Raises ValueError unless there are
+    acknowledgements both before and after the fault."""
     ends = [a.end for a in acknowledged(history) if a.path == path]
     gaps = [(b - a, b) for a, b in pairwise(ends) if b > fault and a < until]
     if not gaps:
@@ -29,7 +29,7 @@ def outage(history: Iterable[Attempt], path: str, fault: float, until: float) ->
 
 
 def percentile(values: Sequence[float], percent: float) -> float:
-    """The nearest-rank percentile: a value that was measured, never one between two."""
+    """Return the nearest-rank percentile: always a measured value, never an interpolated one."""
     ordered = sorted(values)
     rank = -(-len(ordered) * percent // 100)
     return ordered[max(0, int(rank) - 1)]
@@ -37,7 +37,7 @@ def percentile(values: Sequence[float], percent: float) -> float:
 
 @dataclass(frozen=True, slots=True)
 class Figures:
-    """What several measured values come to."""
+    """Summary statistics of several measurements."""
 
     median: float
     p95: float
@@ -45,5 +45,5 @@ class Figures:
 
 
 def figures(values: Sequence[float]) -> Figures:
-    """The figures of at least one value."""
+    """Summarise one or more values."""
     return Figures(statistics.median(values), percentile(values, 95), max(values))

@@ -1,4 +1,4 @@
-"""Compares the rows that there are with what clients were told."""
+"""Compares the rows in the table with the results that the clients received."""
 
 from collections import Counter
 from collections.abc import Iterable
@@ -7,15 +7,15 @@ from dataclasses import dataclass
 from pgregent.drill.history import Attempt
 
 LOST = "acknowledged and lost"
-REPEATED = "there more than once"
+REPEATED = "duplicated"
 
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """A row that must be there and is not, or the other way round."""
+    """A row that is missing, duplicated, or should not exist."""
 
     kind: str
-    """`LOST`, `REPEATED`, or words for what no client can explain."""
+    """`LOST`, `REPEATED`, or the description of an unexpected row."""
     what: object
 
     def __str__(self) -> str:
@@ -23,9 +23,10 @@ class Violation:
 
 
 def lost_or_repeated(history: Iterable[Attempt], keys: Iterable[int]) -> list[Violation]:
-    """What is wrong with the rows that have these keys.
+    """Return the violations in a table that contains these keys.
 
-    An acknowledged row is there exactly once, one in doubt at most once, and all others are not.
+    An acknowledged row must exist exactly once, a row in doubt at most once, and no other row may
+    exist.
     """
     counts = Counter(keys)
     found: list[Violation] = []
@@ -36,7 +37,7 @@ def lost_or_repeated(history: Iterable[Attempt], keys: Iterable[int]) -> list[Vi
         if attempt.outcome == "ok" and count == 0:
             found.append(Violation(LOST, attempt))
         if attempt.outcome == "fail" and count:
-            found.append(Violation("reported as failed, but there", attempt))
+            found.append(Violation("reported as failed, but committed", attempt))
         if count > 1:
             found.append(Violation(REPEATED, attempt))
     return found + [Violation("never written", key) for key in counts if key not in known]

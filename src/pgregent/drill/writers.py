@@ -1,4 +1,4 @@
-"""Clients that insert rows, each with a key of its own, and record how each insert went."""
+"""Clients that insert rows with unique keys, and record the outcome of each insert."""
 
 import threading
 import time
@@ -15,8 +15,7 @@ _PAUSE_S = 0.005
 
 @dataclass(frozen=True, slots=True)
 class Pace:
-    """How many rows a client inserts per second; how many seconds it waits for a connection, for an
-    answer, and after a refusal."""
+    """A client's rate in rows per second, its timeouts, and its pause after an error (seconds)."""
 
     rate: float = 100.0
     connect_timeout: float = 20.0
@@ -26,7 +25,7 @@ class Pace:
 
 @dataclass(frozen=True, slots=True)
 class Client:
-    """Which server one client writes to. `number` makes its keys; `path` names the server."""
+    """One client. `number` selects its range of keys; `path` names the server it writes to."""
 
     number: int
     conninfo: str
@@ -35,8 +34,8 @@ class Client:
 
 
 def create_table(table: str) -> str:
-    """The statement that makes the table for the clients' rows. It has no index on the key: a row
-    that is there twice must be seen, not refused."""
+    """Return the statement that creates the clients' table. The key has no unique index: a
+    duplicate row must be detected, not rejected."""
     return f"CREATE TABLE IF NOT EXISTS {table} (key bigint NOT NULL, path text NOT NULL)"
 
 
@@ -116,10 +115,10 @@ class Writers:
         self._stop.set()
         for thread in self._threads:
             thread.join(timeout)
-            assert not thread.is_alive(), "a writer did not stop: its own timeouts do not hold"
+            assert not thread.is_alive(), "a writer did not stop within its own timeouts"
 
     def since(self, moment: float) -> list[Attempt]:
-        """The attempts that began after `moment`."""
+        """Return the attempts that began after `moment`."""
         found: list[Attempt] = []
         for writer in self._writers:
             for attempt in reversed(writer.history):
@@ -129,11 +128,11 @@ class Writers:
         return found
 
     def acknowledged_since(self, moment: float, path: str = ENTRY) -> int:
-        """How many attempts that began after `moment` were acknowledged on `path`."""
+        """Count the attempts on `path` that began after `moment` and were acknowledged."""
         return sum(a.path == path and a.outcome == "ok" for a in self.since(moment))
 
     def silence(self) -> float:
-        """For how many seconds no row has been acknowledged."""
+        """Return the seconds since the last acknowledged row."""
         last = self._began
         for writer in self._writers:
             ends = (a.end for a in reversed(writer.history) if a.outcome == "ok")

@@ -27,7 +27,7 @@ _SWEEP_SESSIONS = 500
 
 @dataclass(frozen=True, slots=True)
 class Counters:
-    """Sessions and held clients now; the other numbers count since the start."""
+    """Current numbers of sessions and held clients; the other fields are totals since the start."""
 
     sessions_rw: int
     sessions_ro: int
@@ -40,10 +40,10 @@ class Counters:
 
 
 class Gate:
-    """The read-write and the read-only port. `hold_timeout`: how many seconds a client waits for
-    a server before it gets an error; `connect_timeout`: seconds for one TCP connection attempt;
-    `dead_after`: a peer is dead when it left data unacknowledged for so many seconds;
-    `max_sessions`: None means as many as file descriptors allow."""
+    """Serves the read-write and the read-only port. A client waits up to `hold_timeout` seconds for
+    a server before it gets an error. `connect_timeout` limits one TCP connection attempt. A peer is
+    dead after leaving data unacknowledged for `dead_after` seconds. If `max_sessions` is None, only
+    the number of file descriptors limits the sessions."""
 
     def __init__(
         self,
@@ -108,16 +108,16 @@ class Gate:
 
     @property
     def sessions(self) -> int:
-        """Clients that are joined to a server."""
+        """The number of clients that are connected to a server."""
         return sum(client.splice is not None for client in self._clients)
 
     @property
     def held(self) -> int:
-        """Clients that wait for a server."""
+        """The number of clients that are waiting for a server."""
         return len(self._holder.held)
 
     def counters(self) -> Counters:
-        """The numbers of sessions and events, for the status."""
+        """Return the session and event counts for the status."""
         live = Counter(client.port for client in self._clients if client.splice is not None)
         counts = self._counts
         return Counters(
@@ -132,8 +132,8 @@ class Gate:
         )
 
     def set_routes(self, routes: Routes) -> None:
-        """Use `routes` from now on. Sessions that do not fit them are cut before the method
-        returns, and held clients go on at once. Equal routes change nothing."""
+        """Use `routes` from now on. Sessions that they do not allow are closed before this method
+        returns, and held clients proceed at once. Equal routes change nothing."""
         if routes == self._table.routes:
             return
         self._table.change(routes)
@@ -176,7 +176,7 @@ class Gate:
             tune(client.sock)
             await self._begin(client)
         except OSError:
-            pass  # the client went away, or did not say in time what it wants
+            pass  # the client disconnected, or sent no startup packet in time
         finally:
             if client.splice is None:
                 client.drop_server()
@@ -235,11 +235,12 @@ class Gate:
             self._empty.set()
 
     async def _cancel(self, port: Port, packet: Packet) -> None:
-        """Pass a CancelRequest to the server that issued its key, or to all servers if the key was
-        issued under TLS, where the gate cannot read it. Returns when the servers have closed the
-        connections: by then they have acted on the request.
+        """Forward a CancelRequest to the server that issued its key, or to all servers if the key
+        was issued under TLS, where the gate cannot read it. Returns when the servers have closed
+        the connections: by then they have acted on the request.
 
-        A CancelRequest under TLS looks like a session here: `RouteTable.pick` finds its server."""
+        A CancelRequest under TLS looks like a session here: `RouteTable.pick` finds its server.
+        """
         self._counts["cancels"] += 1
         holder = self._keys.get(packet.cancel_key)
         if holder is not None and holder.target is not None:

@@ -1,8 +1,8 @@
-"""haproxy.cfg for a cluster: where clients are routed, how they are held, how members are checked.
+"""Generates haproxy.cfg: how clients are routed and held, and how members are checked.
 
-HAProxy sends its checks to a frontend of its own. The frontend answers from `WATCH_TABLE`, which
-`pgregent haproxy watch` fills; without an entry it asks the member's agent. Entries expire after
-`WATCH_EXPIRES_S`, so a watch that stopped has no influence.
+HAProxy sends its health checks to one of its own frontends. The frontend answers from
+`WATCH_TABLE`, which `pgregent haproxy watch` fills; without an entry it asks the member's agent.
+Entries expire after `WATCH_EXPIRES_S`, so a watcher that has stopped has no influence.
 """
 
 import math
@@ -20,7 +20,7 @@ REPLICA = "replica"
 WATCH_TABLE = "watch"
 WATCH_EXPIRES_S = 2.0
 CONNECT_MS = 80
-"""Also the pause between two attempts of a held client, and so the delay until it gets in."""
+"""Also the interval between two attempts of a held client, and so its extra delay."""
 HOLD_S_MAX = 600.0
 CLIENTS_MAX = 1000
 _SOCKET_PATH_BYTES_MAX = 97  # HAProxy appends to it while it binds
@@ -56,16 +56,16 @@ class Entry:
 
 @dataclass(frozen=True, slots=True)
 class Tls:
-    """How agents whose port uses TLS are asked: `ca_file` has the authorities that their
-    certificates are checked against (None: they are not checked), `crt` is the certificate that
-    HAProxy shows (None: none). HAProxy compares names, not addresses."""
+    """How to connect to agents that use TLS. `ca_file` verifies their certificates (None: no
+    verification); `crt` is HAProxy's optional client certificate. HAProxy verifies host names, not
+    IP addresses."""
 
     ca_file: str | None
     crt: str | None = None
 
 
 def render(nodes: Iterable[Node], entry: Entry, tls: Tls | None = None) -> str:
-    """The whole haproxy.cfg. Raises Refused where HAProxy would not start."""
+    """Return the text of haproxy.cfg. Raises Refused if HAProxy would not start with it."""
     nodes = tuple(nodes)
     _check(nodes, entry)
     sections = [
@@ -87,12 +87,12 @@ def render(nodes: Iterable[Node], entry: Entry, tls: Tls | None = None) -> str:
 
 
 def key_of(crt: Path) -> Path:
-    """Where HAProxy looks for a private key that the certificate's file does not hold."""
+    """Return where HAProxy expects a private key that is not in the certificate file."""
     return crt.with_suffix(".key") if crt.suffix == ".crt" else crt.with_name(f"{crt.name}.key")
 
 
 def socket_address(socket: str) -> tuple[str, int] | str:
-    """Where the runtime API listens: (host, port), or a path. Raises Refused."""
+    """Parse the runtime API's address into (host, port) or a path. Raises Refused."""
     if socket.startswith("/"):
         if len(socket.encode()) > _SOCKET_PATH_BYTES_MAX or re.search(r"\s|[\"'\\#$]", socket):
             raise Refused(
@@ -108,7 +108,7 @@ def socket_address(socket: str) -> tuple[str, int] | str:
 
 def _check(nodes: tuple[Node, ...], entry: Entry) -> None:
     if not nodes:
-        raise Refused("no member is given: name each agent's YAML file")
+        raise Refused("no members given: name each agent's YAML file")
     if not 0 <= entry.hold <= HOLD_S_MAX:
         raise Refused(f"--hold: found {entry.hold:g}, expected 0 to {HOLD_S_MAX:g} seconds")
     ports = {"--port": entry.port, "--ro-port": entry.ro_port, "--check-port": entry.check_port}
@@ -116,7 +116,7 @@ def _check(nodes: tuple[Node, ...], entry: Entry) -> None:
     used: dict[int, str] = {}
     for option, port in ports.items():
         if port in used:
-            raise Refused(f"{option}: port {port} is taken by {used[port]}: choose another")
+            raise Refused(f"{option}: port {port} is already used by {used[port]}: choose another")
         used[port] = option
     socket_address(entry.socket)
     for node in nodes:
@@ -133,7 +133,7 @@ def _global(entry: Entry, tls: Tls | None) -> str:
             socket = f"{host}:{port} level admin"
     shows_crt = tls is not None and tls.crt is not None and tls.crt.endswith(".crt")
     key = "    ssl-load-extra-del-ext\n" * shows_crt
-    # The checks need room when the listeners have none left.
+    # The global maxconn leaves room for health checks when both listeners are full.
     return f"""\
 # Written by `pgregent haproxy config`.
 global
@@ -147,7 +147,7 @@ resolvers names
     accepted_payload_size 8192
     timeout resolve 1s
     timeout retry 500ms
-    # Keep the last address of a name that no longer resolves: the checks notice a wrong one.
+    # Keep the last address of a name that no longer resolves: health checks detect a wrong one.
     hold nx 20d
     hold other 20d
     hold refused 20d
@@ -163,7 +163,7 @@ defaults tcp
     timeout connect {CONNECT_MS}ms
     timeout client 30m
     timeout server 30m
-    # A session may be silent for as long as it likes: keepalive finds the peers that are gone.
+    # Do not close idle sessions: TCP keepalives detect dead peers.
     timeout tunnel 20d
     timeout client-fin 30s
     timeout check 1s
@@ -189,12 +189,12 @@ defaults agent from http
     http-check expect rstatus .
     http-request set-path /%[path,field(2,/)]
     http-response set-var(txn.answered) bool(true)
-    # An agent that is being restarted cuts no session; one that is silent for 3 s does.
+    # Sessions survive a restart of the agent; they are closed if it does not respond for 3 s.
     http-after-response set-status 404 unless {{ var(txn.answered) -m bool }} || {{ nbsrv lt 1 }}
 
 """
 _HOLDER = """\
-    # Refuses all: while no other server is up, clients come here, and try again.
+    # Refuses every connection: while no other server is up, this keeps clients waiting in retries.
     server :hold 127.0.0.1:1 backup
 
 """
@@ -205,7 +205,7 @@ _HOLDER = """\
 _ROUTING = {
     PRIMARY: "    balance leastconn\n",
     REPLICA: """\
-    # A cancel request has to reach the standby that runs the query: one standby for each host.
+    # Each client host uses one standby, so that a cancel request reaches the running query.
     balance source
     hash-type consistent
     stick-table type ipv6 size 100k expire 20d
@@ -224,7 +224,7 @@ def _stats(entry: Entry) -> str:
 
 
 def _listener(name: str, port: int, entry: Entry) -> str:
-    # At its start HAProxy takes every server for up until its first check.
+    # At its start HAProxy considers every server up until its first check.
     guard = """\
     tcp-request inspect-delay 300ms
     tcp-request content accept if { nbsrv lt 2 } || WAIT_END
@@ -235,7 +235,7 @@ listen {name} from tcp
     bind {bind}
     maxconn {CLIENTS_MAX}
 {_ROUTING[name]}\
-    # A client is held for {entry.hold:g} s: it tries again every {CONNECT_MS} ms.
+    # Hold a new connection for up to {entry.hold:g} s, retrying every {CONNECT_MS} ms.
     retries {math.ceil(entry.hold * 1000 / CONNECT_MS)}
     option redispatch 1
     option httpchk
@@ -272,7 +272,7 @@ def _checks(entry: Entry) -> str:
     return f"""\
 frontend checks from http
     bind 127.0.0.1:{entry.check_port}
-    # 200: up. 404: no new sessions, but those there are stay. 503: down, and sessions are cut.
+    # 200: up. 404: no new sessions, existing ones stay. 503: down, sessions are closed.
 {answers}\
     use_backend agent_%[path,field(3,/)]
 

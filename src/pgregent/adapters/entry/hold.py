@@ -30,8 +30,8 @@ class HeldInVain(Exception):
 
 @dataclass(slots=True, eq=False)
 class Client:
-    """A client from accept to end. `target` is its server, or the one that is being tried; `term`
-    is the term of the routes when `target` was chosen."""
+    """A client from accept to close. `target` is its server, or the one being tried; `term` is the
+    term of the routes when `target` was chosen."""
 
     port: Port
     sock: socket.socket
@@ -45,7 +45,7 @@ class Client:
     gone: bool = False
 
     def interrupt(self) -> None:
-        """If the client is held, have `Holder.reach` check its server and its end again."""
+        """If the client is held, make `Holder.reach` recheck its target and its connection."""
         if self.scope is not None and not self.scope.expired():
             self.scope.reschedule(0)
 
@@ -57,7 +57,7 @@ class Client:
 
 
 async def read_packet(client: Client) -> Packet | None:
-    """The next whole packet; None at the client's end. Raises OSError, TimeoutError included."""
+    """Read the next packet; None at EOF. Raises OSError, including TimeoutError."""
     loop = asyncio.get_running_loop()
     data = b""
     async with asyncio.timeout(_FIRST_PACKET_SECONDS):
@@ -70,8 +70,8 @@ async def read_packet(client: Client) -> Packet | None:
 
 
 class Holder:
-    """Gets each client a server's first answer. Before that answer the client receives at most a
-    "no" to its SSLRequest, so its packet can go to one server after the other."""
+    """Obtains a server's first response for each client. Until then the client receives at most a
+    "no" to its SSLRequest, so its packet can be tried on one server after another."""
 
     def __init__(self, table: RouteTable, hold_timeout: float, connect_timeout: float) -> None:
         self.held: set[Client] = set()
@@ -82,7 +82,7 @@ class Holder:
         self._lanes = {port: asyncio.Lock() for port in Port}
 
     def routes_changed(self) -> None:
-        """Wake the clients that wait for any server, and interrupt those that try a wrong one."""
+        """Wake the clients that wait for a server, and interrupt those whose target is outdated."""
         self._changed.set()
         self._changed = asyncio.Event()
         for client in self.held:
@@ -90,8 +90,8 @@ class Holder:
                 client.interrupt()
 
     async def reach(self, client: Client, packet: Packet) -> bytes:
-        """Send the packet to a server that fits; returns its answer, `client.server` being the
-        connection. Raises HeldInVain, and ConnectionResetError when the client goes away."""
+        """Send the packet to a suitable server, set `client.server`, and return the response.
+        Raises HoldTimeout, or ConnectionResetError if the client disconnects."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + self._hold_timeout
         self.held.add(client)
@@ -107,14 +107,14 @@ class Holder:
                     if loop.time() >= deadline:
                         raise HeldInVain from None
                 client.drop_server()
-            raise ConnectionResetError("the client went away while it was held")
+            raise ConnectionResetError("the client disconnected while it was held")
         finally:
             client.scope = None
             loop.remove_reader(client.sock)
             self.held.discard(client)
 
     def aim(self, client: Client, target: Address | None) -> None:
-        """Count the client for `target` from now on."""
+        """Make `target` the client's server, and update the servers' client counts."""
         if client.target is not None:
             self._table.occupy(client.port, client.target, -1)
         if target is not None:
@@ -133,13 +133,13 @@ class Holder:
             return
         except OSError:
             client.gone = True
-        # The loop would call this method again and again for bytes that came too early.
+        # Otherwise the loop would keep calling this method for data that arrived early.
         asyncio.get_running_loop().remove_reader(client.sock)
         if client.gone:
             client.interrupt()
 
     async def _exchange(self, client: Client, packet: Packet) -> bytes:
-        """Try until a server answers; the caller sets the limit."""
+        """Retry until a server responds; the caller sets the timeout."""
         loop, table = asyncio.get_running_loop(), self._table
         if client.server is not None and not self._fits(client):
             client.drop_server()
@@ -160,8 +160,8 @@ class Holder:
                     table.failed(target, loop.time(), _reason(error))
 
     async def _in_turn(self, client: Client, target: Address, packet: Packet) -> bytes | None:
-        """Ask a failing server for one held client at a time, so that a thousand of them do not
-        flood it. None: try again."""
+        """Try a failing server for one held client at a time, so that a thousand clients do not
+        flood it. Returns None if the caller should try again."""
         loop = asyncio.get_running_loop()
         async with self._lanes[client.port]:
             if not self._table.failing(target, loop.time()):
@@ -176,7 +176,7 @@ class Holder:
                 return None
 
     async def _ask(self, client: Client, target: Address, packet: Packet) -> bytes:
-        """One attempt. Raises OSError when the server refuses, or closes without an answer."""
+        """Try one server once. Raises OSError if it refuses, or closes without a response."""
         loop = asyncio.get_running_loop()
         try:
             if client.server is None:
@@ -184,9 +184,9 @@ class Holder:
             await loop.sock_sendall(client.server, packet.data)
             answer = await loop.sock_recv(client.server, _REPLY_BYTES)
             if not answer and packet.kind is not Kind.OPAQUE:
-                raise ConnectionResetError("it closed the connection without an answer")
+                raise ConnectionResetError("the server closed the connection without a response")
             if packet.kind is Kind.STARTUP and protocol.refuses_for_now(answer):
-                raise ConnectionRefusedError("it is starting up or shutting down")
+                raise ConnectionRefusedError("the server is starting up or shutting down")
         except BaseException:
             client.drop_server()
             raise
@@ -196,7 +196,7 @@ class Holder:
         return answer
 
     async def tell(self, client: Client, packet: Packet | None) -> None:
-        """Tell the client why it got no server, as an error of PostgreSQL's. Raises OSError."""
+        """Send the client an ErrorResponse that says why it got no server. Raises OSError."""
         loop = asyncio.get_running_loop()
         async with asyncio.timeout(_LAST_WORDS_SECONDS):
             while packet is not None and packet.kind is Kind.NEGOTIATION:
@@ -204,7 +204,7 @@ class Holder:
                 await loop.sock_sendall(client.sock, b"N")
                 packet = await read_packet(client)
             if packet is not None and packet.kind is Kind.STARTUP:
-                message = f"no {client.port.value} server to connect to"
+                message = f"no {client.port.value} server is available"
                 detail = f"The connection was held for {self._hold_timeout:g} s."
                 text = f"{message}: {self._table.why_held(client.port)}"
                 await loop.sock_sendall(client.sock, protocol.error_response(text, detail))

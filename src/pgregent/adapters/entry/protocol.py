@@ -26,26 +26,26 @@ class Kind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Packet:
-    """A whole packet; `data` is every byte received so far, to be passed on unchanged."""
+    """A complete packet. `data` is every byte received so far, to be forwarded unchanged."""
 
     kind: Kind
     data: bytes
 
     @property
     def cancel_key(self) -> bytes:
-        """Of a CancelRequest: process id and secret, as in the server's BackendKeyData."""
+        """The process id and secret of a CancelRequest, as in the server's BackendKeyData."""
         return self.data[8:]
 
     @property
     def begins_tls(self) -> bool:
-        """Whether the client wants TLS, be it for a session or for a CancelRequest."""
+        """True if the client requests TLS, for a session or for a CancelRequest."""
         return self.data[:1] == _TLS_HANDSHAKE or self.data == struct.pack("!II", 8, _SSL_CODE)
 
 
 def parse(data: bytes) -> Packet | None:
-    """What a client has sent so far, or None when the rest of its packet is still to come."""
+    """Parse what a client has sent so far. Returns None if the packet is incomplete."""
     if data[:1] == _TLS_HANDSHAKE:
-        # A server answers only once it has the whole first TLS record.
+        # A server responds only once it has the complete first TLS record.
         length = int.from_bytes(data[3:_TLS_HEADER_BYTES], "big")
         is_whole = len(data) >= _TLS_HEADER_BYTES + length or length > _TLS_RECORD_BYTES
         return Packet(Kind.OPAQUE, data) if len(data) >= _TLS_HEADER_BYTES and is_whole else None
@@ -53,7 +53,7 @@ def parse(data: bytes) -> Packet | None:
         return None
     length, code = struct.unpack_from("!II", data)
     if not 8 <= length <= MAX_STARTUP_BYTES or len(data) > length:
-        # PostgreSQL refuses such a length, and bytes stuffed behind an SSLRequest too.
+        # PostgreSQL rejects such a length, and also extra bytes after an SSLRequest.
         return Packet(Kind.OPAQUE, data)
     if len(data) < length:
         return None
@@ -63,14 +63,15 @@ def parse(data: bytes) -> Packet | None:
 
 
 def error_response(message: str, detail: str) -> bytes:
-    """A FATAL ErrorResponse. With SQLSTATE 57P03 (cannot_connect_now) libpq tries its next host."""
+    """Build a FATAL ErrorResponse. SQLSTATE 57P03 (cannot_connect_now) makes libpq try its next
+    host."""
     fields = (("S", "FATAL"), ("V", "FATAL"), ("C", "57P03"), ("M", message), ("D", detail))
     body = b"".join(f"{code}{text}".replace("\0", " ").encode() + b"\0" for code, text in fields)
     return b"E" + struct.pack("!I", len(body) + 5) + body + b"\0"
 
 
 def refuses_for_now(reply: bytes) -> bool:
-    """Whether a server answers a StartupMessage with "starting up", "shutting down" or so."""
+    """True if a server's reply is error 57P03, such as "starting up" or "shutting down"."""
     return reply[:1] == b"E" and _CANNOT_CONNECT_NOW in reply
 
 
@@ -85,7 +86,7 @@ class KeyScanner:
         self.key: bytes | None = None
 
     def feed(self, data: bytes) -> None:
-        """Take the next bytes from the server; sets `key` (process id and secret) in passing."""
+        """Scan the next bytes from the server, and set `key` (process id and secret) if found."""
         pending = self._pending
         pending += data
         while len(pending) >= 5 and not self.done:

@@ -1,4 +1,4 @@
-"""Turns agents' records into routes, for the gate and for the watch beside HAProxy."""
+"""Turns agents' records into routes, for the gate and for the HAProxy watcher."""
 
 import asyncio
 import contextlib
@@ -25,7 +25,7 @@ class RouteFeed:
         self._newest: Register | None = None
 
     def on_peer(self, event: PeerEvent) -> None:
-        """Take an event of the peer channel; a record may change the routes."""
+        """Handle an event of the peer channel; a record may change the routes."""
         if isinstance(event, PeerMessage):
             with contextlib.suppress(Refused):
                 record = decode(Record, event.payload, f"a record from {event.name}")
@@ -34,10 +34,11 @@ class RouteFeed:
                     self.look()
 
     def _hear(self, record: Record, at: float) -> None:
-        """Keep the record if it is the newest: old ones come late after this process was frozen."""
+        """Keep the record if it is the newest; old ones arrive late if this process was frozen."""
         name, register = record.incarnation.name, record.register
         before = self._heard.get(name)
-        # After some silence even a lower beat counts: its machine's clock may have been set back.
+        # After a silence, accept even an older heartbeat: the sender's clock may have been set
+        # back.
         late = before is not None and record.beat < before.record.beat
         if before is None or not late or at - before.at > STALE_AFTER:
             self._heard[name] = Heard(record, at)
@@ -45,7 +46,8 @@ class RouteFeed:
             self._newest = register
 
     def heard_lately(self) -> frozenset[str]:
-        """The members whose latest record is at most STALE_AFTER seconds old and has a register."""
+        """Return the members whose latest record has a register and is not older than
+        STALE_AFTER."""
         now = time.monotonic()
         return frozenset(
             name
@@ -54,12 +56,12 @@ class RouteFeed:
         )
 
     def look(self) -> None:
-        """Set the routes that follow from the records known now."""
+        """Compute and set the routes from the current records."""
         now = time.monotonic()
         self._set_routes(route(self._heard.values(), now, STALE_AFTER, self._newest))
 
     async def look_until(self, stop: asyncio.Event) -> None:
-        """Call `look` again and again, so that members that fell silent lose their routes."""
+        """Call `refresh` periodically, so that members that fall silent lose their routes."""
         while not stop.is_set():
             self.look()
             with contextlib.suppress(TimeoutError):
@@ -68,7 +70,7 @@ class RouteFeed:
 
 
 def stop_signal() -> asyncio.Event:
-    """An event that SIGTERM and SIGINT set."""
+    """Return an event that is set by SIGTERM and SIGINT."""
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
     for name in (signal.SIGTERM, signal.SIGINT):

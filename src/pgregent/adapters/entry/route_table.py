@@ -1,4 +1,4 @@
-"""Which server a client of the entry point goes to, and which sessions may go on. No I/O."""
+"""Decides which server a new client goes to, and which sessions may continue. No I/O."""
 
 from collections import Counter
 from enum import Enum
@@ -14,7 +14,7 @@ class Port(Enum):
 
 
 class RouteTable:
-    """The routes, with what is known of each server: its sessions, and when it refused lately."""
+    """The routes, with each server's session count and most recent connection failure."""
 
     def __init__(self, failure_seconds: float) -> None:
         self.routes = Routes(None, 0, reason="The entry point has just started.")
@@ -26,7 +26,7 @@ class RouteTable:
         self._without_tls = set[Address]()
 
     def change(self, routes: Routes) -> None:
-        """Take over new routes."""
+        """Replace the routes."""
         if routes.primary is not None:
             self._serving = (routes.primary, routes.term)
         elif self._serving is not None and self._serving[1] != routes.term:
@@ -36,7 +36,7 @@ class RouteTable:
         self._without_tls.intersection_update(routes.standbys)
 
     def pick(self, port: Port, now: float, begins_tls: bool = False) -> Address | None:
-        """The server for the next client: one that did not refuse lately, if any.
+        """Choose the server for the next client, preferring those that have not failed recently.
 
         Read-only clients that begin TLS all go to one standby. Such a client may be sending a
         cancel request, which the gate cannot read, and which only the server that runs the query
@@ -56,14 +56,14 @@ class RouteTable:
         return next(iter((*routes.standbys, *primary)), None)
 
     def fits(self, port: Port, server: Address, term: int) -> bool:
-        """Whether a session that was begun for `term` may begin on `server` now."""
+        """True if a new session whose server was chosen in `term` may still start on `server`."""
         routes = self.routes
         if port is Port.RW:
             return (server, term) == (routes.primary, routes.term)
         return server in routes.standbys or server == routes.primary
 
     def may_stay(self, port: Port, server: Address, term: int) -> bool:
-        """Whether an existing session may go on. While there is no primary, those of the
+        """True if an existing session may continue. While there is no primary, the sessions of the
         last one stay, because it may come back in the same term."""
         if port is Port.RW:
             return (server, term) == self._serving
@@ -71,14 +71,14 @@ class RouteTable:
         return in_serving or server in self.routes.standbys
 
     def occupy(self, port: Port, server: Address, change: int) -> None:
-        """Count one client more (1) or less (-1) on this server."""
+        """Add `change` (1 or -1) to this server's client count."""
         load = self._load[port]
         load[server] += change
         if not load[server]:
             del load[server]
 
     def occupy_under_tls(self, server: Address, change: int) -> None:
-        """Count one read-only session under TLS more (1) or less (-1) on this server."""
+        """Add `change` (1 or -1) to this server's count of read-only TLS sessions."""
         self._under_tls[server] += change
         if not self._under_tls[server]:
             del self._under_tls[server]
@@ -91,7 +91,7 @@ class RouteTable:
             self._without_tls.add(server)
 
     def servers(self, port: Port) -> set[Address]:
-        """Every server that holds clients of the port or may get the next one."""
+        """Return every server that has clients of the port or may get the next one."""
         routes = self.routes
         routed = {routes.primary} if port is Port.RW else {routes.primary, *routes.standbys}
         return {address for address in routed if address is not None} | set(self._load[port])
@@ -110,7 +110,7 @@ class RouteTable:
         return failure is not None and now - failure[0] < self._failure_seconds
 
     def why_held(self, port: Port) -> str:
-        """One sentence for a client that got no server."""
+        """Return a sentence that tells a client why it got no server."""
         routes = self.routes
         server = routes.primary if port is Port.RW else next(iter(routes.standbys), routes.primary)
         if server is None:

@@ -1,4 +1,4 @@
-"""TCP sockets of the gate: listen, dial, set options, and tell a dead peer from a slow one."""
+"""TCP sockets of the gate: listen, connect, set options, and detect dead peers."""
 
 import asyncio
 import errno
@@ -19,10 +19,10 @@ _TCP_INFO_BYTES = 60
 
 
 def tune(sock: socket.socket) -> None:
-    """TCP_NODELAY, and keepalive that notices a vanished idle peer within 25 s.
+    """Set TCP_NODELAY, and keepalives that detect a vanished idle peer within 25 s.
 
-    Not TCP_USER_TIMEOUT: it also ends a connection whose living peer reads nothing for that
-    long (a paused cursor, a COPY that waits for a lock). `peer_is_dead` makes the difference.
+    TCP_USER_TIMEOUT is not used: it also ends a connection whose live peer reads nothing for that
+    long (a paused cursor, a COPY that waits for a lock). `peer_is_dead` distinguishes the two.
     """
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -50,7 +50,7 @@ def raise_descriptor_limit() -> int:
 
 
 async def listen(address: Address) -> socket.socket:
-    """A listening socket, non-blocking. Host "" or "*" is every IPv4 interface. Raises Refused."""
+    """Open a non-blocking listener. Host "" or "*" is every IPv4 interface. Raises Refused."""
     host, port = address
     try:
         infos = await asyncio.get_running_loop().getaddrinfo(
@@ -60,15 +60,15 @@ async def listen(address: Address) -> socket.socket:
         listener = socket.create_server(sockaddr, family=family, backlog=_BACKLOG)
     except (OSError, UnicodeError, OverflowError) as error:
         raise Refused(
-            f"The entry point cannot listen on {host}:{port}: {error}. "
-            "Choose a free port and an address of this machine, or stop the process that holds it."
+            f"the entry point could not listen on {host}:{port}: {error}; choose a free port and "
+            "an address of this machine, or stop the process that uses the port"
         ) from error
     listener.setblocking(False)
     return listener
 
 
 async def dial(address: Address, timeout: float) -> socket.socket:
-    """A connected, tuned, non-blocking socket; each of the host's addresses gets `timeout` seconds.
+    """Return a connected, non-blocking socket; each of the host's addresses gets `timeout` seconds.
     Raises OSError."""
     host, port = address
     *others, last = await dns.addresses(host)

@@ -1,4 +1,4 @@
-"""Two TCP connections joined: what one receives the other sends, no faster than it can."""
+"""Forwards data between two TCP connections, with backpressure."""
 
 import asyncio
 import socket
@@ -10,11 +10,11 @@ from pgregent.adapters.entry.sockets import peer_is_dead
 
 
 class Splice:
-    """A client's and a server's connection, from the server's first answer to the end of both.
+    """A client and a server connection, from the server's first response until both are closed.
 
-    Owns both sockets. `greeting` is what the server has answered so far. `on_end` is called once,
-    when both are closed; `on_key` gets BackendKeyData when it passes (None: TLS, unreadable).
-    When one end is gone the other has `drain_seconds` to take what is buffered for it.
+    Owns both sockets. `greeting` is what the server has sent so far. `on_end` is called once, when
+    both are closed; `on_key` receives BackendKeyData (pass None under TLS, where it is unreadable).
+    When one end closes, the other has `drain_seconds` to read what is buffered.
     """
 
     def __init__(
@@ -38,7 +38,7 @@ class Splice:
         self.flowing = False
 
     async def open(self) -> None:
-        """Let bytes flow. When it fails, both are closed and `on_end` is called all the same."""
+        """Start forwarding. On failure, both sockets are closed and `on_end` is still called."""
         loop = asyncio.get_running_loop()
         client, server = self._client, self._server
         try:
@@ -68,7 +68,7 @@ class Splice:
         self._server.abort()
 
     def abort_if_dead(self, after_seconds: float) -> bool:
-        """Abort if a peer has left data unacknowledged for `after_seconds`; return whether."""
+        """Abort, and return True, if a peer has left data unacknowledged for `after_seconds`."""
         if any(end.is_dead(after_seconds) for end in (self._client, self._server)):
             self.abort()
             return True
@@ -115,7 +115,7 @@ class _End(asyncio.Protocol):
         self.transport.pause_reading()
 
     def flow(self, through: Callable[[bytes], None] | None) -> None:
-        """Both connections are there: pass on what came early, and from now on everything."""
+        """Start forwarding once both ends are connected, beginning with data that came early."""
         to = self.other.transport
         assert self.transport is not None and to is not None
         self.forward = through or to.write
@@ -165,7 +165,7 @@ class _ClientEnd(_End):
     __slots__ = ()
 
     def eof_received(self) -> bool:
-        # A client may have said its last word and still wait for the answer.
+        # A client may half-close after its last message and still wait for the response.
         self.eof = True
         if self.splice.flowing and self.other.transport is not None and not self.other.lost:
             self.other.transport.write_eof()

@@ -1,4 +1,4 @@
-"""Who is at the other end: a challenge-response over a shared key, and a MAC on every frame.
+"""Authenticates peers: a challenge-response over a shared key, and a MAC on every frame.
 
 acceptor -> dialer    challenge   JSON {version, min_version, nonce}
 dialer -> acceptor    hello       MAC, JSON {version, min_version, role, from, to, nonce}
@@ -6,9 +6,9 @@ acceptor -> dialer    welcome     MAC
 afterwards            frame       MAC, payload
 
 Each MAC covers the exact bytes of the challenge and the hello, so both nonces, both names, role
-and versions are bound into it, and into the session keys. The dialer proves itself first, so a
-stranger gets nothing but a nonce. Whoever holds the key can take any name: a cluster has one key.
-Payloads are authenticated, not encrypted.
+and versions are bound into it, and into the session keys. The dialer authenticates first, so a
+client without the key gets only a nonce. A cluster has one key, and whoever holds it can claim any
+name. Payloads are authenticated, not encrypted.
 """
 
 import hmac
@@ -29,7 +29,7 @@ _DIRECTIONS = (b"dialer to acceptor", b"acceptor to dialer")
 
 
 class Role(Enum):
-    """What the dialer is: an agent, or a gate that only listens."""
+    """The role of the dialer: an agent, or a gate that only listens."""
 
     PEER = "peer"
     SUBSCRIBER = "subscriber"
@@ -37,7 +37,7 @@ class Role(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Hello:
-    """What a dialer claims: it is `name`, in `role`, and means to talk to `to`."""
+    """A dialer's claim: it is `name`, has `role`, and wants to connect to `to`."""
 
     name: str
     to: str
@@ -46,7 +46,7 @@ class Hello:
 
 def derive_key(secret: str, scope: str) -> bytes:
     """Derive the channel's key (32 bytes) from the cluster's secret, as HKDF-SHA256 does. With an
-    empty secret everybody can derive the key, and api.access.Access has to keep strangers out."""
+    empty secret anyone can derive the key, so api.access.Access must restrict who connects."""
     extracted = hmac.digest(_LABEL, secret.encode(), "sha256")
     return hmac.digest(extracted, _LABEL + b"\0" + scope.encode() + b"\x01", "sha256")
 
@@ -57,7 +57,7 @@ def make_challenge() -> bytes:
 
 
 def make_hello(key: bytes, hello: Hello, challenge: bytes) -> bytes:
-    """Return the answer to a challenge. Raises Refused if the acceptor's version does not fit."""
+    """Return the response to a challenge. Raises Refused if the versions are incompatible."""
     if len(challenge) > MAX_HANDSHAKE_BYTES:
         raise Refused("the peer's challenge is too long: it is not a pgregent agent")
     _check_version(_decode(challenge))
@@ -80,13 +80,15 @@ def is_hello_of(key: bytes, challenge: bytes, frame: bytes) -> bool:
 def check_hello(key: bytes, challenge: bytes, frame: bytes) -> Hello:
     """Return what the dialer proved. Raises Refused; nothing is parsed before the MAC is right."""
     if len(frame) > MAX_HANDSHAKE_BYTES or not is_hello_of(key, challenge, frame):
-        raise Refused("wrong key: both sides need the same secret and the same scope")
+        raise Refused(
+            "wrong key: both sides need the same scope and pgregent.key (or replication password)"
+        )
     fields = _decode(frame[MAC_BYTES:])
     _check_version(fields)
     try:
         return Hello(str(fields["from"]), str(fields["to"]), Role(fields["role"]))
     except (KeyError, ValueError) as error:
-        raise Refused(f"hello without a usable from, to or role: {error}") from error
+        raise Refused(f"the peer's hello has no valid from, to or role: {error}") from error
 
 
 def make_welcome(key: bytes, challenge: bytes, hello: bytes) -> bytes:
@@ -97,17 +99,17 @@ def make_welcome(key: bytes, challenge: bytes, hello: bytes) -> bytes:
 def check_welcome(key: bytes, challenge: bytes, hello: bytes, frame: bytes) -> None:
     """Raise Refused unless the acceptor holds the key."""
     if not hmac.compare_digest(frame, make_welcome(key, challenge, hello)):
-        raise Refused("the other side does not hold the cluster's key")
+        raise Refused("the peer does not hold the cluster's key")
 
 
 def dialer_session(key: bytes, challenge: bytes, hello: bytes) -> tuple["Sealer", "Opener"]:
-    """Return the dialer's two ends of the connection; the acceptor's are the other two."""
+    """Return the dialer's signer and verifier, the counterparts of the acceptor's."""
     up, down = (_mac(key, direction, challenge, hello) for direction in _DIRECTIONS)
     return Sealer(up), Opener(down)
 
 
 def acceptor_session(key: bytes, challenge: bytes, hello: bytes) -> tuple["Sealer", "Opener"]:
-    """Return the acceptor's two ends of the connection."""
+    """Return the acceptor's signer and verifier."""
     up, down = (_mac(key, direction, challenge, hello) for direction in _DIRECTIONS)
     return Sealer(down), Opener(up)
 
@@ -126,7 +128,7 @@ class Sealer:
 
 
 class Opener:
-    """Checks the frames of one direction: each must be the very next one that was sealed."""
+    """Verifies the frames of one direction: each must be the next one that was signed."""
 
     def __init__(self, key: bytes) -> None:
         self._key = key
@@ -166,7 +168,7 @@ def _check_version(theirs: dict[str, Any]) -> None:
         case {"version": int(version), "min_version": int(minimum)}:
             if min(version, VERSION) < max(minimum, MIN_VERSION):
                 raise Refused(
-                    f"the peer speaks channel versions {minimum} to {version}, this agent "
+                    f"the peer supports channel versions {minimum} to {version}, this agent "
                     f"{MIN_VERSION} to {VERSION}: upgrade the older one"
                 )
         case _:

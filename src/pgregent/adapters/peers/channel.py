@@ -1,7 +1,7 @@
 """The peer channel: one authenticated WebSocket per pair of agents, on the agent's HTTP port.
 
-The agent with the smaller name dials. A gate joins as a subscriber: it dials every agent, hears
-all, says nothing, and does not count as a peer.
+The agent whose name sorts first connects (dials). A gate joins as a subscriber: it dials every
+agent, only receives, and does not count as a peer.
 """
 
 import asyncio
@@ -80,7 +80,7 @@ class PeerChannel:
         self._why: dict[str, str] = {}
         self._last_refusal = ""
         self._attempts: dict[str, int] = {}
-        """For each member, how often in a row it has refused this one: it may use another key."""
+        """Consecutive failed handshakes per member; selects which key to try next."""
         self._latest: bytes | None = None
         self._session: aiohttp.ClientSession | None = None
 
@@ -185,12 +185,12 @@ class PeerChannel:
         except TimeoutError:
             return f"no answer within {CONNECT_S:g} s"
         except (aiohttp.ClientError, OSError, ValueError) as error:
-            return f"cannot connect ({error})"
+            return f"could not connect ({error})"
         try:
             wire = Wire(ws, ws.get_extra_info("socket"))
         except OSError as error:
             await ws.close()
-            return f"cannot connect ({error})"
+            return f"could not connect ({error})"
         reason = f"{self._me} closed the connection"
         try:
             reason = await self._serve(await self._introduce(name, wire))
@@ -239,7 +239,7 @@ class PeerChannel:
             reason = await self._serve(link)
         except Refused as error:
             reason = str(error)
-            self._last_refusal = f"a connection from {request.remote} was refused: {reason}"
+            self._last_refusal = f"a connection from {request.remote} was rejected: {reason}"
         except (Ended, ConnectionError) as error:
             reason = str(error)
         finally:
@@ -248,7 +248,7 @@ class PeerChannel:
 
     @contextlib.contextmanager
     def _stranger(self, transport: asyncio.Transport) -> Generator[None, None, None]:
-        # Drop the oldest: a peer proves itself within milliseconds, only strangers stay idle.
+        # Drop the oldest: a real peer authenticates within milliseconds.
         if len(self._strangers) >= MAX_STRANGERS:
             oldest = next(iter(self._strangers))
             del self._strangers[oldest]
@@ -275,15 +275,15 @@ class PeerChannel:
 
     def _check_claim(self, hello: auth.Hello) -> None:
         if hello.to != self._me:
-            raise Refused(f"this is {self._me}, not {hello.to}: correct the address")
+            raise Refused(f"this is {self._me}, not {hello.to}: correct the address of {hello.to}")
         if hello.role is Role.SUBSCRIBER:
             known = sum(role is Role.SUBSCRIBER for role, _ in self._links)
             if known >= MAX_SUBSCRIBERS and (hello.role, hello.name) not in self._links:
                 raise Refused(f"{known} subscribers are connected already")
         elif hello.name not in self._peers:
-            raise Refused(f"{hello.name} is not a member that {self._me} knows")
+            raise Refused(f"{hello.name} is not a member known to {self._me}")
         elif self._dials(hello.name):
-            raise Refused(f"{self._me} dials {hello.name}, not the other way round")
+            raise Refused(f"{self._me} connects to {hello.name}, not the other way round")
 
     # An authenticated connection
 
@@ -347,7 +347,7 @@ class PeerChannel:
         except TimeoutError:
             self._end(link, Evidence.TIMEOUT, f"nothing could be sent for {STALLED_S:g} s")
         except ConnectionError:
-            # What the peer said last may still be unread: the receiver tells why it ended.
+            # The peer's last frame may still be unread: let the receiver report the reason.
             await link.over.wait()
 
     def _why_absent(self, name: str) -> str:
@@ -358,7 +358,7 @@ class PeerChannel:
 
 
 async def _refuse_redirect(*_: object) -> None:
-    raise aiohttp.ClientError("it answered with a redirect: it is not a pgregent agent")
+    raise aiohttp.ClientError("the peer answered with a redirect: it is not a pgregent agent")
 
 
 def _report(task: asyncio.Task[None]) -> None:

@@ -22,7 +22,7 @@ WebSocket = aiohttp.ClientWebSocketResponse | web.WebSocketResponse
 
 
 class Ended(Exception):
-    """The connection is over; the message is one sentence for people."""
+    """The connection has ended; the message gives the reason for display."""
 
     def __init__(self, evidence: Evidence, reason: str) -> None:
         super().__init__(reason)
@@ -35,9 +35,9 @@ class Wire:
     def __init__(self, ws: WebSocket, connection: Any) -> None:
         """Take over `ws`, whose transport's "socket" is `connection`. Raises OSError."""
         if connection is None or connection.fileno() < 0:
-            raise ConnectionResetError("it closed the connection at once")
+            raise ConnectionResetError("the peer closed the connection immediately")
         self._ws = ws
-        # A copy of our own: uvloop's socket objects outlive their file descriptor.
+        # Duplicate the descriptor: uvloop's socket objects outlive theirs.
         self._socket = socket.socket(fileno=os.dup(connection.fileno()))
         # Limits how many frames, and how old ones, a frozen process finds when it wakes.
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
@@ -61,17 +61,17 @@ class Wire:
                 return message.data
             case WSMsgType.CLOSE:
                 said = "".join(c for c in message.extra or "" if c.isprintable())
-                reason = f"the other side closed the connection ({said or 'and did not say why'})"
+                reason = f"the peer closed the connection ({said or 'no reason given'})"
                 raise Ended(Evidence.PEER_LEFT, reason)
             case WSMsgType.ERROR if isinstance(message.data, aiohttp.WebSocketError):
-                raise Ended(Evidence.LOCAL, f"not a valid frame ({message.data})")
+                raise Ended(Evidence.LOCAL, f"received an invalid frame ({message.data})")
             case WSMsgType.CLOSED | WSMsgType.CLOSING | WSMsgType.ERROR:
                 raise Ended(Evidence.PEER_CLOSED, "the peer's kernel closed the connection")
             case _:
-                raise Ended(Evidence.LOCAL, "not a binary frame")
+                raise Ended(Evidence.LOCAL, "received a frame that is not binary")
 
     async def close(self, reason: str) -> None:
-        """Say goodbye, so that a live peer does not take it for a death, and free everything.
+        """Send a close frame, so that the peer does not suspect a crash, and free the socket.
 
         Takes at most GOODBYE_S seconds.
         """

@@ -17,8 +17,8 @@ NO_EFFECT = "no effect"
 """The description of a key that is accepted but ignored begins with these words."""
 
 RELOADED = object()
-"""Marks a key, or a section of keys, whose changed value a reload puts into force. The other keys
-wait for a restart of the agent."""
+"""Marks a key or a section whose changes take effect on a reload. All other keys need a restart of
+the agent."""
 
 Flag = Annotated[bool, FLAG]
 Text = Annotated[str, TEXT]
@@ -45,7 +45,7 @@ class Section(BaseModel):
 
 
 def spellings(name: str, info: FieldInfo) -> tuple[str, ...]:
-    """The names under which a field is found in a file, the current one first."""
+    """Return the names of a field in a file, the current one first."""
     match info.validation_alias:
         case AliasChoices(choices=choices):
             return tuple(c for c in choices if isinstance(c, str))
@@ -56,7 +56,7 @@ def spellings(name: str, info: FieldInfo) -> tuple[str, ...]:
 
 
 def plain_type(info: FieldInfo) -> Any:
-    """The field's type; of `T | None` the T."""
+    """Return the field's type; for `T | None`, return T."""
     kind = info.annotation
     if get_origin(kind) in (Union, UnionType):
         kind = next(a for a in get_args(kind) if a is not type(None))
@@ -66,18 +66,18 @@ def plain_type(info: FieldInfo) -> Any:
 
 
 def section_in(info: FieldInfo) -> type[BaseModel] | None:
-    """The section that the field holds, if it holds one."""
+    """Return the section model of the field, or None if it is a plain key."""
     kind = plain_type(info)
     return kind if isinstance(kind, type) and issubclass(kind, BaseModel) else None
 
 
 def waits_for_restart(info: FieldInfo) -> bool:
-    """Whether a changed value has an effect, and only after a restart of the agent."""
+    """True if a change has an effect, but only after a restart of the agent."""
     return RELOADED not in info.metadata and not (info.description or "").startswith(NO_EFFECT)
 
 
 def key_names(section: type[BaseModel]) -> dict[str, type[BaseModel] | None]:
-    """The keys a section knows, other spellings included, each with the section it holds."""
+    """Map each key of a section, including older spellings, to its section model or None."""
     return {
         spelling: section_in(info)
         for name, info in section.model_fields.items()
@@ -98,7 +98,7 @@ def all_keys(section: type[BaseModel]) -> Mapping[Keys, FieldInfo]:
 
 
 def unknown_keys(section: type[BaseModel], given: object) -> Iterator[Keys]:
-    """The paths of the keys in `given` that neither the section nor a section in it knows."""
+    """Yield the path of each key in `given` that the section or its subsections do not know."""
     known = key_names(section)
     for name, value in cast(dict[Any, Any], given).items() if isinstance(given, dict) else ():
         if name not in known:
@@ -108,6 +108,6 @@ def unknown_keys(section: type[BaseModel], given: object) -> Iterator[Keys]:
 
 
 def mistake(key: str | tuple[str, ...], expected: str) -> PydanticCustomError:
-    """A mistake that concerns several keys; reported at `key` of the section that raises it."""
+    """Return an error that involves several keys, located at `key` of the raising section."""
     keys = (key,) if isinstance(key, str) else key
     return PydanticCustomError("across_keys", "{expected}", {"keys": keys, "expected": expected})

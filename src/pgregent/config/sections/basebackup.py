@@ -1,4 +1,4 @@
-"""pg_basebackup's options, in Patroni's shape."""
+"""pg_basebackup's options, in Patroni's format."""
 
 from collections.abc import Iterator, Mapping
 from typing import Annotated, Any, cast
@@ -22,7 +22,7 @@ Option = str | Mapping[str, str]
 
 
 def _options(value: object) -> tuple[Option, ...]:
-    """The options in one shape. Raises ValueError for an option that is unknown or not allowed."""
+    """Normalise the options. Raises ValueError for one that is unknown or not allowed."""
     return tuple(_option(name, text) for name, text in _entries(value))
 
 
@@ -44,9 +44,11 @@ def _option(name: object, text: object) -> Option:
         return name
     if not isinstance(name, str) or name not in _VALUED or text is None:
         allowed = ", ".join(sorted(_FLAGS)) + f"; with a value {', '.join(sorted(_VALUED))}"
-        raise ValueError(f"{_EXPECTED}, and of them only {allowed}")
+        raise ValueError(f"{_EXPECTED}; allowed are {allowed}")
     if name == "compress" and not str(text).startswith("server"):
-        raise ValueError("compress as in `server-gzip`: the new data directory is not compressed")
+        raise ValueError(
+            "server-side compression, as in `server-gzip`: a data directory cannot be compressed"
+        )
     return {name: parameter_text(text)}
 
 
@@ -54,7 +56,7 @@ Options = Annotated[tuple[Option, ...], BeforeValidator(_options)]
 
 
 def arguments(options: tuple[Option, ...]) -> tuple[str, ...]:
-    """The options as arguments of pg_basebackup."""
+    """Return the options as command-line arguments of pg_basebackup."""
     return tuple(
         f"--{option}" if isinstance(option, str) else "--{}={}".format(*next(iter(option.items())))
         for option in options

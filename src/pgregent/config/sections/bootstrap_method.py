@@ -1,5 +1,4 @@
-"""Patroni's `bootstrap.method`: a command of the operator's own that restores a backup, from which
-the new cluster is created."""
+"""Patroni's `bootstrap.method`: a custom command that creates the cluster from a backup."""
 
 from collections.abc import Mapping
 from datetime import date, datetime
@@ -13,7 +12,7 @@ from pgregent.ports.postgres import ReplicaMethod, Restoration
 
 _KEY: Keys = ("bootstrap", "method")
 _OWN = ("no_params", "keep_existing_recovery_conf", "recovery_conf", "scope", "datadir")
-"""The keys of the method's section that are no parameters of its command."""
+"""Keys of the method's section that are not passed to its command."""
 _COUNTS = frozenset(
     {"restore_command", "recovery_end_command", "recovery_target", "recovery_target_inclusive"}
     | {"recovery_target_lsn", "recovery_target_name", "recovery_target_time"}
@@ -24,17 +23,17 @@ _IN_VAIN = frozenset(
     | {"promote_trigger_file", "recovery_min_apply_delay", "recovery_target_action"}
     | {"standby_mode", "trigger_file"}
 )
-"""Parameters of a recovery that change nothing here: at its end, the server is promoted."""
+"""Recovery parameters that are ignored: the server is always promoted when recovery ends."""
 
 
 def gather(document: Document) -> None:
-    """Put what the section of the method says, such as `bootstrap.pgbackrest`, in place of the
-    method's name. Without a command there, initdb makes the cluster, as under Patroni."""
+    """Replace the method's name with the content of its section, such as `bootstrap.pgbackrest`. If
+    the section has no command, initdb creates the cluster, as in Patroni."""
     if (name := document.at(_KEY)) is None:
         return
     section: Keys = ("bootstrap", str(name))
     if name == "initdb" or document.at((*section, "command")) is None:
-        document.remark(_KEY, f"{NO_EFFECT}: initdb makes a new cluster in any case")
+        document.remark(_KEY, f"{NO_EFFECT}: without a `command`, initdb creates the cluster")
         document.take(_KEY)
     else:
         document.put(_KEY, _restoration(document, section), of=_KEY)
@@ -64,7 +63,7 @@ def _recovery(document: Document, section: Keys) -> Mapping[str, str]:
         key = (*section, name)
         if name in _IN_VAIN:
             if (name, value) != ("recovery_target_action", "promote"):
-                document.remark(key, f"{NO_EFFECT}: the recovery ends with a promotion")
+                document.remark(key, f"{NO_EFFECT}: recovery always ends with a promotion")
         elif name not in _COUNTS:
             # A misspelt target would recover the backup to its end.
             _refuse(document, key, f"one of the keys {', '.join(sorted(_COUNTS))}")
@@ -77,7 +76,7 @@ def _recovery(document: Document, section: Keys) -> Mapping[str, str]:
 
 
 def _text(value: object) -> str:
-    """The value as text for PostgreSQL. YAML reads a time without quotes as a time."""
+    """Return the value as text for PostgreSQL. YAML parses an unquoted timestamp itself."""
     if isinstance(value, datetime):
         return value.isoformat(" ")
     return value.isoformat() if isinstance(value, date) else parameter_text(value)

@@ -1,4 +1,4 @@
-"""The section `postgresql.callbacks`: scripts that are run when something has happened."""
+"""The section `postgresql.callbacks`: scripts that run after certain events."""
 
 import shlex
 from collections.abc import Mapping
@@ -39,15 +39,15 @@ class Callbacks(Section):
     )
     on_reload: Command = Field(
         default=None,
-        description="a command to run after PostgreSQL has read a changed configuration",
+        description="a command to run after PostgreSQL has reloaded its configuration",
     )
     on_restart: Command = Field(
         default=None,
-        description="a command to run after a restart on request, instead of on_stop and on_start",
+        description="a command to run after a requested restart, instead of on_stop and on_start",
     )
 
     @property
     def commands(self) -> Mapping[str, tuple[str, ...]]:
-        """The words of each configured command, by its action (`on_start`)."""
+        """The arguments of each configured command, keyed by action (`on_start`)."""
         given = {name: getattr(self, name) for name in type(self).model_fields}
         return {name: tuple(shlex.split(text)) for name, text in given.items() if text}

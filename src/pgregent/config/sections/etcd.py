@@ -17,8 +17,7 @@ class Etcd3(Section):
 
     hosts: Annotated[tuple[HostPort, ...], ETCD_HOSTS] = Field(
         default=(),
-        description="all members of etcd: a list, or `host1:2379,host2:2379`; the default port is "
-        "2379",
+        description="all etcd members: a list, or `host1:2379,host2:2379`; default port: 2379",
     )
     host: Annotated[HostPort, ETCD_HOST] | None = Field(
         default=None, description="a single member, instead of hosts"
@@ -31,16 +30,15 @@ class Etcd3(Section):
     protocol: Annotated[str, choice("http", "https")] = Field(
         default="http", description="`https`: connect with TLS"
     )
-    username: Text | None = Field(default=None, description="etcd's user")
+    username: Text | None = Field(default=None, description="the etcd user name")
     password: Secret | None = Field(default=None, description="the user's password")
     cacert: AbsolutePath | None = Field(
         default=None,
-        description="the file of the authorities that etcd's members are checked against; without "
-        "it the system's",
+        description="the CA file used to verify etcd; default: the system's CAs",
     )
-    cert: AbsolutePath | None = Field(default=None, description="the client's certificate")
+    cert: AbsolutePath | None = Field(default=None, description="the client certificate file")
     key: AbsolutePath | None = Field(
-        default=None, description="the certificate's private key, if cert does not contain it"
+        default=None, description="the private key file, if cert does not contain the key"
     )
 
     @property
@@ -82,7 +80,7 @@ class Etcd3(Section):
         in_url = self.url is not None and "@" in self.url.get_secret_value()
         for name in ("username", "password"):
             if in_url and getattr(self, name) is not None:
-                raise mistake(name, "one user: url names one too")
+                raise mistake(name, "only one user name and password, but url also contains them")
         if (self.username is None) != (self.password is None):
             absent = "username" if self.username is None else "password"
             raise mistake(absent, "username and password together")

@@ -1,4 +1,4 @@
-"""The section `log`: where the agent's log goes, and what its lines look like."""
+"""The section `log`: the destination and the format of the agent's log."""
 
 import logging
 import time
@@ -14,11 +14,11 @@ _LEVELS = ("debug", "info", "warning", "error", "critical")
 _MODE_MAX = 0o777
 
 Fields = tuple[tuple[str, str], ...]
-"""The fields of a log record, each with the name that the log shows for it."""
+"""The fields of a log record, each with its name in the output."""
 
 
 def _format(value: object) -> str | Fields:
-    """Read logging's own format, or a list of fields, as in `[message, {asctime: time}]`."""
+    """Parse a Python logging format, or a list of fields, as in `[message, {asctime: time}]`."""
     if isinstance(value, str):
         _expect_format(value)
         return value
@@ -58,13 +58,13 @@ def _date_format(value: object) -> str:
 
 
 def _file_mode(value: object) -> int:
-    """Read YAML's 0640, which is a number, or its text."""
+    """Parse a file mode: YAML's octal number 0640, or the same as a string."""
     try:
         number = int(value, 8) if isinstance(value, str) else value
     except ValueError:
         number = None
     if not isinstance(number, int) or isinstance(number, bool) or not 0 < number <= _MODE_MAX:
-        raise ValueError("a file's mode that begins with 0, as in 0640")
+        raise ValueError("an octal file mode with a leading 0, as in 0640")
     return number
 
 
@@ -78,55 +78,53 @@ class Log(Section):
     """The agent's log."""
 
     type: Annotated[Literal["plain", "json"], choice("plain", "json")] = Field(
-        default="plain", description="`json`: one object a line"
+        default="plain", description="`json`: one JSON object per line"
     )
     level: Level = Field(default="info", description="`debug` shows how long each step took")
     traceback_level: Annotated[Literal["debug", "error"], choice("debug", "error")] = Field(
         default="error",
-        description="`debug`: an unexpected error is one line, and has its traceback only if "
-        "level is `debug`",
+        description="`debug`: log an unexpected error as one line, and its traceback only if level "
+        "is `debug`",
     )
     format: Annotated[Fields | str | None, PlainValidator(_format)] = Field(
         default=None,
-        description="the line's format, as in Python's logging; with json the fields, also as a "
-        "list, in which `{asctime: time}` renames one",
+        description="the line format, as in Python's logging; with json, the fields to log, "
+        "optionally as a list in which `{asctime: time}` renames a field",
     )
     dateformat: Annotated[str | None, PlainValidator(_date_format)] = Field(
         default=None, description="the format of asctime, as in strftime"
     )
     static_fields: Mapping[str, Annotated[Scalar, SCALAR]] = Field(
-        default={}, description="fields for every line, with json"
+        default={}, description="constant fields added to every line, with json"
     )
     dir: AbsolutePath | None = Field(
         default=None,
-        description="a directory for the log, which is `pgregent.log`; without it the log goes to "
-        "standard error",
+        description="the directory of the log file `pgregent.log`; default: standard error",
     )
     mode: Annotated[int | None, Expecting(_file_mode, expects="0001 to 0777")] = Field(
-        default=None, description="the file's mode; without it the umask decides"
+        default=None, description="the log file's permissions; by default the umask applies"
     )
     file_num: Annotated[int, integer(0, 100000)] = Field(
         default=4,
-        description="how many older files are kept, `pgregent.log.1` and so on; 0: the file is "
-        "never rotated",
+        description="number of rotated files to keep (`pgregent.log.1` and so on); 0: no rotation",
     )
     file_size: Annotated[int, integer(0, 2**40)] = Field(
         default=25000000, description="the size in bytes at which the file is rotated; 0: never"
     )
     loggers: Mapping[str, Level] = Field(
-        default={}, description="levels of single loggers, as in `aiohttp.access: warning`"
+        default={}, description="levels of individual loggers, as in `aiohttp.access: warning`"
     )
     max_queue_size: Annotated[int, integer(0, 2**31)] = Field(
         default=1000,
-        description="how many lines may wait for a slow disk; further lines are dropped and "
+        description="number of lines queued for a slow disk; further lines are dropped and "
         "counted; 0: no limit",
     )
     deduplicate_heartbeat_logs: Flag = Field(
-        default=False, description=f"{NO_EFFECT}: nothing is logged while nothing happens"
+        default=False, description=f"{NO_EFFECT}: the agent does not log heartbeats"
     )
 
     @model_validator(mode="after")
     def _plain_is_text(self) -> Self:
         if self.type == "plain" and isinstance(self.format, tuple):
-            raise mistake("format", "text, because a list of fields needs type json")
+            raise mistake("format", "a string, because a list of fields needs `type: json`")
         return self

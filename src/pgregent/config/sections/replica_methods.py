@@ -1,4 +1,4 @@
-"""Patroni's ways to make a replica: pg_basebackup, and commands of the operator's own."""
+"""Patroni's `create_replica_methods`: pg_basebackup, and custom commands."""
 
 import shlex
 from collections.abc import Collection, Mapping
@@ -21,7 +21,7 @@ _NOT_TOLD = ("no_params", "no_leader", "keep_data")
 
 
 def gather(document: Document) -> None:
-    """Put the section of each method, such as `postgresql.pgbackrest`, with the method's name."""
+    """Pair each method's name with its section, such as `postgresql.pgbackrest`."""
     key = (*_OWN, KEY)
     for section in (_OWN, _SHARED):
         older = (*section, "create_replica_method")
@@ -41,9 +41,9 @@ def _take_section(document: Document, name: object) -> object:
 
 
 def leave_to_members(document: Document) -> None:
-    """Take the methods out of a whole dynamic configuration of Patroni's."""
+    """Remove the methods from a dynamic configuration that Patroni wrote."""
     if document.has((*_OWN, KEY)):
-        document.remark((*_OWN, KEY), f"{NO_EFFECT}: each member's file says this for itself")
+        document.remark((*_OWN, KEY), f"{NO_EFFECT}: each member sets this in its own file")
         document.take((*_OWN, KEY))
 
 
@@ -54,12 +54,12 @@ def _methods(value: object) -> tuple[ReplicaMethod, ...]:
 
 
 def _method(name: object, section: object) -> ReplicaMethod:
-    """One method as Patroni reads it. Without a section, the name is the command."""
+    """Parse one method as Patroni does. Without a section, the name is the command."""
     if not isinstance(name, str) or not name.strip():
         raise ValueError("names of methods, as in `[pgbackrest, basebackup]`")
     if name == _BASEBACKUP:
         return ReplicaMethod(name)
-    expected = f"in postgresql.{name} `command: /a/script`, and the script's parameters"
+    expected = f"a section postgresql.{name} with `command: /a/script` and the script's parameters"
     if not isinstance(section, dict | None):
         raise ValueError(expected)
     options = {**cast(dict[object, object], section or {})}
@@ -74,16 +74,16 @@ def _method(name: object, section: object) -> ReplicaMethod:
 def command_words(
     command: object, options: Mapping[object, object], *, left_out: Collection[str]
 ) -> tuple[str, ...]:
-    """The words of a command, and the other keys of its section as `--key=value`. Raises
-    ValueError."""
+    """Split a command into arguments, and append the other keys of its section as `--key=value`.
+    Raises ValueError."""
     if not isinstance(command, str):
-        raise ValueError("it is no text")
+        raise ValueError("the command is not a string")
     try:
         words = shlex.split(command)
     except ValueError as error:
         raise ValueError(str(error).lower()) from None
     if not words or "\0" in command:
-        raise ValueError("it is empty, or has a NUL byte")
+        raise ValueError("the command is empty or has a NUL byte")
     return (*words, *(f"--{key}={text}" for key, text in options.items() if key not in left_out))
 
 

@@ -1,4 +1,4 @@
-"""The sections `restapi` (who may use the agent's port) and `ctl` (how to ask other agents)."""
+"""The sections `restapi` (access to the agent's port) and `ctl` (connections to other agents)."""
 
 import ipaddress
 import re
@@ -30,7 +30,7 @@ _HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]{1,200}")
 
 
 def _allowlist(value: object) -> tuple[str, ...]:
-    """Read a list, or Patroni's text of one: `10.0.0.0/8,host`."""
+    """Parse a list, or Patroni's comma-separated string: `10.0.0.0/8,host`."""
     expected = "a list of addresses, networks and host names, as in `[127.0.0.1, 10.0.0.0/8]`"
     items = cast(object, value.split(",") if isinstance(value, str) else value)
     if not isinstance(items, list | tuple):
@@ -72,8 +72,8 @@ Headers = Annotated[Mapping[str, str], BeforeValidator(_headers)]
 class BasicAuth(Section):
     """A user name and its password."""
 
-    username: Text = Field(description="the user's name; without a colon")
-    password: Secret = Field(description="the user's password")
+    username: Text = Field(description="the user name for HTTP basic authentication; no colon")
+    password: Secret = Field(description="the password for HTTP basic authentication")
 
     @model_validator(mode="after")
     def _has_no_colon(self) -> Self:
@@ -83,24 +83,24 @@ class BasicAuth(Section):
 
 
 class RestSecurity(Section):
-    """Who may ask the agent for what."""
+    """Authentication, TLS and access control of the agent's port."""
 
     authentication: Annotated[BasicAuth | None, RELOADED] = Field(
-        default=None, description="the user and password that a request needs to change something"
+        default=None, description="the credentials required for write requests"
     )
     certfile: AbsolutePath | None = Field(
         default=None,
-        description="the port's certificate; REST and the channel between agents then use TLS, so "
-        "all members need one",
+        description="the server certificate file; enables TLS for REST and between agents, so all "
+        "members need one",
     )
     keyfile: AbsolutePath | None = Field(
-        default=None, description="the private key, if certfile does not contain it"
+        default=None, description="the private key file, if certfile does not contain the key"
     )
     keyfile_password: Secret | None = Field(default=None, description="the private key's password")
     cafile: AbsolutePath | None = Field(
         default=None,
-        description="the file of the authorities that clients and the other members are checked "
-        "against; without it members are checked against the system's",
+        description="the CA file used to verify clients and other members; by default, members are "
+        "verified against the system's CAs",
     )
     ciphers: Text | None = Field(
         default=None, description="the ciphers for TLS 1.2 and older, in OpenSSL's notation"
@@ -109,22 +109,22 @@ class RestSecurity(Section):
         Literal["none", "optional", "required"], choice("none", "optional", "required")
     ] = Field(
         default="none",
-        description="`required`: clients need a certificate to connect; `optional`: they need one "
-        "to change something",
+        description="`required`: every request needs a client certificate; `optional`: only write "
+        "requests do",
     )
     allowlist: Annotated[tuple[str, ...], BeforeValidator(_allowlist), RELOADED] = Field(
         default=(),
-        description="addresses, networks and host names that may change something",
+        description="addresses, networks and host names that may send write requests",
     )
     allowlist_include_members: Annotated[Flag, RELOADED] = Field(
-        default=False, description="the members' own addresses may change something, too"
+        default=False, description="also allow write requests from the members' addresses"
     )
     http_extra_headers: Annotated[Headers, RELOADED] = Field(
-        default={}, description="headers for every answer, name to value"
+        default={}, description="headers added to every response, as `name: value`"
     )
     https_extra_headers: Annotated[Headers, RELOADED] = Field(
         default={},
-        description="headers for every answer with TLS; they override http_extra_headers",
+        description="headers added to every TLS response; they override http_extra_headers",
     )
 
     server_tokens: Annotated[
@@ -133,19 +133,19 @@ class RestSecurity(Section):
         RELOADED,
     ] = Field(
         default="original",
-        description="the header Server: `productonly` sends pgregent's name, `minimal` also its "
+        description="the Server header: `productonly` sends pgregent's name, `minimal` also its "
         "version",
     )
     request_queue_size: Annotated[int, integer(0, 4096)] = Field(
-        default=5, description=f"{NO_EFFECT}: connections do not wait for one another here"
+        default=5, description=f"{NO_EFFECT}: connections are served concurrently"
     )
     thread_pool_size: Annotated[int, integer(5, 2**31)] = Field(
-        default=5, description=f"{NO_EFFECT}: requests are not answered by threads"
+        default=5, description=f"{NO_EFFECT}: the REST API has no thread pool"
     )
 
     @property
     def extra_headers(self) -> Mapping[str, str]:
-        """The headers of every answer."""
+        """The headers to add to every response."""
         headers = {**_SERVER[self.server_tokens], **self.http_extra_headers}
         return headers if self.certfile is None else {**headers, **self.https_extra_headers}
 
@@ -163,29 +163,28 @@ class RestSecurity(Section):
             if self.verify_client != "none":
                 raise mistake("certfile", "a certificate, because verify_client needs TLS")
         if self.verify_client != "none" and self.cafile is None:
-            raise mistake("cafile", "the authorities that verify_client checks clients against")
+            raise mistake("cafile", "a CA file, which verify_client needs to verify clients")
         return self
 
 
 class Ctl(Section):
-    """How an agent and the commands ask other agents; without this section, as `restapi` says."""
+    """How agents and commands connect to other agents. The defaults come from `restapi`."""
 
     authentication: Annotated[BasicAuth | None, RELOADED] = Field(
         default=None, description="only for patronictl: pgregent signs its requests instead"
     )
     insecure: Flag = Field(
-        default=False, description="do not check the agents' certificates and host names (TLS)"
+        default=False, description="do not verify the agents' TLS certificates and host names"
     )
     cacert: AbsolutePath | None = Field(
         default=None,
-        description="the file of the authorities that agents are checked against; without it "
-        "restapi.cafile",
+        description="the CA file used to verify agents; default: restapi.cafile",
     )
     certfile: AbsolutePath | None = Field(
-        default=None, description="the client's certificate; without it restapi.certfile"
+        default=None, description="the client certificate file; default: restapi.certfile"
     )
     keyfile: AbsolutePath | None = Field(
-        default=None, description="the private key, if certfile does not contain it"
+        default=None, description="the private key file, if certfile does not contain the key"
     )
     keyfile_password: Secret | None = Field(default=None, description="the private key's password")
 

@@ -1,4 +1,4 @@
-"""Replication slots besides the members': which the primary keeps, and which it leaves alone."""
+"""The keys `slots` (permanent replication slots) and `ignore_slots` (unmanaged ones)."""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -45,7 +45,7 @@ def _slot(name: str, about: Mapping[Any, Any]) -> Mapping[str, str]:
 
 
 def physical_slots(slots: Mapping[str, Mapping[str, str]]) -> frozenset[str]:
-    """The names of the physical ones."""
+    """Return the names of the physical slots."""
     return frozenset(name for name, about in slots.items() if about["type"] == "physical")
 
 
@@ -64,7 +64,7 @@ def _ignored(value: object) -> tuple[Mapping[str, str], ...]:
 
 
 def ignored_names(ignored: Iterable[Mapping[str, str]]) -> frozenset[str]:
-    """The names of the physical slots that `ignored` matches; ANY stands for all of them. An entry
+    """Return the names of the physical slots that `ignored` matches; ANY stands for all. An entry
     with a database or a plugin matches none, because only logical slots have these."""
     physical = (m for m in ignored if m.get("type", "physical") == "physical")
     return frozenset(m.get("name", ANY) for m in physical if not {"database", "plugin"} & m.keys())

@@ -1,4 +1,4 @@
-"""The section `standby_cluster` of the dynamic configuration: which cluster this one follows."""
+"""The section `standby_cluster` of the dynamic configuration: the upstream cluster."""
 
 import re
 from collections.abc import Mapping
@@ -22,7 +22,7 @@ def _ports(value: object) -> str:
 def _hosts(value: object) -> str:
     hosts = [host.strip() for host in value.split(",")] if isinstance(value, str) else []
     if not hosts or not all(re.fullmatch(r"[^\s,/@]+", host) for host in hosts):
-        raise ValueError("a host, or all of the other cluster's as in `db1,db2`")
+        raise ValueError("a host, or all hosts of the upstream cluster as in `db1,db2`")
     return ",".join(hosts)
 
 
@@ -33,30 +33,29 @@ def _slot(value: object) -> str:
 
 
 class StandbyCluster(Section):
-    """Another cluster, which this one follows. It counts if there is a host or a
-    restore_command."""
+    """The upstream cluster of a standby cluster. Applies if host or restore_command is set."""
 
     host: Annotated[str, BeforeValidator(_hosts)] | None = Field(
         default=None,
-        description="the other cluster's primary, or all of its members, as in `db1,db2`: this "
-        "cluster is a standby cluster then, and only reads",
+        description="the upstream cluster's primary, or all of its members as in `db1,db2`; makes "
+        "this a read-only standby cluster, for example for disaster recovery",
     )
     port: Annotated[str, BeforeValidator(_ports)] = Field(
-        default="5432", description="the port of its PostgreSQL, or one for each host"
+        default="5432", description="the upstream PostgreSQL port, or one per host"
     )
     primary_slot_name: Annotated[str, BeforeValidator(_slot)] | None = Field(
         default=None,
-        description="a physical slot that the other cluster keeps (`slots`); without it, its "
-        "wal_keep_size or an archive has to suffice",
+        description="a physical slot in the upstream cluster (see `slots`); without one, its "
+        "wal_keep_size or an archive must retain enough WAL",
     )
     create_replica_methods: Lines = Field(
         default=(),
-        description="those of each member's postgresql.create_replica_methods that clone it while "
-        "this is a standby cluster",
+        description="which of each member's postgresql.create_replica_methods to use while this is "
+        "a standby cluster",
     )
     restore_command: Text | None = Field(
         default=None,
-        description="gets WAL from the other cluster's archive; without host, all of it",
+        description="fetches WAL from the upstream cluster's archive; without host, all WAL",
     )
     archive_cleanup_command: Text | None = Field(
         default=None, description="as in postgresql.recovery_conf"
@@ -74,11 +73,11 @@ class StandbyCluster(Section):
 
     @property
     def counts(self) -> bool:
-        """Whether the section names another cluster."""
+        """True if the section names an upstream cluster."""
         return self.host is not None or self.restore_command is not None
 
     @property
     def recovery(self) -> Mapping[str, str]:
-        """The parameters of recovery that it sets."""
+        """The recovery parameters that this section sets."""
         given = {name: getattr(self, name) for name in RECOVERY}
         return {name: str(text) for name, text in given.items() if text is not None}

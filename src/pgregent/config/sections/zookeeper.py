@@ -15,27 +15,27 @@ class Zookeeper(Section):
     """The DCS is a ZooKeeper ensemble."""
 
     hosts: Annotated[tuple[HostPort, ...], HOSTS] = Field(
-        description="ZooKeeper's servers: a list, or `host1:2181,host2:2181`; the default port is "
-        "2181"
+        description="all ZooKeeper servers: a list, or `host1:2181,host2:2181`; default port: 2181"
     )
     use_ssl: Flag = Field(default=False, description="connect with TLS")
     cacert: AbsolutePath | None = Field(
-        default=None, description="the file of the authorities that the servers are checked against"
+        default=None, description="the CA file used to verify ZooKeeper; default: the system's CAs"
     )
-    cert: AbsolutePath | None = Field(default=None, description="the client's certificate")
-    key: AbsolutePath | None = Field(default=None, description="the certificate's private key")
+    cert: AbsolutePath | None = Field(default=None, description="the client certificate file")
+    key: AbsolutePath | None = Field(default=None, description="the private key file of cert")
     key_password: Secret | None = Field(default=None, description="the private key's password")
     verify: Flag = Field(
-        default=True, description="check the servers' certificates and host names (TLS)"
+        default=True, description="verify the servers' TLS certificates and host names"
     )
     set_acls: Mapping[Text, Annotated[tuple[str, ...], PERMISSIONS]] = Field(
         default={},
-        description="the permissions on the cluster's keys: principal (x509's, or with its scheme, "
-        "as in `digest:user:hash`) to a list of READ, WRITE, CREATE, DELETE, ADMIN, ALL; without "
-        "it everybody may do everything",
+        description="ACLs of the cluster's keys: maps a principal (x509, or with its scheme as in "
+        "`digest:user:hash`) to a list of READ, WRITE, CREATE, DELETE, ADMIN, ALL; by default "
+        "everyone has all permissions",
     )
     auth_data: Mapping[Text, Secret] = Field(
-        default={}, description="how to log in: scheme to credential, as in `digest: user:password`"
+        default={},
+        description="credentials by authentication scheme, as in `digest: user:password`",
     )
 
     @property
