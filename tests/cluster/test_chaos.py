@@ -283,11 +283,15 @@ def test_the_tally_counts_the_rounds_of_one_core(tmp_path: Path) -> None:
     path.write_text(path.read_text().replace('"dcs": "zookeeper", ', ""))
     tally.report(page, path)
     text = page.read_text()
-    assert "| kill-node | 2 | 1.00 | 1.50 |" in text
-    assert "| ring | 1 | 1.50 | 1.50 |" in text
-    assert "| **all** | 2 |" in text and "| 7 | 1 |" in text
-    assert "1 of them with two faults at once; 1 on ZooKeeper, 1 on etcd" in text
+    assert "2 rounds covered 2 kinds of fault" in text
+    assert "median 1.00 s, worst 1.50 s" in text
+    assert "commits: 7. Violations: 1." in text
+    assert "1 rounds had two faults at once; 1 ran on ZooKeeper, 1 on etcd" in text
+    assert "earlier version" not in text
     assert "old" not in text and text.startswith("before") and text.endswith("after\n")
     path.write_text(path.read_text().replace(core, "another"))
     tally.report(page, path)
-    assert "No round has been played on this core" in page.read_text()
+    assert "2 rounds" in page.read_text() and "earlier version" in page.read_text()
+    assert tally.read(core, path)["rounds"] == []
+    tally.report(page, tmp_path / "missing.json")
+    assert "No rounds have been recorded" in page.read_text()

@@ -11,7 +11,7 @@ from typing import Any
 from pgregent.core.errors import Refused
 from tests.page import PAGE, fill
 from tests.sim.pool import play_on_all_cores
-from tests.sim.tally import Tally, core_hash
+from tests.sim.tally import Tally, core_hash, version_note
 
 TALLY = PAGE.parent / "proof" / "simulation.json"
 SAVE_EVERY = 10.0
@@ -77,17 +77,18 @@ class Proof:
 
 
 def report(page: Path = PAGE, path: Path = TALLY) -> None:
-    """Put into the page what was played on this core."""
-    fill(page, "simulation", _summary(Proof(path)))
+    """Write the stored totals into the page, with a note if the core has changed since."""
+    core = json.loads(path.read_text())["core"] if path.exists() else ""
+    fill(page, "simulation", _summary(Proof(path, core)))
 
 
 def _summary(proof: Proof) -> str:
     tally = proof.tally
     if not tally.schedules:
-        return "No run has been played on this core yet.\n"
+        return "No runs have been recorded yet.\n"
     faults, bad = sum(tally.struck.values()), len(tally.bad)
-    ended = f"{bad} {'run' if bad == 1 else 'runs'} broke a promise" if bad else "all ended well"
+    result = f"{bad} {'run' if bad == 1 else 'runs'} failed" if bad else "No run failed"
     return (
-        f"{tally.schedules:,} runs on core `{proof.core}`, with {faults:,} faults, {tally.terms:,} "
-        f"terms and {tally.acked:,} commits acknowledged: {ended}.\n"
+        f"{tally.schedules:,} runs had {faults:,} faults, {tally.terms:,} terms and "
+        f"{tally.acked:,} acknowledged commits. {result}.\n{version_note(proof.core)}"
     )

@@ -107,6 +107,11 @@ def core_hash(core: Path = CORE) -> str:
     return found.hexdigest()[:16]
 
 
+def version_note(core: str) -> str:
+    """Return the manual's note for totals that were counted on another core; else ""."""
+    return "" if core == core_hash() else "This was counted on an earlier version of pgregent.\n"
+
+
 class _Code(ast.NodeTransformer):
     """Takes all texts out that stand alone as a statement."""
 

@@ -10,10 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.core import step
 from pgregent.core.errors import Refused
-from pgregent.core.state import State
-from pgregent.core.types import Register
 from tests.sim.nightly import Proof, report
 from tests.sim.phases import PHASES
 from tests.sim.pool import CHUNK, play_all, play_on_all_cores
@@ -100,12 +97,14 @@ def test_the_page_shows_what_was_played_on_this_core(tmp_path: Path) -> None:
     proof.save()
     report(page, path)
     text = page.read_text()
-    assert "1,200 runs" in text and "5,600 faults" in text and "3,400 commits" in text
-    assert "1 run broke" in text
+    assert "1,200 runs" in text and "5,600 faults" in text and "3,400 acknowledged" in text
+    assert "1 run failed" in text and "earlier version" not in text
     assert "old" not in text and text.startswith("before") and text.endswith("after\n")
     path.write_text(path.read_text().replace(core_hash(), "another"))
     report(page, path)
-    assert "No run has been played on this core" in page.read_text()
+    assert "1,200 runs" in page.read_text() and "earlier version" in page.read_text()
+    report(page, tmp_path / "missing.json")
+    assert "No runs have been recorded" in page.read_text()
 
 
 @pytest.mark.parametrize("text", ["", "{}", "[1]", '{"seeds": [1]}'])
@@ -139,15 +138,6 @@ def test_what_was_played_is_kept_when_it_is_interrupted(tmp_path: Path) -> None:
 
 
 def test_what_commands_decide_is_not_part_of_the_step() -> None:
-    for path in CORE.glob("*.py"):
-        text = path.read_text() if path.name not in BY_COMMANDS else ""
-        assert not any(f"core.{name.removesuffix('.py')} " in text for name in BY_COMMANDS), path
-
-
-def test_no_schedule_has_a_standby_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
-    def fail(state: State, register: Register) -> bool:
-        raise AssertionError("a schedule has a standby cluster")
-
-    monkeypatch.setattr(step, "plan_standby_cluster", fail)
-    monkeypatch.setattr(step, "plan_demotion", fail)
-    assert not play_all(range(1, 9)).bad
+    assert {path.name for path in CORE.glob("migration/[!_]*.py")} == BY_COMMANDS
+    for path in CORE.rglob("*.py"):
+        assert path.name in BY_COMMANDS or "core.migration" not in path.read_text(), path

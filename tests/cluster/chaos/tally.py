@@ -8,7 +8,7 @@ from typing import Any
 
 from tests.cluster.chaos.rounds import Round
 from tests.page import PAGE, fill
-from tests.sim.tally import core_hash
+from tests.sim.tally import core_hash, version_note
 
 TALLY = PAGE.parent / "proof" / "chaos.json"
 
@@ -41,37 +41,29 @@ def add(played: Round, core: str, path: Path = TALLY) -> bool:
     return True
 
 
-_HEADER = (
-    *("fault", "rounds", "writes out, median s", "worst s", "whole again, worst s"),
-    *("commits acknowledged", "violations"),
-)
-
-
-def _row(title: str, rounds: list[dict[str, Any]]) -> list[str]:
-    outages = [max(r["outages"].values(), default=0.0) for r in rounds]
-    seconds = (median(outages), max(outages), max(r["redundant_s"] for r in rounds))
-    sums = (sum(r[key] for r in rounds) for key in ("acknowledged", "violations"))
-    return [title, str(len(rounds)), *(f"{s:.2f}" for s in seconds), *(f"{n:,}" for n in sums)]
-
-
-def table(tally: dict[str, Any]) -> str:
-    """Return the tally as Markdown."""
+def _summary(tally: dict[str, Any]) -> str:
+    """Return the totals. Figures per fault would mislead: many rounds have two faults."""
     rounds: list[dict[str, Any]] = tally["rounds"]
     if not rounds:
-        return "No round has been played on this core yet.\n"
-    names = sorted({name for r in rounds for name in r["nemeses"]})
-    rows = [_row(name, [r for r in rounds if name in r["nemeses"]]) for name in names]
-    lines = [_HEADER, ["---"] + ["--:"] * (len(_HEADER) - 1), *rows, _row("**all**", rounds)]
+        return "No rounds have been recorded yet.\n"
+    kinds = len({name for r in rounds for name in r["nemeses"]})
     pairs = sum(len(r["nemeses"]) > 1 for r in rounds)
-    # Rounds without it are older than the choice.
+    # Old rounds have no "dcs": they all ran on ZooKeeper.
     etcd = sum(r.get("dcs") == "etcd" for r in rounds)
+    downtimes = [max(r["outages"].values(), default=0.0) for r in rounds]
+    commits, violations = (sum(r[key] for r in rounds) for key in ("acknowledged", "violations"))
     return (
-        f"{len(rounds)} rounds on core `{tally['core']}`, {pairs} of them with two faults at once; "
-        f"{len(rounds) - etcd} on ZooKeeper, {etcd} on etcd:\n\n"
-        + "".join(f"| {' | '.join(line)} |\n" for line in lines)
+        f"{len(rounds)} rounds covered {kinds} kinds of fault. {pairs} rounds had two faults at "
+        f"once; {len(rounds) - etcd} ran on ZooKeeper, {etcd} on etcd.\n"
+        f"Acknowledged commits: {commits:,}. Violations: {violations}. "
+        f"Write downtime: median {median(downtimes):.2f} s, worst {max(downtimes):.2f} s.\n"
+        "The cluster was fully redundant again at most "
+        f"{max(r['redundant_s'] for r in rounds):.2f} s after the faults ended.\n"
+        f"{version_note(tally['core'])}"
     )
 
 
 def report(page: Path = PAGE, path: Path = TALLY) -> None:
-    """Put the table into the page."""
-    fill(page, "chaos", table(read(core_hash(), path)))
+    """Write the stored totals into the page, with a note if the core has changed since."""
+    tally = json.loads(path.read_text()) if path.exists() else {"rounds": []}
+    fill(page, "chaos", _summary(tally))
