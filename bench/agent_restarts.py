@@ -1,4 +1,4 @@
-"""Whether the primary's agent can be restarted on a busy machine: no failover, no session cut.
+"""Check that restarting the primary's agent on a busy machine causes no failover or lost session.
 
 python -m bench.agent_restarts --rounds 50 --load 15
 """
@@ -23,8 +23,8 @@ TIMEOUT_S = 120.0
 
 @dataclass(frozen=True, slots=True)
 class Round:
-    """One restart: how long the command took, how many processes wanted to run, what it broke.
-    An election may be cancelled by the primary: that is no failover."""
+    """One restart: its duration, the number of runnable processes, and what it disrupted.
+    An election that the primary cancels does not count as a failover."""
 
     seconds: float
     load: float
@@ -34,7 +34,7 @@ class Round:
 
 
 def running_processes(seconds: float = 1.0) -> float:
-    """How many processes want a core on this machine, on average."""
+    """Return the average number of runnable processes on this machine."""
     seen: list[int] = []
     until = time.monotonic() + seconds
     while time.monotonic() < until:
@@ -51,7 +51,7 @@ def _spin() -> None:
 
 @contextmanager
 def busy(load: float) -> Generator[float]:
-    """Keep as many processes computing as are missing to this load; yields what it is then."""
+    """Start busy processes until the machine has this load, and yield the measured load."""
     missing = max(0, round(load - running_processes()))
     spinning = [multiprocessing.Process(target=_spin, daemon=True) for _ in range(missing)]
     for process in spinning:
@@ -65,7 +65,7 @@ def busy(load: float) -> Generator[float]:
 
 
 def restart(cluster: Cluster, load: float) -> Round:
-    """Restart the primary's agent under this load, with a session on each way to its server."""
+    """Restart the primary's agent under this load, with a direct and a proxied session open."""
     primary = cluster.wait_healthy(timeout=TIMEOUT_S)
     mark = cluster.events.mark()
     with HeldSession(cluster.dsn) as entry, HeldSession(cluster.direct(primary)) as direct:
@@ -85,7 +85,7 @@ def restart(cluster: Cluster, load: float) -> Round:
 
 
 def run(bin_dir: Path, rounds: int, load: float) -> list[Round]:
-    """Restart it so many times."""
+    """Restart the primary's agent `rounds` times."""
     found: list[Round] = []
     with Cluster(bin_dir) as cluster, explained(cluster):
         for number in range(1, rounds + 1):
@@ -106,14 +106,14 @@ def report(rounds: list[Round]) -> str:
         f"{statistics.median(seconds):.1f}",
         f"{max(seconds):.1f}",
     ]
-    heads = ["restarts", "load", "elections", "failovers", "sessions cut", "median s", "longest s"]
+    heads = ["restarts", "load", "elections", "failovers", "sessions lost", "median s", "longest s"]
     return markdown(heads, [row])
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=50)
-    parser.add_argument("--load", type=float, default=15, help="processes that want a core")
+    parser.add_argument("--load", type=float, default=15, help="number of runnable processes")
     parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
     options = parser.parse_args()
     sys.stdout.write(report(run(options.bin_dir, options.rounds, options.load)) + "\n")

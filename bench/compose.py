@@ -1,4 +1,4 @@
-"""How long writes through HAProxy are out in deploy/compose, two nodes with the seed's YAML.
+"""Measure write downtime through HAProxy in deploy/compose, with two members from Patroni files.
 
 python -m bench.compose --rounds 6
 """
@@ -22,7 +22,7 @@ FAULTS: tuple[Callable[[str], faults.Undo], ...] = (
 
 
 def run(rounds: int) -> dict[str, list[float]]:
-    """Milliseconds of every round by fault. AssertionError where a row was lost."""
+    """Return each round's downtime in ms, by fault. Raises AssertionError if a row was lost."""
     why = why_unmet("containers")
     if why:
         raise SystemExit(f"python -m bench.compose: {why}")
@@ -32,7 +32,7 @@ def run(rounds: int) -> dict[str, list[float]]:
         override = mounts_of_the_seed(Path(directory))
         with engine.Project("pgregentbench", engine.DEPLOY, *COMPOSE, override) as project:
             project.up()
-            engine.until("the cluster is whole", engine.healthy)
+            engine.until("the cluster is healthy", engine.healthy)
             for number in range(rounds):
                 for kind, fault in enumerate(FAULTS):
                     first = (number * len(FAULTS) + kind) * 100
@@ -43,7 +43,7 @@ def run(rounds: int) -> dict[str, list[float]]:
 
 
 def report(found: dict[str, list[float]]) -> str:
-    """As Markdown."""
+    """Return the Markdown table."""
     header = ("docker … of the primary", "rounds", "median ms", "95th ms", "worst ms", "lost")
     rows = [[name, *Figures(values).cells(), "0"] for name, values in found.items()]
     return markdown(header, rows)
@@ -51,7 +51,7 @@ def report(found: dict[str, list[float]]) -> str:
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m bench.compose", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=6, help="of every fault")
+    parser.add_argument("--rounds", type=int, default=6, help="rounds per fault")
     print(report(run(parser.parse_args().rounds)))
 
 

@@ -1,4 +1,4 @@
-"""What a cluster of three writes to etcd, beside Patroni: idle, and with a commit each second.
+"""Compare pgregent's and Patroni's writes to etcd: three members, idle and with a commit a second.
 
 python -m bench.dcs_writes --seconds 180
 """
@@ -14,7 +14,7 @@ from bench.race.pgregent import Pgregent
 from bench.tables import markdown, say
 
 SETTLES_S = 60.0
-"""PostgreSQL logs a last record up to 15 s after a commit, and both write positions later."""
+"""PostgreSQL writes WAL up to 15 s after a commit, and both tools store the position later."""
 QUOTA = 2 << 30
 
 
@@ -44,7 +44,7 @@ def _measure(clusters: list[OnEtcd], seconds: int, *, busy: bool) -> list[list[s
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m bench.dcs_writes", description=__doc__)
-    parser.add_argument("--seconds", type=int, default=180, help="of each measurement")
+    parser.add_argument("--seconds", type=int, default=180, help="length of each measurement")
     parser.add_argument("--synchronous", action="store_true")
     options = parser.parse_args()
     installed = Packages(Path("/"))
@@ -55,7 +55,7 @@ def main() -> None:
             # For minutes, autovacuum writes WAL for a new cluster's catalogs.
             for statement in ("ALTER SYSTEM SET autovacuum = off", "SELECT pg_reload_conf()"):
                 cluster.ask(cluster.wait_whole(), statement)
-        say(f"both run; measuring for {SETTLES_S + 2 * options.seconds:.0f} s")
+        say(f"both clusters are up; measuring for {SETTLES_S + 2 * options.seconds:.0f} s")
         time.sleep(SETTLES_S)
         rows = [
             row for busy in (False, True) for row in _measure(clusters, options.seconds, busy=busy)

@@ -1,4 +1,4 @@
-"""How long writes are out through the gate, per fault; the floor is measured in between.
+"""Measure write downtime through the gate for each fault, and the lower bound between rounds.
 
 python -m bench.failover --rounds 10 --faults a,b,c,d,e,f,f2 --json failover.json
 """
@@ -29,7 +29,7 @@ AFTER = 100
 
 @dataclass(frozen=True, slots=True)
 class Fault(Generic[C]):
-    """`inject` returns the moment of the fault once it is over and writes go on."""
+    """`inject` waits until writes have resumed, and returns the time of the fault."""
 
     name: str
     title: str
@@ -41,7 +41,7 @@ class Fault(Generic[C]):
 class Round:
     """One fault: milliseconds without an acknowledgement, rows acknowledged, violations.
 
-    `beside_ms`: the outage at each further entry point, by its name.
+    `cut`: attempts that were not acknowledged. `beside_ms`: the downtime at each other entry point.
     """
 
     fault: str
@@ -72,7 +72,7 @@ def _c(trial: Trial) -> float:
         wait_new_agent(trial.cluster, trial.primary, agent)
         trial.wait_writes(time.monotonic(), AFTER)
         if not session.intact():
-            raise AssertionError("a session was cut")
+            raise AssertionError("a session was lost")
     return fault
 
 
@@ -127,17 +127,17 @@ FAULTS = (
     Fault("b", "b: the primary's whole node killed", _b),
     Fault("c", "c: the primary's agent killed", _c),
     Fault("d", "d: the primary's whole node frozen for 20 s", _d),
-    Fault("e", "e: the primary's agent asked to leave", _e),
+    Fault("e", "e: the primary's agent stopped", _e),
     Fault("f", "f: a standby's node killed", _f_killed),
     Fault("f", "f: a standby's node frozen for 20 s", _f_frozen),
     Fault("f2", "two nodes: the standby's node killed", _f_killed, 2),
     Fault("f2", "two nodes: the standby frozen for 20 s", _f_frozen, 2),
-    Fault("f2", "two nodes: the standby's agent asked to leave", _f_asked, 2),
+    Fault("f2", "two nodes: the standby's agent stopped", _f_asked, 2),
 )
 
 
 def measure(trials: Trials[C], fault: Fault[C]) -> Round:
-    """Inject the fault once; the cluster is whole and its rows are checked afterwards."""
+    """Inject the fault once; afterwards wait for a healthy cluster, and check its rows."""
     with trials.trial() as trial:
         moment = fault.inject(trial)
         found = trial.outage(moment)
@@ -155,14 +155,14 @@ def measure(trials: Trials[C], fault: Fault[C]) -> Round:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """All rounds of a run, and the floor's, measured in between."""
+    """All rounds of a run, and the lower bound (`floor`) measured between them."""
 
     rounds: list[Round]
     floor: list[Handover]
 
 
 def run(bin_dir: Path, rounds: int, wanted: set[str]) -> Result:
-    """Measure every wanted fault `rounds` times, a floor beside each round."""
+    """Measure every wanted fault `rounds` times, and the lower bound in each round."""
     found = Result([], [])
     faults = [fault for fault in FAULTS if fault.name in wanted | {NOISE}]
     for nodes in sorted({fault.nodes for fault in faults}, reverse=True):
@@ -173,7 +173,7 @@ def run(bin_dir: Path, rounds: int, wanted: set[str]) -> Result:
             floor = stack.enter_context(Floor(bin_dir))
             for number in range(1, rounds + 1):
                 found.floor.append(floor.round())
-                say(f"{number}/{rounds} floor: {found.floor[-1].total:.0f} ms")
+                say(f"{number}/{rounds} lower bound: {found.floor[-1].total:.0f} ms")
                 for fault in (f for f in faults if f.nodes == nodes):
                     found.rounds.append(measure(trials, fault))
                     say(f"{number}/{rounds} {fault.title}: {found.rounds[-1].outage_ms:.0f} ms")
@@ -181,8 +181,8 @@ def run(bin_dir: Path, rounds: int, wanted: set[str]) -> Result:
 
 
 HEADER = (
-    *("writes out", "rounds", "median ms", "95th ms", "worst ms"),
-    *("rows acknowledged", "lost", "attempts cut"),
+    *("write downtime", "rounds", "median ms", "95th ms", "worst ms"),
+    *("rows acknowledged", "lost", "failed attempts"),
 )
 
 
@@ -191,7 +191,7 @@ def report(result: Result, faults: Sequence[Fault[Any]] = FAULTS) -> str:
     totals = [handover.total for handover in result.floor]
     acked = sum(handover.acknowledged for handover in result.floor)
     lost = sum(handover.lost for handover in result.floor)
-    title = "the floor: plain PostgreSQL, handed over by a script"
+    title = "lower bound: plain PostgreSQL, promoted by a script"
     rows = [[title, *Figures(totals).cells(), str(acked), str(lost), "-"]]
     for fault in faults:
         rounds = [r for r in result.rounds if r.fault == fault.title]
@@ -209,12 +209,12 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--faults", default="a,b,c,d,e,f,f2")
     parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
-    parser.add_argument("--json", type=Path, help="write every single round here")
+    parser.add_argument("--json", type=Path, help="write all rounds to this file")
     options = parser.parse_args()
     wanted = set(options.faults.split(","))
     known = dict.fromkeys(fault.name for fault in FAULTS)
     if unknown := wanted - known.keys():
-        parser.error(f"unknown faults {', '.join(sorted(unknown))}: known are {', '.join(known)}")
+        parser.error(f"unknown faults {', '.join(sorted(unknown))}: choose from {', '.join(known)}")
     result = run(options.bin_dir, options.rounds, wanted)
     if options.json:
         options.json.write_text(json.dumps(asdict(result), indent=2) + "\n")

@@ -1,4 +1,4 @@
-"""The floor: how fast plain PostgreSQL changes hands when a script knows everything beforehand.
+"""Measure the lower bound of a failover: a script that expects the failure promotes PostgreSQL.
 
 python -m bench.floor --rounds 20
 """
@@ -22,7 +22,7 @@ from tests.cluster.plain import PlainCluster, PlainServer, names, reap, require
 from tests.cluster.processes import send, titled, wait_for
 from tests.cluster.writers import CREATE, TABLE, Writers
 
-# Its writers only make the kill hit a busy server: afterwards they ask seldom.
+# The writers only keep the server busy until the kill; afterwards they retry rarely.
 _PACE = Pace(connect_timeout=1.0, query_timeout=2.0, pause_when_refused=0.1)
 
 
@@ -80,14 +80,14 @@ def _kill_order(primary: PlainServer) -> list[int]:
 
 
 def hand_over(primary: PlainServer, standbys: list[PlainServer]) -> tuple[PlainServer, Handover]:
-    """Kill the primary under writers, appoint the best standby; return it and the times."""
+    """Kill the primary under load and promote the best standby; return it and the times."""
     with primary.connect() as conn:
         conn.execute(CREATE.encode())
         conn.execute(f"TRUNCATE {TABLE}".encode())
     sessions = {server: server.connect() for server in standbys}
     with Writers(primary.conninfo, pace=_PACE) as writers:
         busy = lambda: len(acknowledged(writers.history)) >= 200  # noqa: E731
-        wait_for("the writers write", busy, timeout=20)
+        wait_for("200 rows are acknowledged", busy, timeout=20)
         pids = _kill_order(primary)
         start = time.monotonic()
         send(pids, signal.SIGKILL)
@@ -111,7 +111,7 @@ def hand_over(primary: PlainServer, standbys: list[PlainServer]) -> tuple[PlainS
 
 
 class Floor:
-    """A plain cluster that is handed over round after round. Use as a context manager."""
+    """A plain cluster that fails over once per round. Use as a context manager."""
 
     def __init__(self, bin_dir: Path, nodes: int = 3) -> None:
         self._cluster = PlainCluster(bin_dir, nodes)
@@ -125,7 +125,7 @@ class Floor:
         self._cluster.__exit__()
 
     def round(self) -> Handover:
-        """Measure one handover, then clone the old primary from its successor."""
+        """Measure one failover, then clone the old primary from the new one."""
         old = self._primary
         standbys = [server for server in self._cluster.servers if server != old]
         self._primary, measured = hand_over(old, standbys)
@@ -163,7 +163,7 @@ def main() -> None:
     with Floor(options.bin_dir) as floor:
         for number in range(1, options.rounds + 1):
             measured.append(floor.round())
-            say(f"floor {number}/{options.rounds}: {measured[-1].total:.0f} ms")
+            say(f"lower bound {number}/{options.rounds}: {measured[-1].total:.0f} ms")
     sys.stdout.write(report(measured))
 
 

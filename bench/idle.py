@@ -1,4 +1,4 @@
-"""What an idle cluster costs: memory and CPU of agents and guards; and how soon it is ready.
+"""Measure the memory and CPU use of an idle cluster, and its startup time.
 
 python -m bench.idle --seconds 20
 """
@@ -51,7 +51,7 @@ def _cpu_seconds(pid: int) -> float:
 
 
 def measure(cluster: Cluster, seconds: float) -> list[Cost]:
-    """Watch the processes of an idle cluster for so long."""
+    """Measure the processes of an idle cluster for `seconds`."""
     pids = _pids(cluster)
     before = {pid: _cpu_seconds(pid) for pid in pids.values()}
     start = time.monotonic()
@@ -96,7 +96,7 @@ def report(idle: Idle) -> str:
 
 def _total(costs: Sequence[Cost]) -> list[str]:
     memory, cpu = sum(c.pss_mb for c in costs), sum(c.cpu_percent for c in costs)
-    return ["all together", f"{memory:.1f}", f"{cpu:.2f}"]
+    return ["total", f"{memory:.1f}", f"{cpu:.2f}"]
 
 
 def main() -> None:

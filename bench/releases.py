@@ -1,5 +1,4 @@
-"""How long writes are out when the primary's PostgreSQL is killed: today's release beside the
-first one, in turns.
+"""Compare this version's write downtime with early 0.1.0 builds', when PostgreSQL is killed.
 
 python -m bench.releases --rounds 10
 """
@@ -20,7 +19,7 @@ from tests.releases import FIRST, source_of
 
 KILLED = next(fault for fault in FAULTS if fault.name == "a")
 HEADER = (
-    "writes out, PostgreSQL of the primary killed",
+    "write downtime, PostgreSQL of the primary killed",
     "rounds",
     "median ms",
     "95th ms",
@@ -29,13 +28,13 @@ HEADER = (
 
 
 def run(bin_dir: Path, rounds: int) -> dict[str, list[float]]:
-    """The outages of each release in milliseconds."""
-    outages: dict[str, list[float]] = {FIRST: [], "today": []}
+    """Return each release's downtimes in milliseconds. The releases take turns."""
+    outages: dict[str, list[float]] = {FIRST: [], "current": []}
     with ExitStack() as stack:
         place = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         first = ("env", f"PYTHONPATH={source_of(FIRST, place)}", *COMMAND)
         trials: dict[str, Trials[Cluster]] = {}
-        for release, command in ((FIRST, first), ("today", COMMAND)):
+        for release, command in ((FIRST, first), ("current", COMMAND)):
             cluster = stack.enter_context(Cluster(bin_dir, command=command))
             stack.enter_context(explained(cluster))
             trials[release] = Trials(cluster, strict=False)

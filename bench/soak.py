@@ -1,4 +1,4 @@
-"""No failover that nobody asked for: pgbench at saturation on all cores, and who is primary.
+"""Check that pgbench saturating all cores causes no failover.
 
 python -m bench.soak --minutes 10
 """
@@ -16,7 +16,7 @@ from bench.throughput import Pgbench
 from tests.cluster import servers
 from tests.cluster.cluster import Cluster
 
-# Events that must not occur: each means that something was suspected, replaced or left out.
+# Events that must not occur: each means that a member was suspected, replaced or excluded.
 UNWANTED = ("election", "primary", "rule", "rejoin", "set_aside", "exited", "postgres_exited")
 _SLICE_SECONDS = 60
 
@@ -32,7 +32,7 @@ class Soak:
 
 
 def run(bin_dir: Path, minutes: float, clients: int) -> Soak:
-    """Saturate the machine through the gate for so long."""
+    """Saturate the machine through the gate for `minutes`."""
     with Cluster(bin_dir) as cluster, explained(cluster):
         primary = cluster.wait_healthy()
         bench = Pgbench(cluster.bin_dir, cluster.base, cluster.with_password())
@@ -74,7 +74,7 @@ def main() -> None:
     soak = run(options.bin_dir, options.minutes, options.clients)
     sys.stdout.write(report(soak))
     if soak.events["primary"] or not soak.same_primary:
-        sys.exit("a failover that nobody asked for")
+        sys.exit("an unexpected failover occurred")
 
 
 if __name__ == "__main__":

@@ -20,7 +20,7 @@ def say(text: str) -> None:
 
 @contextmanager
 def explained(cluster: Nodes) -> Generator[None]:
-    """Show the ends of the cluster's logs where a measurement fails."""
+    """Print the last lines of the cluster's log files if a measurement fails."""
     try:
         yield
     except BaseException:
@@ -35,7 +35,7 @@ class Figures:
     values: Sequence[float]
 
     def cells(self, digits: int = 0) -> list[str]:
-        """Return count, median, 95th percentile and worst as text; dashes where none."""
+        """Return count, median, 95th percentile and worst as text; dashes if empty."""
         if not self.values:
             return ["0", "-", "-", "-"]
         found = figures(self.values)
@@ -50,7 +50,7 @@ def markdown(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 
 def machine(bin_dir: Path) -> str:
-    """Return one sentence about where the figures come from."""
+    """Describe the machine, its load, and the versions of PostgreSQL and Python."""
     version = subprocess.run(
         [bin_dir / "postgres", "--version"], capture_output=True, text=True, check=True, timeout=10
     ).stdout.strip()

@@ -1,4 +1,4 @@
-"""pgbench and a bulk COPY: straight to the primary, through the gate, through HAProxy.
+"""Measure pgbench and a bulk COPY: directly on the primary, through the gate, through HAProxy.
 
 python -m bench.throughput --seconds 10
 """
@@ -52,8 +52,8 @@ class Measured:
 
 
 class Pgbench:
-    """Runs pgbench as the user of a connection string; the password is in a file in `folder`, and
-    in no argument."""
+    """Runs pgbench as the user of a connection string; the password goes into a file in `folder`,
+    never into an argument."""
 
     def __init__(self, bin_dir: Path, folder: Path, dsn: str) -> None:
         parts = {key: str(value) for key, value in conninfo_to_dict(dsn).items()}
@@ -66,7 +66,7 @@ class Pgbench:
         self._environment = clean_environment(PGPASSFILE=str(passfile))
 
     def run(self, port: int, *arguments: str, timeout: float) -> str:
-        """Run pgbench to its end and return its output; RuntimeError with it if it fails."""
+        """Run pgbench and return its output. Raises RuntimeError with the output if it fails."""
         done = subprocess.run(
             [self._bin_dir / "pgbench", *self._login, "-p", str(port), *arguments, self._dbname],
             env=self._environment,
@@ -98,7 +98,7 @@ class Pgbench:
 
 @contextmanager
 def haproxy(directory: Path, primary_port: int) -> Generator[int | None]:
-    """Run HAProxy in front of the primary; yields its port, None where it is not installed."""
+    """Run HAProxy in front of the primary; yields its port, None if it is not installed."""
     binary = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")
     if not binary:
         yield None
@@ -190,7 +190,7 @@ _ROUTES = ("direct", "gate", "HAProxy")
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seconds", type=int, default=10, help="of one pgbench run")
+    parser.add_argument("--seconds", type=int, default=10, help="length of one pgbench run")
     parser.add_argument("--scale", type=int, default=10)
     parser.add_argument("--megabytes", type=int, default=256)
     parser.add_argument("--rounds", type=int, default=3)

@@ -1,4 +1,4 @@
-"""pgregent and its peers on one machine: the same servers, clients and faults, in turns.
+"""Compare pgregent with other tools on one machine, with the same servers, clients and faults.
 
 make race ROUNDS=3
 """
@@ -19,15 +19,15 @@ PICTURE = PAGE.parent / "race.svg"
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m bench.race", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=3, help="of every fault")
+    parser.add_argument("--rounds", type=int, default=3, help="rounds per fault")
     parser.add_argument(
-        "--report", action="store_true", help="only show the results in docs/proof/race.json again"
+        "--report", action="store_true", help="only rewrite the table and chart from stored results"
     )
     options = parser.parse_args()
     if options.rounds < 1:
-        parser.error(f"--rounds is {options.rounds}: it has to be 1 or more")
+        parser.error(f"--rounds is {options.rounds}: it must be at least 1")
     if options.report and not results.FILE.exists():
-        parser.exit(2, f"{results.FILE} is not there: `make race` writes it\n")
+        parser.exit(2, f"{results.FILE} does not exist: `make race` writes it\n")
     if not options.report:
         signal.signal(signal.SIGTERM, _end)
         try:
@@ -38,12 +38,12 @@ def main() -> None:
 
 
 def _end(number: int, _frame: object) -> None:
-    """Leave as Ctrl-C does, so that every cluster is ended."""
+    """Exit as on Ctrl-C, so that every cluster is stopped."""
     sys.exit(128 + number)
 
 
 def report(file: Path, page: Path, picture: Path) -> None:
-    """Put the table into the page, and draw the picture beside it."""
+    """Write the table into the page, and draw the chart."""
     found = results.read(file)
     picture.write_text(draw(found))
     fill(page, "race", text(found, picture.name))

@@ -1,4 +1,4 @@
-"""pg_auto_failover, with its monitor on no node that is killed."""
+"""pg_auto_failover, whose monitor is never killed."""
 
 from bench.race.competitor import HOST, Competitor, Node
 from bench.race.packages import Packages
@@ -8,7 +8,7 @@ from tests.ports import free_port
 
 _START_S = 60.0
 _LOGIN = "user=autoctl_node dbname=pg_auto_failover"
-# Agents report every second. The old primary gives up before its successor is promoted.
+# Agents report every second. The old primary stops before its successor is promoted.
 MONITOR = {
     "health_check_period": "500ms",
     "health_check_timeout": "1s",
@@ -62,7 +62,7 @@ class AutoFailover(Competitor):
             self.boot(node)
 
     def _create(self, kind: str, node: Node, *more: str) -> None:
-        """Create a node. Without --hostname, pg_autoctl would ask a server on the internet."""
+        """Create a node. Without --hostname, pg_autoctl would contact a server on the internet."""
         place = ("--pgdata", str(node.data_dir), "--pgport", str(node.port), "--hostname", HOST)
         pg_ctl = ("--pgctl", str(self.bin_dir / "pg_ctl"))
         self._tool("create", kind, *place, *pg_ctl, "--auth", "trust", "--no-ssl", *more, on=node)

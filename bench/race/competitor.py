@@ -1,4 +1,4 @@
-"""What the race needs from a competitor: three servers on 127.0.0.1, and who keeps one writable."""
+"""The base class of a competitor: three servers on 127.0.0.1, and the tool that manages them."""
 
 import shutil
 import signal
@@ -28,7 +28,7 @@ from tests.ports import free_ports
 HOST = "127.0.0.1"
 _LOGIN = f"user={SUPERUSER} dbname=postgres"
 WHOLE_S = 120.0
-# Clients of all competitors log in at the same price, and every competitor's documentation has it.
+# With trust, logins cost the same for all competitors, and each one's documentation covers it.
 HBA = (
     "local all all trust",
     f"host all all {HOST}/32 trust",
@@ -63,7 +63,7 @@ class Competitor(ABC):
 
     title: str
     settings: tuple[str, ...] = ()
-    """What decides how soon it fails over, in lines for the picture."""
+    """The settings that determine the failover time, as lines for the chart."""
     packages: tuple[str, ...] = ()
 
     def __init__(self, packages: Packages, synchronous: bool) -> None:
@@ -113,21 +113,21 @@ class Competitor(ABC):
 
     @abstractmethod
     def boot(self, node: Node) -> None:
-        """Do what happens, or has to be done, when a dead node comes back."""
+        """Bring a killed node back, including any manual steps."""
 
     @abstractmethod
     def switch_over(self, primary: Node, standby: Node) -> None:
         """Run the competitor's command for a planned switchover."""
 
     def ready(self) -> bool:
-        """Return whether the competitor knows all members of a whole cluster, if it is late."""
+        """True once the tool's own view shows a healthy cluster; it may lag behind PostgreSQL."""
         return True
 
     def repair(self, node: Node) -> None:  # noqa: B027 - most have nothing to do
         """Do what an operator has to do after PostgreSQL was killed on this node."""
 
     def initdb(self, node: Node, **parameters: str) -> None:
-        """Create the first server's data directory, for who does not do it itself."""
+        """Create the first server's data directory, for tools that do not run initdb."""
         options = ("-U", SUPERUSER, "-E", "UTF8", "--locale=C.UTF-8", "--data-checksums")
         self.run([str(self.bin_dir / "initdb"), "-D", str(node.data_dir), *options], node.folder)
         (node.data_dir / "pg_hba.conf").write_text("\n".join(HBA) + "\n")
@@ -137,8 +137,8 @@ class Competitor(ABC):
                 file.write(f"{name} = '{value}'\n")
 
     def spawn(self, command: Sequence[str], folder: Path) -> None:
-        """Start a process that goes on, as PostgreSQL's user. What was killed before it must not
-        be left as a zombie: a pid file would still seem to be in use."""
+        """Start a background process as PostgreSQL's user. Killed processes are reaped first:
+        a zombie's pid file would still seem to be in use."""
         self._processes = [process for process in self._processes if process.poll() is None]
         with (folder / "race.log").open("ab") as log:
             process: subprocess.Popen[bytes] = subprocess.Popen(
@@ -171,7 +171,7 @@ class Competitor(ABC):
             raise RuntimeError(f"{Path(command[0]).name} failed: {said.rpartition(chr(10))[2]}")
 
     def ask(self, node: Node, query: str, login: str = _LOGIN) -> list[tuple[Any, ...]]:
-        """Return the rows of one server; none where it does not answer."""
+        """Run a query on one server and return its rows; an empty list if it fails."""
         place = f"host={HOST} port={node.port} sslmode=disable"
         try:
             with psycopg.connect(f"{place} {login}", autocommit=True, connect_timeout=2) as conn:
@@ -180,7 +180,7 @@ class Competitor(ABC):
             return []
 
     def writable(self) -> list[Node]:
-        """Return the nodes whose servers say that they are primaries."""
+        """Return the nodes whose servers are not in recovery."""
         return [n for n in self.nodes if self.ask(n, "SELECT pg_is_in_recovery()") == [(False,)]]
 
     def whole(self) -> Node | None:
@@ -194,11 +194,11 @@ class Competitor(ABC):
         return writable[0] if len(rows) == 2 and all(row[0] in states for row in rows) else None
 
     def wait_whole(self) -> Node:
-        """Wait until whole() has a primary, and return it."""
+        """Wait until the cluster is fully redundant, and return its primary."""
         return wait_for("both standbys stream", self.whole, timeout=WHOLE_S, every=0.1)
 
     def wait_ready(self) -> Node:
-        """Wait until the next fault may strike, and return the primary."""
+        """Wait until the next fault can be injected, and return the primary."""
         self.wait_whole()
         wait_for("all members are known", self.ready, timeout=WHOLE_S, every=0.1)
         return self.wait_whole()
@@ -223,7 +223,7 @@ class Competitor(ABC):
         send([*(belonging_to(node.folder) - servers), *servers], signal.SIGKILL)
 
     def tail(self, lines: int = 15) -> str:
-        """Return the ends of all logs, for the report of a failure."""
+        """Return the last lines of all log files, for a failure report."""
         logs = [*self.base.glob("*/*.log"), *self.base.glob("*/data/log/*")]
         texts = {log: log.read_text(errors="replace").splitlines()[-lines:] for log in sorted(logs)}
         return "\n".join(f"--- {log}\n" + "\n".join(text) for log, text in texts.items())
@@ -236,8 +236,8 @@ _STREAMING = (
 
 
 def as_servers_user() -> list[str]:
-    """Return what runs the rest of a command as the user who runs PostgreSQL. That user may read
-    whatever root may: this Python may be in root's own directory."""
+    """Return the prefix that runs a command as PostgreSQL's user. The command keeps root's file
+    access, since this Python may be in root's home directory."""
     identity = as_postgres()
     if identity.user is None:
         return []

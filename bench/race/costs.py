@@ -1,5 +1,5 @@
-"""What a competitor costs while clients write: memory and CPU of all that is not one of the three
-servers, and the commits that the servers still do."""
+"""A competitor's overhead while clients write: memory and CPU of all processes except the three
+servers, and the servers' throughput."""
 
 import os
 import time
@@ -29,7 +29,7 @@ class Cost:
 
 
 def cost(competitor: Competitor) -> Cost:
-    """Measure a competitor that is whole."""
+    """Measure a competitor whose cluster is healthy."""
     port = competitor.wait_ready().port
     dsn = f"host={HOST} user=postgres password=unused dbname=postgres"
     bench = Pgbench(competitor.bin_dir, competitor.base, dsn)
@@ -56,7 +56,7 @@ def cost_alone(cluster: PlainCluster, synchronous: bool) -> Cost:
 
 
 def _cpu_seconds(pids: Iterable[int]) -> float:
-    """Return what the processes used, and those of their children that have ended."""
+    """Return the CPU time of these processes and of their exited children."""
     ticks = 0
     for pid in pids:
         with suppress(OSError):

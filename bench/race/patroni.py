@@ -19,7 +19,7 @@ _VERSION = f"version {version('patroni')}"
 
 
 class OnEtcd(Competitor):
-    """Whatever reads Patroni's configuration file; etcd is on no node that is killed."""
+    """A tool that reads Patroni's configuration file. Its etcd is never killed."""
 
     timers: ClassVar[Mapping[str, int]] = {}
 

@@ -1,4 +1,4 @@
-"""The outages of a race as an SVG picture: a dot for each round, on a logarithmic axis."""
+"""The write downtimes of a race as an SVG chart: a dot for each round, on a logarithmic axis."""
 
 from html import escape
 from math import log10
@@ -24,7 +24,7 @@ _STYLE = """\
 
 
 def draw(results: Results) -> str:
-    """Return the picture. A competitor without any round has an empty lane that says so."""
+    """Return the chart. A competitor without any round gets a lane marked "failed"."""
     lane = _LINE * len(FAULTS)
     height = _TOP + len(results.settings) * (lane + _GAP) + 30
     when = f"{results.date}, load {results.load:.1f}"
@@ -40,7 +40,7 @@ def draw(results: Results) -> str:
     return (
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {_WIDTH} {height}" font-family='
         '"system-ui, -apple-system, \'Segoe UI\', Helvetica, Arial, sans-serif" font-size="13">\n'
-        "<title>How long writes stop with each competitor</title>\n"
+        "<title>Write downtime of each tool</title>\n"
         f"<style>\n{_STYLE}</style>\n"
         f'<rect class="page" x="0.5" y="0.5" width="{_WIDTH - 1}" height="{height - 1}" rx="8"/>\n'
         + "\n".join(parts)
@@ -67,7 +67,7 @@ def _grid(height: int) -> list[str]:
 
 
 def _legend() -> list[str]:
-    found = ['<text class="head" x="16" y="30">Writes stop for</text>']
+    found = ['<text class="head" x="16" y="30">Write downtime</text>']
     for number, fault in enumerate(FAULTS):
         x = _LEFT + number * 150
         found.append(f'<circle class="f{number}" cx="{x}" cy="26" r="4"/>')

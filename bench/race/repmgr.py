@@ -122,15 +122,19 @@ class Repmgr(Competitor):
         self.spawn([str(self.bin_dir / "repmgrd"), "-f", file, *options], node.folder)
 
     def boot(self, node: Node) -> None:
-        """Have the node follow the new primary, as repmgr's and pg_rewind's documentation say: what
-        is to be rewound was shut down cleanly, here by the single-user mode, and the new primary
-        has made a checkpoint. A repmgrd that read its node's old record would fail over alone."""
+        """Make the node follow the new primary. repmgr's and pg_rewind's documentation require a
+        clean shutdown of the node, here by single-user mode, and a checkpoint on the new
+        primary. A repmgrd that read its node's old record would fail over alone."""
         repmgrd = belonging_to(node.folder) - self.postgres_of(node)
         send(repmgrd, signal.SIGTERM)
         wait_for("repmgrd ends", lambda: not any(map(alive, repmgrd)), timeout=_SOON_S)
         killed = (node.data_dir / "postmaster.pid").read_text().split()[0]
         # Even a zombie keeps PostgreSQL from starting.
-        wait_for("its pid is free", lambda: not Path("/proc", killed).exists(), timeout=_SOON_S)
+        wait_for(
+            "the old postmaster's pid is free",
+            lambda: not Path("/proc", killed).exists(),
+            timeout=_SOON_S,
+        )
         self.run(
             [str(self.bin_dir / "postgres"), "--single", "-D", str(node.data_dir)], node.folder
         )
@@ -138,7 +142,9 @@ class Repmgr(Competitor):
         nodes = "SELECT node_name FROM repmgr.nodes WHERE active AND type = 'primary'"
         known = [(primary.name,)]
         wait_for(
-            "it is registered", lambda: self.ask(primary, nodes, _LOGIN) == known, timeout=_SOON_S
+            "the new primary is registered",
+            lambda: self.ask(primary, nodes, _LOGIN) == known,
+            timeout=_SOON_S,
         )
         self.ask(primary, "CHECKPOINT")
         self._repmgr(node, "node", "rejoin", "-d", _conninfo(primary), "--force-rewind")

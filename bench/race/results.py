@@ -12,7 +12,7 @@ FILE = Path(__file__).resolve().parents[2] / "docs" / "proof" / "race.json"
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """Why a competitor did not start, or did not go on."""
+    """Why a competitor did not start, or dropped out."""
 
     competitor: str
     synchronous: bool
@@ -26,7 +26,7 @@ class Results:
     date: str
     machine: str
     load: float
-    """Of the machine, before the race."""
+    """The machine's load average before the race."""
     settings: dict[str, list[str]]
     rounds: list[Round] = field(default_factory=list[Round])
     costs: list[Cost] = field(default_factory=list[Cost])

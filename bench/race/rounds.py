@@ -17,7 +17,7 @@ _BEFORE, _AFTER = 100, 50
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """`inject` strikes the primary; `mend` does what the outage did not need, after its end."""
+    """`inject` hits the primary; `repair` brings its node back once writes have resumed."""
 
     name: str
     inject: Callable[[Competitor, Node], None]
@@ -38,9 +38,9 @@ FAULTS = (
 
 @dataclass(frozen=True, slots=True)
 class Round:
-    """One fault. `whole_s`: from the end of the outage until both standbys stream again.
+    """One fault. `whole_s`: from the end of the downtime until both standbys stream again.
 
-    `refused` attempts had no session; `cut` ones were sent, and their outcome is in doubt.
+    `refused` attempts had no session; `cut` ones were sent, and their outcome is unknown.
     """
 
     competitor: str
@@ -57,7 +57,7 @@ class Round:
 
 
 def strike(competitor: Competitor, fault: Fault) -> Round:
-    """Inject one fault under writers, and wait until the cluster is whole."""
+    """Inject one fault while clients write, and wait until the cluster is fully redundant."""
     primary = competitor.wait_ready()
     competitor.ask(primary, CREATE)
     competitor.ask(primary, f"TRUNCATE {TABLE}")

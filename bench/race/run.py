@@ -33,16 +33,16 @@ _CLONE_NEWNET = 0x40000000
 
 
 def leave_network() -> None:
-    """Have this process and its children reach nothing but each other, for the race's servers let
-    everybody in, and pg_autoctl may ask a server on the internet for this machine's address."""
+    """Move this process and its children into a private network. The race's servers trust every
+    client, and pg_autoctl may ask a server on the internet for this machine's address."""
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.unshare(_CLONE_NEWNET):
-        raise RuntimeError("the race gives its servers a network of their own: run it as root")
+        raise RuntimeError("could not create a network namespace: run the race as root")
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True, timeout=10)
 
 
 def fetch(packages: Packages, competitors: Sequence[type[Competitor]]) -> dict[str, str]:
-    """Download everything that the race needs; return why which competitor cannot take part."""
+    """Download the packages; return the error of each competitor whose download failed."""
     packages.add(*POSTGRES)
     missing: dict[str, str] = {}
     for kind in competitors:
@@ -55,7 +55,7 @@ def fetch(packages: Packages, competitors: Sequence[type[Competitor]]) -> dict[s
 
 
 class Race:
-    """The results are saved after each competitor's round: those of a race that ends early stay."""
+    """Saves the results after each competitor's round, so that an aborted race keeps them."""
 
     def __init__(self, packages: Packages, results: Results, file: Path) -> None:
         self._packages = packages
@@ -94,11 +94,11 @@ class Race:
 
     @contextmanager
     def _told(self, title: str, synchronous: bool) -> Generator[None]:
-        """Go on without a competitor that fails, and keep the reason."""
+        """Continue without a competitor that fails, and record the reason."""
         try:
             yield
         except (AssertionError, OSError, RuntimeError, subprocess.SubprocessError) as error:
-            say(f"{title} is out: {error}")
+            say(f"{title} dropped out: {error}")
             self._results.failures.append(Failure(title, synchronous, str(error)))
 
 

@@ -11,7 +11,7 @@ from bench.tables import markdown
 
 _HEADER = (
     *(fault.name for fault in FAULTS),
-    *("whole again", "errors", "lost rows", "memory, MB", "CPU, %", "commits, %"),
+    *("redundant again", "errors", "lost rows", "memory, MB", "CPU, %", "commits, %"),
 )
 
 
@@ -28,14 +28,12 @@ def text(results: Results, picture: str) -> str:
     failures = "".join(
         f"\n**{f.competitor}, {_kind(f.synchronous)}, failed:** {f.why}\n" for f in results.failures
     )
-    return (
-        f"![How long writes stop with each competitor]({picture})\n\n{table(results)}\n{failures}"
-    )
+    return f"![Write downtime of each tool]({picture})\n\n{table(results)}\n{failures}"
 
 
 def table(results: Results) -> str:
-    """Return a row for every competitor that was to run, also where nothing was measured; but no
-    rows of a kind of replication that the race has not come to."""
+    """Return a row for every competitor that was to run, even without measurements. Omit a
+    replication mode that the race did not reach."""
     rows: list[list[str]] = []
     begun = {each.synchronous for each in (*results.rounds, *results.failures)}
     for synchronous in sorted(begun, reverse=True):

@@ -1,4 +1,4 @@
-"""So that these tests run alone, too."""
+"""Makes `bench` importable when only these tests run."""
 
 import sys
 from pathlib import Path

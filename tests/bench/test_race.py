@@ -1,4 +1,4 @@
-"""`make race`: the table and the picture come from stored results, and nobody is left out."""
+"""`make race`: the table and the chart come from stored results, and omit no competitor."""
 
 from pathlib import Path
 from xml.etree import ElementTree

@@ -1,4 +1,4 @@
-"""Night after night towards so many schedules of one core, with the sum in a file."""
+"""Runs schedules over several sessions, and keeps the totals in a file."""
 
 import copy
 import json
@@ -18,7 +18,7 @@ SAVE_EVERY = 10.0
 
 
 class Proof:
-    """The tally of one core: goes on where it ended; another core starts anew, with new seeds."""
+    """The stored totals of one version of the core. A changed core restarts with new seeds."""
 
     def __init__(self, path: Path = TALLY, core: str = "") -> None:
         self.path = path
@@ -37,12 +37,12 @@ class Proof:
                 self.tally = Tally.from_json(found)
         except (ValueError, KeyError, TypeError, IndexError) as error:
             raise Refused(
-                f"{self.path}: not a tally of schedules ({error!r}): move it away, or take it "
-                "back from the repository"
+                f"{self.path}: not a tally of schedules ({error!r}): remove it, or restore it "
+                "from the repository"
             ) from error
 
     def save(self) -> None:
-        """Replace the file, whole."""
+        """Replace the file atomically."""
         found = {"core": self.core, "seeds": [self.first, self.next - 1], **self.tally.as_json()}
         self.path.parent.mkdir(parents=True, exist_ok=True)
         beside = self.path.with_suffix(".new")
@@ -52,8 +52,8 @@ class Proof:
     def play(
         self, schedules: int, jobs: int, told: Callable[["Proof"], None], limit: float | None
     ) -> None:
-        """Play until there are so many, or so many seconds have passed; Ctrl-C ends it earlier.
-        What was played is saved in any case."""
+        """Run until the total is `schedules`, or `limit` seconds have passed. The totals are saved
+        even after Ctrl-C."""
         lacking = schedules - self.tally.schedules
         if lacking <= 0:
             return

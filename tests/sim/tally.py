@@ -1,4 +1,4 @@
-"""What many schedules came to, added up."""
+"""Totals of many simulated schedules, and the hash of the core that ran them."""
 
 import ast
 import hashlib
@@ -12,14 +12,14 @@ from tests.sim.schedule import FAULTS, Outcome
 
 CORE = Path(__file__).parents[2] / "src/pgregent/core"
 BY_COMMANDS = frozenset({"adoption.py", "release.py", "standby_adoption.py"})
-"""Decided once by a command while no agent runs: `step` does not know them."""
+"""Files of the core that only commands use, while no agent runs; `step` never calls them."""
 ENOUGH = 2000
-"""Schedules after which everything that can strike has to have struck."""
+"""The number of schedules after which every fault and phase must have occurred."""
 
 
 @dataclass
 class Tally:
-    """Sums; `bad` has the problem of each seed that showed one."""
+    """Totals. `failures` maps each failed seed to its problem."""
 
     schedules: int = 0
     events: int = 0
@@ -49,7 +49,7 @@ class Tally:
         )
 
     def add(self, other: "Tally") -> None:
-        """Add what others counted."""
+        """Add the totals of `other`."""
         fewest = [n for n in (self.fewest_events, other.fewest_events) if n]
         self.schedules += other.schedules
         self.events += other.events
@@ -62,14 +62,14 @@ class Tally:
         self.during.update(other.during)
 
     def missing(self) -> list[str]:
-        """What never struck, or was never struck in, though enough was played."""
+        """Return the faults and phases that never occurred, once enough schedules have run."""
         if self.schedules < ENOUGH:
             return []
         phases = [f"while there was: {phase}" for phase in PHASES if not self.during[phase]]
         return [name for name in FAULTS if not self.struck[name]] + phases
 
     def as_json(self) -> dict[str, Any]:
-        """For a file that people read."""
+        """Return the totals as stored in docs/proof/simulation.json."""
         return {
             "schedules": self.schedules,
             "events": self.events,
@@ -98,8 +98,7 @@ class Tally:
 
 
 def core_hash(core: Path = CORE) -> str:
-    """Of every file of the core that a schedule plays, by name and code: comments and docstrings
-    decide nothing."""
+    """Hash the names and code of the core's simulated files, without comments and docstrings."""
     found = hashlib.sha256()
     for path in sorted(p for p in core.rglob("*.py") if p.name not in BY_COMMANDS):
         found.update(f"{path.relative_to(core).as_posix()}\0".encode())
@@ -113,7 +112,7 @@ def version_note(core: str) -> str:
 
 
 class _Code(ast.NodeTransformer):
-    """Takes all texts out that stand alone as a statement."""
+    """Removes docstrings: strings that stand alone as a statement."""
 
     def visit_Expr(self, node: ast.Expr) -> ast.Expr | None:
         text = isinstance(node.value, ast.Constant) and isinstance(node.value.value, str)

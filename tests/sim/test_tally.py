@@ -1,4 +1,4 @@
-"""Sums of many schedules: on all cores, over many nights, for one core; and what never struck."""
+"""Totals of many schedules: across processes and sessions, and faults that never occurred."""
 
 import json
 import os

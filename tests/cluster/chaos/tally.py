@@ -1,4 +1,4 @@
-"""The tally of all rounds: docs/proof/chaos.json, and its table in docs/benchmarks.md."""
+"""Stores all rounds in docs/proof/chaos.json, and writes their totals into docs/benchmarks.md."""
 
 import json
 from dataclasses import asdict
@@ -14,7 +14,7 @@ TALLY = PAGE.parent / "proof" / "chaos.json"
 
 
 def read(core: str, path: Path = TALLY) -> dict[str, Any]:
-    """Return the rounds that were played on this core; an empty tally for a new one."""
+    """Return the stored rounds of this core; an empty tally if the core has changed."""
     if path.exists():
         found: dict[str, Any] = json.loads(path.read_text())
         if found["core"] == core:
@@ -23,7 +23,7 @@ def read(core: str, path: Path = TALLY) -> dict[str, Any]:
 
 
 def add(played: Round, core: str, path: Path = TALLY) -> bool:
-    """Append a round that was begun on `core`; False, and nothing, if that has changed since."""
+    """Append a round that began on `core`. Return False instead if the core has changed since."""
     if core_hash() != core:
         return False
     line = asdict(played)

@@ -1,6 +1,6 @@
-"""The seed's two nodes on ZooKeeper: how long writes are out through HAProxy and through the gate.
+"""Measure the write downtime of two members on ZooKeeper, through HAProxy and through the gate.
 
-python -m bench.seed --rounds 6
+python -m bench.two_members --rounds 6
 """
 
 import argparse
@@ -79,14 +79,14 @@ FAULTS = (
     Fault("none", "no fault: the noise of this machine", _nothing),
     Fault("killed", "the primary's node killed", _killed),
     Fault("frozen", "the primary's node frozen for 20 s", _frozen),
-    Fault("term", "the primary's agent asked to leave", _asked_to_leave),
+    Fault("term", "the primary's agent stopped", _asked_to_leave),
     Fault("switchover", "`pgregent switchover`", _switchover),
     Fault("zookeeper", f"ZooKeeper stopped for {ZOOKEEPER_OUTAGE_S:.0f} s", _zookeeper_away),
 )
 
 
 def run(bin_dir: Path, rounds: int, wanted: set[str]) -> Result:
-    """Measure every wanted fault `rounds` times, a floor of two servers beside each round."""
+    """Measure every wanted fault `rounds` times, and the lower bound in each round."""
     found = Result([], [])
     with ExitStack() as stack:
         pair = stack.enter_context(Pair(bin_dir, gate=True))
@@ -95,7 +95,7 @@ def run(bin_dir: Path, rounds: int, wanted: set[str]) -> Result:
         floor = stack.enter_context(Floor(bin_dir, nodes=2))
         for number in range(1, rounds + 1):
             found.floor.append(floor.round())
-            say(f"{number}/{rounds} floor: {found.floor[-1].total:.0f} ms")
+            say(f"{number}/{rounds} lower bound: {found.floor[-1].total:.0f} ms")
             for fault in (f for f in FAULTS if f.name in wanted | {"none"}):
                 found.rounds.append(measure(trials, fault))
                 last = found.rounds[-1]
@@ -105,7 +105,7 @@ def run(bin_dir: Path, rounds: int, wanted: set[str]) -> Result:
 
 
 def report(result: Result) -> str:
-    """Return two Markdown tables: through HAProxy; and HAProxy beside the gate."""
+    """Return two Markdown tables: downtime through HAProxy, and HAProxy compared with the gate."""
     rows: list[list[str]] = []
     for fault in FAULTS:
         rounds = [r for r in result.rounds if r.fault == fault.title]
@@ -129,12 +129,12 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=6)
     parser.add_argument("--faults", default=",".join(fault.name for fault in FAULTS))
     parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
-    parser.add_argument("--json", type=Path, help="write every single round here")
+    parser.add_argument("--json", type=Path, help="write all rounds to this file")
     options = parser.parse_args()
     wanted = set(options.faults.split(","))
     known = [fault.name for fault in FAULTS]
     if unknown := wanted - set(known):
-        parser.error(f"unknown faults {', '.join(sorted(unknown))}: known are {', '.join(known)}")
+        parser.error(f"unknown faults {', '.join(sorted(unknown))}: choose from {', '.join(known)}")
     result = run(options.bin_dir, options.rounds, wanted)
     if options.json:
         options.json.write_text(json.dumps(asdict(result), indent=2) + "\n")
