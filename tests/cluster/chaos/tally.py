@@ -65,5 +65,5 @@ def _summary(tally: dict[str, Any]) -> str:
 
 def report(page: Path = PAGE, path: Path = TALLY) -> None:
     """Write the stored totals into the page, with a note if the core has changed since."""
-    tally = json.loads(path.read_text()) if path.exists() else {"rounds": []}
+    tally: dict[str, Any] = json.loads(path.read_text()) if path.exists() else {"rounds": []}
     fill(page, "chaos", _summary(tally))
