@@ -1,5 +1,5 @@
-# PostgreSQL 15 with pgregent's agent. BASE: postgres:15, or a plain Debian or Ubuntu, on which
-# PostgreSQL is then installed. Built with the repository as context.
+# PostgreSQL 15 with pgregent's agent. BASE is postgres:15, or a plain Debian or Ubuntu image, on
+# which PostgreSQL is then installed. The build context is the repository's root.
 ARG BASE=postgres:15
 FROM ${BASE}
 

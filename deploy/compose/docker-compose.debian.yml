@@ -1,4 +1,4 @@
-# Everything on debian:bookworm-slim, for machines that can pull nothing else.
+# Builds every image from debian:bookworm-slim, for machines that cannot pull other images.
 services:
   pg-master:
     build:

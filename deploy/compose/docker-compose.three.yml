@@ -1,4 +1,4 @@
-# A third node: docker-compose -f docker-compose.yml -f docker-compose.three.yml up -d --build
+# Adds a third member: docker-compose -f docker-compose.yml -f docker-compose.three.yml up -d --build
 services:
   pg-third:
     build:

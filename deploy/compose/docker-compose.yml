@@ -1,6 +1,6 @@
-# Two nodes, ZooKeeper and one entry point. See docs/compose.md.
+# Two members, ZooKeeper and HAProxy. See docs/compose.md.
 #   docker-compose up -d --build
-# Where only debian:bookworm-slim can be had, add -f docker-compose.yml -f docker-compose.debian.yml.
+# If you can pull only debian:bookworm-slim, add -f docker-compose.yml -f docker-compose.debian.yml.
 
 services:
   pg-master:
@@ -69,7 +69,7 @@ services:
     image: haproxy:3.0
     container_name: postgres_entrypoint
     restart: always
-    # The same user as the watch's, which steers it through the socket.
+    # The same user as haproxy-watch, which controls HAProxy through its socket.
     user: "99:99"
     ports:
       - 5435:5432

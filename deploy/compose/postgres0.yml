@@ -8,7 +8,7 @@ zookeeper:
   hosts:
     - zoo:2181
 
-# How a new cluster begins. One that exists has its dynamic configuration in ZooKeeper.
+# Only for a new cluster: `pgregent edit-config` changes these settings later.
 bootstrap:
   dcs:
     synchronous_mode: true
@@ -34,7 +34,8 @@ postgresql:
     - host replication replicator 0.0.0.0/0 scram-sha-256
     - host all all 0.0.0.0/0 scram-sha-256
   authentication:
-    # Choose your own, or give files: PGREGENT_SUPERUSER_PASSWORD_FILE, …REPLICATION_PASSWORD_FILE.
+    # Change these passwords, or set PGREGENT_SUPERUSER_PASSWORD_FILE and
+    # PGREGENT_REPLICATION_PASSWORD_FILE.
     replication:
       username: replicator
       password: rep-pass

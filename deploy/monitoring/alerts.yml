@@ -1,14 +1,15 @@
-# Prometheus' alerts on clusters of pgregent. `runbook` names the part of the manual that helps.
+# Prometheus alerts for pgregent clusters. `runbook` is the manual's section for the alert.
 groups:
   - name: pgregent
     rules:
-      # A standby cluster has a leader instead. It needs another label `scope` than its source.
+      # A standby cluster has a standby leader instead. Its `scope` label must differ from that
+      # of its upstream cluster.
       - alert: PgregentNoPrimary
         expr: sum by (scope) (patroni_primary + patroni_standby_leader) != 1 or absent(patroni_primary)
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.scope }}: no member takes writes"
+          summary: "{{ $labels.scope }}: no primary accepts writes, or more than one member claims to be the primary"
           runbook: docs/troubleshooting.md#no-primary
 
       - alert: PgregentCommitsWait
@@ -16,7 +17,7 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.scope }}: commits wait for standbys that do not stream"
+          summary: "{{ $labels.scope }}: commits are blocked: too few synchronous standbys are streaming"
           runbook: docs/troubleshooting.md#commits-hang
 
       - alert: PgregentAgentDown
@@ -24,14 +25,14 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: the agent is down, or hangs"
+          summary: "{{ $labels.instance }}: the agent is down or not responding"
           runbook: docs/troubleshooting.md#an-agent-does-not-start
 
       - alert: PgregentDcsUnreachable
         expr: time() - patroni_dcs_last_seen > 60
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.name }} of {{ $labels.scope }} does not reach the DCS, or the DCS was wiped"
+          summary: "{{ $labels.name }} of {{ $labels.scope }} cannot reach the DCS, or the DCS has lost its data"
           runbook: docs/troubleshooting.md#the-dcs-is-unreachable
 
       - alert: PgregentNoSecondCopy
@@ -39,7 +40,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.scope }}: only {{ $labels.name }} has the last commits"
+          summary: "{{ $labels.scope }}: the primary {{ $labels.name }} has no standby that can take over; only it has the latest commits"
           runbook: docs/troubleshooting.md#bring-members-back
 
       - alert: PgregentPostgresDown
@@ -47,15 +48,16 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.scope }}: PostgreSQL of {{ $labels.name }} is down"
+          summary: "{{ $labels.scope }}: PostgreSQL is down on {{ $labels.name }}"
           runbook: docs/troubleshooting.md#a-standby-does-not-come-back
 
+      # Exclude a delayed standby from this alert, PgregentStandbyStuck and PgregentStandbyBehind.
       - alert: PgregentStandbyDoesNotStream
         expr: patroni_replica == 1 and patroni_postgres_streaming == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.scope }}: {{ $labels.name }} does not stream"
+          summary: "{{ $labels.scope }}: standby {{ $labels.name }} is not streaming"
           runbook: docs/troubleshooting.md#a-standby-does-not-come-back
 
       - alert: PgregentStandbyStuck
@@ -63,7 +65,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.scope }}: {{ $labels.name }} gets no more WAL"
+          summary: "{{ $labels.scope }}: standby {{ $labels.name }} no longer receives WAL"
           runbook: docs/troubleshooting.md#a-standby-gets-no-wal
 
       - alert: PgregentMemberUnfit
@@ -71,7 +73,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.scope }}: {{ $labels.name }} could not take over"
+          summary: "{{ $labels.scope }}: {{ $labels.name }} cannot be promoted in a failover"
           runbook: docs/troubleshooting.md#a-member-is-unfit
 
       - alert: PgregentDurabilityReduced
@@ -79,7 +81,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.scope }}: a setting of {{ $labels.name }} lets commits be lost"
+          summary: "{{ $labels.scope }}: a setting on {{ $labels.name }} allows acknowledged commits to be lost"
           runbook: docs/troubleshooting.md#a-setting-lets-commits-be-lost
 
       - alert: PgregentStandbyBehind
@@ -89,7 +91,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.scope }}: {{ $labels.name }} is {{ $value | humanize1024 }}B behind"
+          summary: "{{ $labels.scope }}: replay on {{ $labels.name }} lags by {{ $value | humanize1024 }}B"
           runbook: docs/troubleshooting.md#replication-lags
 
       - alert: PgregentReplayPaused
@@ -108,7 +110,7 @@ groups:
           summary: "{{ $labels.scope }}: {{ $labels.name }} cannot archive WAL"
           runbook: docs/troubleshooting.md#archiving-fails
 
-      # This and PgregentSlotLost last a day, or until <data_dir>.pgregent/incidents.json is removed.
+      # This alert and PgregentSlotLost fire for a day, or until <data_dir>.pgregent/incidents.json is removed.
       - alert: PgregentArchiveGap
         expr: pgregent_archive_gap == 1
         labels: {severity: critical}
@@ -128,7 +130,7 @@ groups:
         expr: pgregent_slot_lost == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.scope }}: {{ $labels.name }} reports that a logical consumer is out of sync"
+          summary: "{{ $labels.scope }}: {{ $labels.name }} reports that a logical replication consumer is out of sync"
           runbook: docs/troubleshooting.md#a-logical-slot-was-lost
 
       - alert: PgregentSlotUnprotected
@@ -136,7 +138,7 @@ groups:
         for: 10m
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.scope }}: a logical consumer of {{ $labels.name }} can receive commits that a failover discards"
+          summary: "{{ $labels.scope }}: a logical replication consumer of {{ $labels.name }} can receive commits that a failover discards"
           runbook: docs/troubleshooting.md#a-logical-consumer-can-get-ahead
 
       - alert: PgregentFailoverLag
@@ -144,10 +146,10 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.scope }}: all standbys lag by more than maximum_lag_on_failover, so none would take over"
+          summary: "{{ $labels.scope }}: all standbys lag by more than maximum_lag_on_failover, so automatic failover is not possible"
           runbook: docs/troubleshooting.md#lag-prevents-a-failover
 
-      # From node_exporter. Name the file systems with the data directories here.
+      # Needs node_exporter. Adapt `mountpoint` to the file systems of your data directories.
       - alert: PgregentDiskFillsUp
         expr: >-
           node_filesystem_avail_bytes{mountpoint=~"/|/var/lib/postgresql.*"}
@@ -155,14 +157,14 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of {{ $labels.mountpoint }} are free"
+          summary: "{{ $labels.instance }}: only {{ $value | humanizePercentage }} of {{ $labels.mountpoint }} is free"
           runbook: docs/troubleshooting.md#a-disk-is-full
 
       - alert: PgregentPrimaryChanged
         expr: max by (scope) (changes(pgregent_term[15m])) > 0
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.scope }} has another primary, or promoted the same one again"
+          summary: "{{ $labels.scope }}: the primary has changed, or the same member was promoted again"
           runbook: docs/troubleshooting.md#an-unexpected-failover
 
       - alert: PgregentPaused
@@ -170,7 +172,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.scope }}: automatic failover is paused; end it with pgregent resume"
+          summary: "{{ $labels.scope }}: automatic failover is paused; run pgregent resume to enable it"
           runbook: docs/commands.md#resume
 
       - alert: PgregentRestartPending
@@ -178,5 +180,5 @@ groups:
         for: 1d
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.scope }}: parameters of {{ $labels.name }} wait for pgregent restart --pending"
+          summary: "{{ $labels.scope }}: changed parameters on {{ $labels.name }} need a restart; run pgregent restart --pending"
           runbook: docs/commands.md#restart
