@@ -1,9 +1,9 @@
-"""docs/install.md and docs/operations.md as they are written: their files, their commands, and what
-they show, on three hosts while applications write.
+"""docs/install.md and docs/operations.md as written: runs their commands on three hosts and checks
+the output, while applications write.
 
-What is not run is marked on the page: the installing of packages, and of pgregent by pip. The hosts
-have what is installed on this machine instead. Nor does the kernel of a host go down in a power
-cut: what was written but not synced is there afterwards.
+The pages mark the blocks that are not run, mainly package installation. The hosts use the programs
+installed on this machine instead. A simulated power cut does not stop the kernel, so data that was
+written but not synced survives it.
 """
 
 import re
@@ -37,7 +37,7 @@ ELSEWHERE = {
     ),
     "test_operators.py": ("pgregent failover --candidate db2 --accept-loss",),
 }
-"""Commands of operations.md that other tests run anyway, and compare what they say."""
+"""Commands of operations.md that other tests run and compare with the page."""
 
 
 def manual() -> list[Block]:
@@ -50,6 +50,7 @@ def test_every_block_of_the_pages_says_what_it_is() -> None:
     others = [b.where for b in left_out if not re.search("pip|apt-get install", b.text)]
     assert others == [
         "operations.md changes the files",
+        "it needs an additional member",
         "it copies a file",
         "it needs a second site",
     ]
@@ -139,7 +140,7 @@ def test_a_backup_from_before_a_failover_is_restored(demo: Demo) -> None:
 
 
 def promises_of_the_hosts(demo: Demo) -> None:
-    """Users, rights and ports are as the page says."""
+    """Check that users, permissions and ports are as the page says."""
     user = "ps -o user= -p $(systemctl show -P MainPID %s)"
     for host in demo.hosts.values():
         assert host.sh("systemctl --failed --no-legend") == ""
@@ -153,7 +154,7 @@ def promises_of_the_hosts(demo: Demo) -> None:
 
 
 def firewall(host: Host) -> None:
-    """Who is no member reaches HAProxy and the agents, and nothing else."""
+    """Check that a host outside the cluster reaches only HAProxy and the agents."""
     for port in (5435, 5436, 7000, 8008):
         assert reaches(host, port), f"{host.name}:{port}"
     for port in (2181, 3888, 5432):
@@ -161,7 +162,7 @@ def firewall(host: Host) -> None:
 
 
 def reaches(host: Host, port: int) -> bool:
-    """Return whether the client's host can connect; a packet that is dropped is not answered."""
+    """Return whether the client's host can connect; a dropped packet causes a timeout."""
     with closing(socket.socket()) as sock:
         sock.settimeout(0.2)
         return sock.connect_ex((host.address, port)) == 0
@@ -198,7 +199,7 @@ def power_of_a_standby_fails(demo: Demo, applications: Applications) -> None:
 
 
 def comes_back(demo: Demo, host: Host) -> None:
-    """It needs nobody."""
+    """Boot the host, and check that it rejoins without manual steps."""
     host.on()
     host.wait_booted()
     demo.wait_whole()
@@ -206,7 +207,7 @@ def comes_back(demo: Demo, host: Host) -> None:
 
 
 def agent_is_killed(demo: Demo, applications: Applications) -> None:
-    """Where the next one is there in time, nobody has noticed."""
+    """If the next agent starts in time, clients notice nothing."""
     host, timeline = demo.primary(), demo.timeline()
     server, old = postmaster(host), agent(host)
     with HeldSession(applications.dsn) as session:
@@ -216,12 +217,12 @@ def agent_is_killed(demo: Demo, applications: Applications) -> None:
         wait_for("its answer", lambda: demo.members(host), timeout=20)
         took = time.monotonic() - began
         demo.wait_whole()
-        # Where a busy machine starts an agent as slowly as that, the guard stops the primary.
+        # If a busy machine starts the agent too slowly, the guard stops the primary.
         if took < LEASE_S - 2:
             assert session.intact()
             assert (postmaster(host), demo.timeline()) == (server, timeline)
         else:
-            print(f"another agent after {took:.1f} s: that its sessions go on is not judged")
+            print(f"another agent after {took:.1f} s: too slow to check that sessions survive")
 
 
 def primary_leaves_in_good_order(demo: Demo, _: Applications) -> None:
@@ -251,17 +252,19 @@ def password_is_changed(demo: Demo, _: Applications) -> None:
 
 
 def release_is_changed_and_changed_back(demo: Demo, _: Applications) -> None:
-    """That no session is cut, and that releases understand each other, is for test_releases.py."""
+    """Downgrade the installed release, and upgrade it again. test_releases.py checks that sessions
+    survive and that the releases work together."""
     primary = demo.primary()
+    assert release(primary) == "0.2.0"
+    demo.run("Upgrade pgregent", "pgregent-0.1.0 /opt/pgregent", primary)
+    assert release(primary) == "0.1.0"
     demo.run("Upgrade pgregent", "pgregent-0.2.0 /opt/pgregent", primary)
     assert release(primary) == "0.2.0"
     demo.run("Upgrade pgregent", "restart pgregent-haproxy-watch")
-    demo.run("Upgrade pgregent", "pgregent-0.1.0 /opt/pgregent", primary)
-    assert release(primary) == "0.1.0"
 
 
 def release(host: Host) -> str:
-    """Return which of the installed releases the agent is of."""
+    """Return the installed release that the agent runs."""
     program = host.sh(f"tr '\\0' ' ' < /proc/{agent(host)}/cmdline").split()[0]
     return program.removeprefix("/opt/pgregent-").partition("/")[0]
 

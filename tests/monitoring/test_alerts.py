@@ -162,7 +162,7 @@ CASES: dict[str, tuple[dict[str, str], str, set[str]]] = {
 
 
 def case(name: str) -> dict[str, Any]:
-    """As promtool reads it: which alerts fire at that time, and no others."""
+    """Return a promtool test that exactly the case's alerts fire at the case's time."""
     changed, at, alerts = CASES[name]
     firing = 'group by (alertname) (ALERTS{alertstate="firing"})'
     samples = [{"labels": f'{{alertname="Pgregent{a}"}}', "value": 1} for a in sorted(alerts)]

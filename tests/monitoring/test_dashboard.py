@@ -30,7 +30,7 @@ def cluster(bin_dir: Path) -> Iterator[Cluster]:
 
 @pytest.fixture(scope="module")
 def ask(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., Any]]:
-    """A Prometheus that scrapes the cluster's agents and knows the alerts; what it answers."""
+    """Start a Prometheus that scrapes the agents and loads the alerts; yield a query function."""
     base, port = tmp_path_factory.mktemp("prometheus"), free_port()
     targets = [urllib.parse.urlsplit(m.api_url).netloc for m in cluster.members.values()]
     config = {
@@ -59,14 +59,14 @@ def ask(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 
 
 def in_time(what: str, look: Callable[[], Any]) -> Any:
-    """What the look finds, once it finds something."""
+    """Poll until the result is not empty, and return it."""
     end = time.monotonic() + 60
     while time.monotonic() < end:
         try:
             if found := look():
                 return found
         except OSError:
-            pass  # It does not listen yet.
+            pass  # Prometheus is not listening yet.
         time.sleep(0.2)
     raise AssertionError(f"not within 60 s: {what}")
 

@@ -1,11 +1,11 @@
-"""The cluster of docs/install.md, made and used as the manual says.
+"""The cluster of docs/install.md, built and operated as the manual says.
 
-Commands stand on the page as `on WHERE` or `on WHERE, HOW`. WHERE is a host's name, `the primary`,
+The page marks commands as `on WHERE` or `on WHERE, HOW`. WHERE is a host's name, `the primary`,
 `a standby`, or `each host`, to which ` and NAME` adds one. HOW is one of these:
 
-until it says so          again and again, until it works and says what the page shows
-agent after agent         the primary's last, as it restarts agents
-typing WORD               which is typed twice
+until it says so          retry until the command succeeds with the expected output
+agent after agent         one host at a time, the primary's last; wait for each new agent
+typing WORD               type WORD twice, as at a password prompt
 """
 
 import http.client
@@ -38,7 +38,7 @@ AGAIN, AGENTS, TYPING = "until it says so", "agent after agent", "typing "
 ENTRY_POINT = "7. HAProxy"
 _ASK_S = 2.0
 _ENOUGH = 5
-# Answers have to end by what the connection string says, not by the writers' own limit.
+# The connection string's timeouts must end a hanging query, not the writers' own timeouts.
 _PACE = Pace(rate=50.0, connect_timeout=20.0, query_timeout=30.0)
 _STANDBY = ("quorum_standby", "streaming")
 
@@ -57,7 +57,7 @@ class Demo:
     # --- the manual ----------------------------------------------------------------------------
 
     def follow(self, section: str, on: Host | None = None) -> None:
-        """Do what a section says, from its beginning to its end; `on`: there alone."""
+        """Run all blocks of a section; with `on`, only on that host."""
         found = [block for block in self._pages if block.section == section]
         assert found, f"the manual has no section {section!r}"
         for block in found:
@@ -65,11 +65,11 @@ class Demo:
                 self._do(block, on)
 
     def run(self, section: str, phrase: str, on: Host | None = None) -> str:
-        """Do the one block of a section that holds the phrase; returns what it said."""
+        """Run the section's only block that contains the phrase, and return its output."""
         return self._do(self.block(section, phrase), on)
 
     def block(self, section: str, phrase: str) -> Block:
-        """Return the one block of a section that holds the phrase; it counts as run."""
+        """Return the section's only block that contains the phrase, and mark it as run."""
         [found] = [b for b in self._pages if b.section == section and phrase in b.text]
         self._note(found)
         return found
@@ -79,7 +79,7 @@ class Demo:
             self.not_run.remove(block)
 
     def _do(self, block: Block, on: Host | None) -> str:
-        """Do it where it says, or on one host. AssertionError where what it says is not shown."""
+        """Run the block on its hosts or on `on`. Raises AssertionError for unexpected output."""
         self._note(block)
         place, _, how = block.where.partition(", ")
         script = block.shell + block.text
@@ -101,7 +101,7 @@ class Demo:
             return said
 
         if how == AGAIN:
-            return retried("it says what the page shows", said)
+            return retried("the output matches the page", said)
         assert not how or how.startswith(TYPING), f"{block.place}: {how!r} is not known here"
         return said(f"{how.removeprefix(TYPING)}\n" * 2 if how else "")
 
@@ -110,7 +110,7 @@ class Demo:
         return roles[place]() if place in roles else self.known[place]
 
     def _on_each(self, place: str, on: Host | None, work: Callable[[Host], object]) -> None:
-        """At once on one host, or on those that the manual installs, and those named besides."""
+        """Run `work` in parallel on the installed hosts and those in `place`, or only on `on`."""
         also = [self.known[name] for name in place.split(" and ")[1:]]
         hosts = [*self._each, *also] if on is None else [on]
         with ThreadPoolExecutor(len(hosts)) as pool:
@@ -129,7 +129,7 @@ class Demo:
     # --- the cluster ---------------------------------------------------------------------------
 
     def members(self, host: Host) -> list[dict[str, Any]]:
-        """Return what the agent of a host says of each member, [] where it does not answer."""
+        """Return the members that a host's agent reports, or [] if it does not answer."""
         try:
             url = f"http://{host.address}:8008/cluster"
             with urllib.request.urlopen(url, timeout=_ASK_S) as answer:
@@ -138,7 +138,7 @@ class Demo:
             return []
 
     def leaders(self) -> set[str]:
-        """Return who is primary for those agents that answer."""
+        """Return the primaries that the reachable agents report."""
         found: set[str] = set()
         for host in filter(lambda host: host.is_on, self.hosts.values()):
             members = self.members(host)
@@ -196,13 +196,13 @@ class Demo:
             raise AssertionError(f"{error}: {seen}") from None
 
     def logs(self) -> str:
-        """Return the ends of what all hosts' services have said."""
+        """Return the tails of all hosts' service logs."""
         return "".join(host.logs() for host in self.hosts.values())
 
 
 class Applications:
-    """They write on the host `client`, each with the page's connection string, and each beginning
-    with the HAProxy of another host. `history`: what they saw."""
+    """Writers on the host `client`. Each uses the page's connection string, but tries a different
+    host's HAProxy first."""
 
     def __init__(self, demo: Demo) -> None:
         self._demo = demo
@@ -217,7 +217,7 @@ class Applications:
 
     @contextmanager
     def writing(self) -> Generator[None]:
-        """They write until the end of the block."""
+        """Keep the applications writing until the block ends."""
         with psycopg.connect(self.dsn, autocommit=True) as conn:
             conn.execute(CREATE.encode())
         with self._writers:
@@ -225,11 +225,11 @@ class Applications:
 
     @property
     def history(self) -> list[Attempt]:
-        """Return a copy of what they have seen so far."""
+        """Return a copy of their attempts so far."""
         return self._writers.history
 
     def wait_served(self, since: float) -> None:
-        """Wait until every application was acknowledged inserts that began after `since`."""
+        """Wait until every application has committed inserts that began after `since`."""
 
         def served() -> bool:
             return all(self._writers.acknowledged_since(since, p) >= _ENOUGH for p in self._paths)
@@ -240,7 +240,7 @@ class Applications:
             raise AssertionError(f"{error}: {self.history[-5:]}") from None
 
     def silences(self, fault: float) -> list[float]:
-        """Return for how long each application was not served around a fault (seconds)."""
+        """Return each application's write downtime around a fault, in seconds."""
         history, now = self.history, time.monotonic()
         return [round(outage(history, path, fault, now).gap, 1) for path in self._paths]
 
@@ -262,7 +262,7 @@ class Applications:
 
 
 def retried(what: str, attempt: Callable[[], str]) -> str:
-    """Return what it says once it does not fail any more."""
+    """Retry `attempt` until it succeeds, and return its result."""
     last: list[AssertionError] = []
 
     def works() -> tuple[str] | None:
@@ -279,7 +279,7 @@ def retried(what: str, attempt: Callable[[], str]) -> str:
 
 
 def agent(host: Host) -> int:
-    """Return the pid of the unit's main process, as the host numbers it."""
+    """Return the pid of the unit's main process, in the host's pid namespace."""
     return int(host.sh("systemctl show -P MainPID pgregent"))
 
 

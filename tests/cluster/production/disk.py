@@ -1,7 +1,7 @@
-"""What is on the disk of a host before anybody has logged in: Debian, its packages, and pgregent as
-pip would have installed it. Programs themselves are this machine's: host.sh mounts them.
+"""Builds the disk of a fresh host: Debian, its packages, and pgregent as pip would install it.
+The programs themselves come from this machine: host.sh mounts them.
 
-Debian's zookeeperd has only a script for init; a unit stands in for that.
+Debian's zookeeperd has only an init script, which a unit replaces here.
 """
 
 import compileall
@@ -26,16 +26,16 @@ UNITS = (
     *("multi-user.target", "network-pre.target", "network-online.target", "shutdown.target"),
     "umount.target",
 )
-"""Of Debian's units; a host needs no others."""
+"""The only Debian units that a host needs."""
 RELEASES = ("0.1.0", "0.2.0")
-"""Which the manual has installed beside each other. Here both are the checkout's."""
+"""The releases that the manual installs side by side. Here both are copies of the checkout."""
 _FOLDERS = (
     *("dev", "local/bin", "mnt", "opt/packages", "proc", "run", "sys", "tmp", "usr", "units"),
     *("var/lib/haproxy/dev", "var/lib/postgresql", "var/log", "var/tmp", CHECKOUT),
 )
 _LOG = "[Service]\nStandardOutput=append:/var/log/%N.log\n"
 _CLASS_PATH = f"{JAR}:{JARS}/netty-codec.jar:{JARS}/netty-resolver.jar"
-# What Java makes of control groups depends on this machine's own.
+# Java's container support would depend on this machine's control groups.
 _JAVA = " ".join((*JAVA_OPTIONS, "-XX:-UsePerfData", "-XX:-UseContainerSupport"))
 _ZOOKEEPER = f"""\
 [Service]
@@ -90,8 +90,8 @@ def _install(pgregent: Path, disk: Path, place: str) -> None:
 
 
 def install(folder: Path) -> None:
-    """Make what `pip install` makes of a virtual environment: a copy of the package, and its
-    command, which does not say yet where it is."""
+    """Create a virtual environment as `pip install` would: a copy of the package, and its command.
+    `_install` sets the command's interpreter path later."""
     run(str(PYTHON), "-m", "venv", "--without-pip", str(folder))
     [site] = folder.glob("lib/python*/site-packages")
     ignored = shutil.ignore_patterns("__pycache__")

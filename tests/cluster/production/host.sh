@@ -5,7 +5,7 @@
 set -eu
 disk=$1 checkout=$2 packages=$3
 
-show() { # $1 appears as $2, for reading only.
+show() { # $1 appears as $2, read-only.
     mount --bind "$1" "$2"
     mount -o remount,bind,ro "$2"
 }

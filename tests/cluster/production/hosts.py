@@ -25,7 +25,7 @@ CLIENT = "client"
 _SCRIPT = Path(__file__).with_name("host.sh")
 _SYSTEMD = Path("/lib/systemd/systemd")
 NEEDS = ("curl", "etcd", "haproxy", "namespaces", "postgresql-15", "systemd", "zookeeper")
-"""What apt-get installs on the page, and what makes a host."""
+"""The packages that the page installs, and the features needed to simulate a host."""
 _NAMESPACES = ("unshare", "-C", "-m", "-p", "-u", "-i", "-f", "--mount-proc")
 _ENVIRONMENT = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C.UTF-8"}
 
@@ -53,7 +53,7 @@ def _cgroups() -> Path | None:
 
 
 def _remove_cgroup(folder: Path) -> bool:
-    """Return whether it is gone: what has just been killed may hold it for a moment."""
+    """Return whether the cgroup was removed: killed processes can keep it busy for a moment."""
     for below, _, _ in os.walk(folder, topdown=False):
         try:
             os.rmdir(below)
@@ -80,7 +80,7 @@ class Host:
         return self._unshare is not None
 
     def on(self) -> None:
-        """Boot, in the main thread: a host does not outlive that, however it ends."""
+        """Boot the host. Call this in the main thread: the host is killed when that thread ends."""
         self._link("up")
         self._cgroup.mkdir(exist_ok=True)
         enter = f'echo $$ > {self._cgroup}/cgroup.procs && exec "$@"'
@@ -109,9 +109,9 @@ class Host:
         return bool(self._init) and not self._run("systemctl is-active multi-user.target")[0]
 
     def off(self) -> None:
-        """Cut the power: everything of the host is gone when this returns, and nobody was told.
+        """Cut the power: kill all of the host's processes without closing their connections.
 
-        What was written is on its disk, though: that is this machine's.
+        Unsynced writes survive, because the page cache is this machine's.
         """
         self._link("down")
         if self._unshare is not None:
@@ -147,7 +147,7 @@ class Host:
         return done.returncode, done.stdout
 
     def sh(self, script: str, typed: str = "") -> str:
-        """Run a script as root in the checkout; what it says. AssertionError if a command fails."""
+        """Run a script as root in the checkout; return its output. AssertionError on failure."""
         code, said = self._run(f"cd /{CHECKOUT}\n{script}", typed)
         assert code == 0, f"{self.name}: exit code {code} of\n{script}\n{said}"
         return said
@@ -157,13 +157,13 @@ class Host:
         self.sh(f"cat > {path} <<'END OF FILE'\n{text}END OF FILE")
 
     def logs(self) -> str:
-        """Return the ends of what its services have said."""
+        """Return the tails of its service logs."""
         files = [self._console, *sorted((self._disk / "var/log").glob("*.log"))]
         return "".join(f"--- {f.name} of {self.name}\n{f.read_text()[-3000:]}\n" for f in files)
 
 
 class Hosts:
-    """Use as a context manager, in the main thread: that is on the host `client` meanwhile.
+    """Use as a context manager, in the main thread: the thread runs on the host `client`.
 
     `numbers`, `client`: the last number of each address; they are of 192.0.2.0/24.
     """
@@ -180,7 +180,7 @@ class Hosts:
         with ExitStack() as stack:
             base = make_base()
             stack.callback(remove_base, base)
-            # Its copies of /etc are nobody's business.
+            # It contains copies of /etc, which other users must not read.
             base.chmod(0o700)
             install(base / "pgregent")
             network = stack.enter_context(net.Net())

@@ -1,11 +1,11 @@
-"""A page of the manual, cut into its blocks. What a block is stands in a comment above it:
+"""Splits a page of the manual into its code blocks. A comment above each gives its kind:
 
-<!-- file PATH -->          a file of every host
-<!-- in every shell -->     what an administrator's shell has, from there on
-<!-- on WHERE -->           commands that are run there; see demo.py
-<!-- shows -->              what the commands above it say; `…` stands for any lines
-<!-- application -->        what an application is given
-<!-- not run: WHY -->       what a test leaves out
+<!-- file PATH -->          a file to write on every host
+<!-- in every shell -->     shell setup for all later commands
+<!-- on WHERE -->           commands to run there; see demo.py
+<!-- shows -->              the output of the commands above; `…` stands for any lines
+<!-- application -->        an application's connection string
+<!-- not run: WHY -->       a block that the tests skip
 """
 
 import re
@@ -20,7 +20,7 @@ _BLOCK = re.compile(r"(?m)^(?P<above>.*)\n(?P<text> {4}.*(?:\n+ {4}.*)*)")
 _MARKER = re.compile(r"<!-- (file|in every shell|on|shows|application|not run)(?::? (.+))? -->")
 RUN = ("file", "on", "application")
 _ANY_LINES = "…"
-# What differs from run to run: positions in the WAL, who is who, numbers, how wide a column is.
+# What differs from run to run: LSNs, member names, numbers and column widths.
 _VARIES = (
     *((r"\b[0-9A-F]+/[0-9A-F]+\b", "LSN"), (r"\b(db|n|postgresql)\d\b", "MEMBER")),
     *((r"\d+", "N"), (r"--+", "-"), (r"\s+", " ")),
@@ -30,7 +30,7 @@ _VARIES = (
 @dataclass(frozen=True, slots=True)
 class Block:
     """An indented block; `section` is its heading or "", `place` its page and first line. `shell`
-    is run before it, and `shown` is what it says ("": the page does not tell)."""
+    is run before it, and `shown` is its expected output ("" if the page shows none)."""
 
     section: str
     place: str
@@ -42,17 +42,17 @@ class Block:
 
 
 def blocks(page: Path) -> list[Block]:
-    """Return the page's blocks. ValueError names a line of one that nothing stands above."""
+    """Return the page's blocks. Raises ValueError for a block without a comment above it."""
     text, shell = page.read_text(), ""
     found: list[Block] = []
     for match in _BLOCK.finditer(text):
         above = match["above"]
         if above and not above.startswith("<!--"):
-            continue  # What is indented below a line of text goes on with it.
+            continue  # An indented line directly below text continues that text.
         place = f"{page}, line {len(text[: match.start('text')].splitlines()) + 1}"
         marker = _MARKER.fullmatch(above)
         if marker is None:
-            raise ValueError(f"{place}: nothing above it says what it is")
+            raise ValueError(f"{place}: the block has no comment that gives its kind")
         section = ["", *_HEADING.findall(text, 0, match.start())][-1]
         content = textwrap.dedent(match["text"]) + "\n"
         match marker[1]:
@@ -60,7 +60,7 @@ def blocks(page: Path) -> list[Block]:
                 shell = content
             case "shows":
                 if not found or found[-1].kind != "on" or found[-1].shown:
-                    raise ValueError(f"{place}: no commands stand above it")
+                    raise ValueError(f"{place}: output without commands above it")
                 found[-1] = replace(found[-1], shown=content)
             case kind:
                 found.append(Block(section, place, kind, marker[2] or "", content, shell))
@@ -78,8 +78,8 @@ def unmarked_blocks(page: Path, *sections: str) -> list[str]:
 
 
 def other_than_shown(shown: str, said: str) -> list[str]:
-    """Return the lines that a page shows and a command did not say, and, unless the page leaves out
-    lines, the other way round. Their order, names and numbers differ from run to run."""
+    """Return the expected lines that are missing from the output and, unless the page omits lines,
+    the unexpected ones. Order, member names and numbers are ignored."""
     expected = _lines(shown)
     is_whole = not expected.pop(_ANY_LINES, 0)
     found = _lines(said)
