@@ -10,8 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import server as server_module
-from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres import promotion, sql
 from pgregent.adapters.postgres.monitor import observer
 from pgregent.adapters.postgres.monitor.probe import probe
 from pgregent.adapters.postgres.postmaster import children_titled
@@ -237,7 +236,7 @@ async def test_a_promotion_waits_for_a_replay_that_goes_on(
         await run(server, f"INSERT INTO public.much {text}")
     finally:
         os.kill(startup, signal.SIGCONT)
-    monkeypatch.setattr(server_module, "REPLAY_PATIENCE", 0.3)
+    monkeypatch.setattr(promotion, "REPLAY_PATIENCE", 0.3)
     promoting = asyncio.create_task(standby.promote(2, ""))
     seen: set[int] = set()
     while not promoting.done():

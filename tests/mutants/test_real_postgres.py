@@ -158,7 +158,7 @@ async def test_a_delay_from_alter_system_does_not_hold_up_a_promotion(trio: Trio
 async def test_a_promotion_without_progress_is_given_up(
     trio: Trio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pgregent.adapters.postgres.server.PROMOTE_TIMEOUT", 1.0)
+    monkeypatch.setattr("pgregent.adapters.postgres.promotion.PROMOTE_TIMEOUT", 1.0)
     _, n2 = await pair(trio)
     await n2.seal(1, NOBODY)
     query = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"

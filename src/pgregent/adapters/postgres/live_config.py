@@ -1,0 +1,138 @@
+"""Rewrites the configuration files of the running server, and waits for their reload."""
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import NamedTuple
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.atomic_files import Files
+from pgregent.adapters.postgres.conf import conf_files
+from pgregent.adapters.postgres.monitor.observer import Observer
+from pgregent.adapters.postgres.queries import config as config_queries
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.supervisor import Supervisor
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.postgres import FOLLOWED, Upstream
+
+POLL = 0.005
+REMEDY_PATIENCE = 1.0
+"""Seconds to wait, after a reload, for a server that refused its agent to let the agent in."""
+RELOAD_TIMEOUT = 5.0
+"""Seconds for which the agent waits until the server has read its configuration again."""
+
+
+class RoleSettings(NamedTuple):
+    """The leading arguments of `conf_files.write_role`."""
+
+    label: str
+    names: str
+    upstream: Upstream | None
+
+
+class LiveConfig:
+    """Remembers what the files contain beyond `config()`, so that a rewrite keeps it."""
+
+    def __init__(
+        self,
+        config: Callable[[], ServerConfig],
+        followed: Callable[[], Upstream],
+        observer: Observer,
+        supervisor: Supervisor,
+        files: Files,
+    ) -> None:
+        self._config, self._followed = config, followed
+        self._observer, self._supervisor, self._files = observer, supervisor, files
+        self.open_to_clients: bool | None = None
+        """Whether the server's pg_hba.conf lets clients in; None if an earlier agent wrote it."""
+        self.role = RoleSettings("", "", None)
+        self.standbys: tuple[str, ...] = ()
+        """The same of `standbys`: only a primary has any."""
+        self.changed_at = 0.0
+        """When the server was last told to read changed parameters, in seconds since 1970."""
+
+    def new_session(self) -> contextlib.AbstractAsyncContextManager[sql.Connection]:
+        """Open a superuser session, which has the configuration that the postmaster read last."""
+        return sql.session(
+            self._config().local, self._config().superuser, timeout=2.0, superuser=True
+        )
+
+    async def apply(self) -> None:
+        """Rewrite all files and reload them. This works even if the server rejects its agent."""
+        if (self._config().data_dir / "standby.signal").exists():
+            # A standby is always open to clients. A primary that an earlier agent started may be
+            # open or not: `admit` opens it.
+            self.open_to_clients = True
+        await self._files(self._rewrite)
+        if self.standbys:  # Consumers must not wait for slots that the standbys no longer use.
+            write = partial(conf_files.write_role, standbys=self.standbys)
+            await self._files(write, self._config(), *self.role)
+        guard = await self._supervisor.connect()
+        self.changed_at = time.time()
+        await guard.signal("HUP")
+        until = time.monotonic() + REMEDY_PATIENCE
+        while self._observer.refusal and time.monotonic() < until:
+            await asyncio.sleep(POLL)
+            await self._observer.answers()
+
+    def _rewrite(self) -> None:
+        conf_files.write_static(self._config())
+        if self.open_to_clients is not None:
+            conf_files.write_hba(self._config(), open_to_clients=self.open_to_clients)
+        self.rewrite_password()
+
+    def rewrite_password(self) -> None:
+        """Write the agent's present replication password into the walreceiver's password file, and
+        the present address of the server that a standby cluster follows."""
+        if self._follows_upstream_cluster():
+            self.role = self.role._replace(upstream=self._followed())
+        if self.role.upstream is not None:
+            conf_files.write_role(self._config(), *self.role)
+
+    def _follows_upstream_cluster(self) -> bool:
+        source = self.role.upstream
+        return (
+            source is not None and source.name == FOLLOWED and self._config().followed is not None
+        )
+
+    async def choose_hosts(self) -> None:
+        """Have a standby cluster's leader stream from a standby of the other cluster only while
+        that cluster has no primary."""
+        if self._follows_upstream_cluster() and self.role.upstream != (wanted := self._followed()):
+            self.role = self.role._replace(upstream=wanted)
+            with contextlib.suppress(Refused, Unavailable):
+                await self._files(conf_files.write_role, self._config(), *self.role)
+                await self._supervisor.reload()
+
+    async def pending_restart(self) -> Mapping[str, tuple[str, str]]:
+        """The parameters that wait for a restart of the server: name to the value in force and the
+        value in the configuration files. Raises Unavailable."""
+        if self._observer.postmaster is None:
+            return {}
+        until = time.monotonic() + RELOAD_TIMEOUT
+        while True:
+            async with self._observer.connection() as conn:
+                if (
+                    await config_queries.loaded_at(conn) >= self.changed_at
+                    or time.monotonic() > until
+                ):
+                    self.changed_at = 0.0
+                    return await config_queries.pending_restart(conn)
+            await asyncio.sleep(POLL)
+
+    async def admit(self) -> None:
+        """Open pg_hba.conf to clients, and wait until the postmaster has reloaded it."""
+        self.open_to_clients = True
+        await self._files(conf_files.write_hba, self._config(), open_to_clients=True)
+        before, until = await self._loaded_at(), time.monotonic() + RELOAD_TIMEOUT
+        await self._supervisor.reload()
+        while await self._loaded_at() == before:  # It may be earlier: a clock can be set back.
+            if time.monotonic() > until:
+                raise Unavailable("postgres", "the postmaster has not read pg_hba.conf again")
+            await asyncio.sleep(POLL)
+
+    async def _loaded_at(self) -> float:
+        async with self.new_session() as conn:
+            return await config_queries.loaded_at(conn)

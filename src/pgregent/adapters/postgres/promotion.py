@@ -1,0 +1,77 @@
+"""The steps of a promotion that take time: replay, the end of recovery, and checkpoints."""
+
+import asyncio
+import contextlib
+import time
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.monitor.observer import Observer
+from pgregent.adapters.postgres.process.progress import while_it_goes_on
+from pgregent.adapters.postgres.process.shutdown import NO_LIMIT
+from pgregent.adapters.postgres.queries import promotion as promotion_queries
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.segments import format_lsn
+from pgregent.adapters.postgres.wal.timelines import (
+    ensure_history,
+    fill_history,
+    history_files,
+    is_stub,
+)
+from pgregent.core.errors import Unavailable
+
+CHECKPOINT_PATIENCE = 300.0
+"""Seconds without progress after which the agent stops waiting for a checkpoint."""
+PROMOTE_TIMEOUT = 15.0
+"""Seconds without progress after which the agent stops waiting for a promotion."""
+REPLAY_PATIENCE = 15.0
+"""Seconds without progress after which replay, which a promotion waits for, counts as stuck."""
+POLL = 0.005
+
+
+def fill_history_below(config: ServerConfig, term: int) -> None:
+    """Have the next promotion take the timeline `term`. An ancestor's file that a clone lacks is
+    rebuilt: a stub in its place could reach the archive."""
+    files = history_files(config.data_dir)
+    if newest := max((n for n, text in files.items() if not is_stub(text)), default=0):
+        fill_history(config.data_dir, newest, files[newest], config.owner)
+    ensure_history(config.data_dir, {}, below=term, owner=config.owner)
+
+
+async def finish_replay(conn: sql.Connection, observer: Observer) -> None:
+    """Wait until all received WAL is replayed, and end the sessions that hold replay back. A
+    lower max_standby_streaming_delay would not help: waiting replay does not read it again."""
+    until, replayed = time.monotonic() + REPLAY_PATIENCE, 0
+    while time.monotonic() < until:
+        status = await status_queries.observe(conn)
+        if not status.in_recovery or status.replay_lsn >= status.receive_lsn:
+            return
+        if status.replay_lsn > replayed:
+            until, replayed = time.monotonic() + REPLAY_PATIENCE, status.replay_lsn
+            observer.replay_goes_on(status)
+        if await observer.replay_is_idle(conn):
+            return
+        await promotion_queries.terminate_sessions_blocking_replay(conn)
+        await asyncio.sleep(POLL)
+    raise Unavailable("postgres", f"replay is stuck at {format_lsn(replayed)}")
+
+
+async def end_recovery(conn: sql.Connection, observer: Observer) -> int:
+    """Promote; returns the new timeline. With many files on a slow disk this takes long."""
+    work = promotion_queries.promote(conn, timeout=NO_LIMIT)
+    with contextlib.suppress(TimeoutError):
+        done = await while_it_goes_on(
+            work, observer.postmaster, PROMOTE_TIMEOUT, observer.promotion_goes_on
+        )
+        if isinstance(done, promotion_queries.Promoted):
+            return done.timeline
+    raise Unavailable("postgres", "promotion has not completed")
+
+
+async def checkpoint(conn: sql.Connection, observer: Observer) -> None:
+    """Run CHECKPOINT, and wait for as long as it makes progress."""
+    work = promotion_queries.checkpoint(conn, timeout=NO_LIMIT)
+    try:
+        await while_it_goes_on(work, observer.postmaster, CHECKPOINT_PATIENCE)
+    except TimeoutError:
+        raise Unavailable("postgres", "the checkpoint makes no progress") from None

@@ -1,0 +1,223 @@
+"""Starts and stops the postmaster through the guard, and reports its unexpected exits."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+
+from pgregent.adapters.postgres import slot_files, start_failure
+from pgregent.adapters.postgres.adoption import unmanaged
+from pgregent.adapters.postgres.monitor import server_log
+from pgregent.adapters.postgres.monitor.observer import Observer, now
+from pgregent.adapters.postgres.postmaster import remember_pid_file
+from pgregent.adapters.postgres.process.environment import inherited
+from pgregent.adapters.postgres.process.guard_client import (
+    DeadlinePassed,
+    Emptied,
+    Exited,
+    Guard,
+    GuardEvent,
+    GuardLost,
+    Started,
+)
+from pgregent.adapters.postgres.process.shutdown import CONSUMER_TIMEOUT, stop_fast
+from pgregent.adapters.postgres.process.watchdog import Watchdog
+from pgregent.adapters.postgres.queries import slots as slot_queries
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.postgres import OnExit
+
+REFUSED_TO_START = 1
+"""The exit code of a postmaster that gave up its start, or whose startup process did."""
+OOM_ADJUST = {"PG_OOM_ADJUST_FILE": "/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE": "0"}
+"""These have PostgreSQL's child processes give up the protection from the OOM killer that agent,
+guard and postmaster may have."""
+
+
+class Supervisor:
+    """Owns the connection to the guard, and keeps `observer.postmaster` up to date.
+
+    `config` returns the current configuration. `on_found_running` gets the configuration that a
+    server was started with, if a new connection to the guard finds one running.
+    """
+
+    def __init__(
+        self,
+        config: Callable[[], ServerConfig],
+        observer: Observer,
+        lease: float,
+        on_found_running: Callable[[ServerConfig], None],
+    ) -> None:
+        self._config, self._observer, self._on_found_running = config, observer, on_found_running
+        self.on_exit: OnExit = lambda why, *, data_at_fault=True: None
+        self.watchdog = Watchdog(lease)
+        self.closing = False
+        self.is_standby = False
+        """Whether this agent has started the server as a standby, and not begun to promote it."""
+        self._starts = False
+        """Whether a server is being started and has not answered yet."""
+        self._log_mark = server_log.Mark()
+        self._telling: asyncio.Task[None] | None = None
+        self._guard: Guard | None = None
+        self._start = 0
+        self._ended: int | None = None
+        """The guard's number of the last server that ended. The agent may learn of the end before
+        it handles an earlier reply of the guard, which shows the server as running."""
+        self._stopping = False
+        self._connecting = asyncio.Lock()
+
+    @property
+    def guard(self) -> Guard | None:
+        """The guard, while the connection to it is open."""
+        return None if self._guard is None or self._guard.closed.is_set() else self._guard
+
+    async def connect(self) -> Guard:
+        """Return the guard; connect to it or spawn it if necessary."""
+        async with self._connecting:
+            return self.guard or await self._connect()
+
+    async def _connect(self) -> Guard:
+        config, self._ended = self._config(), None
+        guard = await Guard.connect_or_spawn(
+            config.state_dir, config.data_dir, user=config.user, on_event=self._guard_event
+        )
+        status = await guard.status()
+        self._guard, self._start = guard, status.start
+        await self.watchdog.use(guard, config.watchdog)
+        if status.descendants:
+            with contextlib.suppress(OSError):
+                self._on_found_running(self._config().as_started())
+        self._note_postmaster(guard, status.postmaster if status.descendants else None)
+        return guard
+
+    def _note_postmaster(self, guard: Guard, pid: int | None) -> None:
+        """Give the observer this postmaster, unless the postmaster or the guard has ended."""
+        ended = self._ended == self._start or guard.closed.is_set()
+        self._observer.postmaster = None if ended else pid
+
+    async def reload(self) -> None:
+        """Send SIGHUP to the postmaster."""
+        await (await self.connect()).signal("HUP")
+
+    def _guard_event(self, event: GuardEvent) -> None:
+        match event:
+            case Exited(ended):
+                self._ended = ended.start
+                self._observer.gone()
+                if not self._stopping:
+                    how = f"signal {ended.signal}" if ended.signal else f"exit code {ended.code}"
+                    why = f"its postmaster ended ({ended.cause or how})"
+                    if self._starts and ended.code == REFUSED_TO_START:
+                        self._telling = asyncio.create_task(self._tell_failed_start(why))
+                    elif self.is_standby and ended.code == REFUSED_TO_START:
+                        # Replay may fail just after the start. A primary's end must not wait.
+                        said = server_log.since(self._config(), self._log_mark)
+                        why = f"{why}: {said.last_fatal}" if said.last_fatal else why
+                        self.on_exit(why, data_at_fault=start_failure.blames_the_data(said))
+                    else:
+                        self.on_exit(why)
+            case DeadlinePassed():
+                self.on_exit("its authority ran out: the guard stopped it")
+            case GuardLost(reason):
+                if not self.closing:
+                    self._observer.gone()
+                    self.on_exit(f"its guard is gone ({reason})")
+            case Emptied():
+                pass
+
+    async def _tell_failed_start(self, why: str) -> None:
+        """Report a failed start. Find out first whether the data is at fault: a new copy of it does
+        not help against a wrong setting or a full disk."""
+        said = await asyncio.to_thread(server_log.since, self._config(), self._log_mark)
+        found, data_at_fault = await start_failure.examine(self._config(), said)
+        why = f"PostgreSQL does not start: {found}" if found else why
+        self.on_exit(why, data_at_fault=data_at_fault)
+
+    async def start(
+        self,
+        guard: Guard,
+        config: ServerConfig,
+        log_mark: server_log.Mark,
+        deadline: float | None,
+        *,
+        standby: bool,
+        keep_waiting: Callable[[], bool],
+    ) -> None:
+        """Start the postmaster and wait until it responds, or `keep_waiting` returns False."""
+        # `unopened` reads the title of the startup process.
+        argv = [str(config.bin_dir / "postgres"), *config.places, "--update_process_title=on"]
+        env = {**inherited(config.owner), **OOM_ADJUST, "PGDATA": str(config.data_dir)}
+        self._log_mark, self.is_standby, self._starts = log_mark, standby, True
+        try:
+            started = await guard.start(
+                argv,
+                env=env,
+                cwd=config.data_dir,
+                log_file=config.log_file,
+                deadline=self.watchdog.before_reset(deadline),
+            )
+            self._start = started.start
+            self._note_postmaster(guard, started.pid)
+            await self._wait_for_answer(started, config, keep_waiting)
+        finally:
+            self._starts = False
+
+    async def _wait_for_answer(
+        self, started: Started, config: ServerConfig, keep_waiting: Callable[[], bool]
+    ) -> None:
+        began = now()
+        while not await self._observer.answers(config.start_timeout):
+            with contextlib.suppress(OSError):
+                remember_pid_file(config.data_dir, config.state_dir, started.pid)
+            if self._observer.postmaster != started.pid:
+                if self._telling is not None:
+                    await self._telling
+                # `on_exit` has told the core of the end; the core's decision cancels this start.
+                await asyncio.sleep(5.0)
+                raise Unavailable("postgres", f"it ended while it started: see {config.log_file}")
+            if now() - max(began, await self._observer.recovered_at()) > config.start_timeout:
+                limit = f"{config.start_timeout:.0f} s"
+                raise Unavailable("postgres", f"not started in {limit} without progress")
+            if not keep_waiting():
+                break
+            await asyncio.sleep(0.02)
+        with contextlib.suppress(OSError):
+            remember_pid_file(config.data_dir, config.state_dir, started.pid)
+
+    async def stop_unguarded(self, guard: Guard | None = None) -> int | None:
+        """Shut down a server that was started by hand, since it may be using the files that are
+        about to change; returns the pid of its postmaster, None if there was none."""
+        if (await (guard or await self.connect()).status()).descendants:
+            return None
+        return await unmanaged.end_beside_guard(self._config())
+
+    async def stop(self, guard: Guard, immediate: bool) -> None:
+        """Kill the server, or do a fast shutdown, and wait until no process is left."""
+        self._stopping = True
+        try:
+            if immediate:
+                await guard.kill()
+            else:
+                postmaster, consumers = self._observer.postmaster, await self._consumers()
+                await stop_fast(guard, self._config(), postmaster, consumers)
+        finally:
+            self._stopping = False
+        self._observer.gone()
+
+    async def _consumers(self) -> frozenset[int]:
+        """The pids of the logical walsenders, as far as the server tells them at once."""
+        if slot_files.logical(self._config().data_dir):
+            with contextlib.suppress(Refused, Unavailable, TimeoutError):
+                async with asyncio.timeout(CONSUMER_TIMEOUT), self._observer.connection() as conn:
+                    return await slot_queries.consumers(conn)
+        return frozenset()
+
+    async def set_deadline(self, at: float | None) -> None:
+        """Set the time at which the guard kills the running server."""
+        guard = await self.connect()
+        if self._observer.postmaster is not None:
+            await guard.deadline(self._start, self.watchdog.before_reset(at))
+
+    async def close(self) -> None:
+        """Disconnect from the guard, which keeps running."""
+        if self._guard is not None:
+            await self._guard.close()
