@@ -43,9 +43,7 @@ async def test_who_is_rewound_forgets_what_the_primary_lacks(
         end = (await n3.seal(2, NOBODY)).position
         whole = promotion_queries.promote
 
-        async def unheard(
-            conn: sql.Connection, *, timeout: float
-        ) -> promotion_queries.Promoted | promotion_queries.PromotionPending:
+        async def unheard(conn: sql.Connection, *, timeout: float) -> promotion_queries.Promoted:
             found = await whole(conn, timeout=timeout)
             if not lost:
                 return found

@@ -63,11 +63,9 @@ async def set_names(pg: Pg, names: str) -> None:
 
 
 async def barrier_done(pg: Pg, names: str) -> int:
-    async def done() -> int:
-        result = await barrier_queries.barrier(pg.server, ADMIN, names=names, timeout=5)
-        return result.lsn if isinstance(result, barrier_queries.BarrierDone) else 0
-
-    return await eventually("barrier", done)
+    return await eventually(
+        "barrier", lambda: barrier_queries.barrier(pg.server, ADMIN, names=names, timeout=5)
+    )
 
 
 async def test_observe_both_sides(servers: Servers) -> None:
@@ -194,8 +192,8 @@ async def waiting_barriers(pg: Pg) -> int:
 async def test_barrier(servers: Servers) -> None:
     a = await servers.primary("a")
     b = await servers.standby("b", a)
-    stale = await barrier_queries.barrier(a.server, ADMIN, names=ANY_1_B, timeout=5)
-    assert stale == barrier_queries.BarrierOtherRule("")
+    with pytest.raises(Unavailable, match="works under ''"):
+        await barrier_queries.barrier(a.server, ADMIN, names=ANY_1_B, timeout=5)
     await set_names(a, ANY_1_B)
     lsn = await barrier_done(a, ANY_1_B)
     assert (await b.status()).receive_lsn >= lsn
@@ -203,8 +201,8 @@ async def test_barrier(servers: Servers) -> None:
     b.signal_all(signal.SIGSTOP)
     for _ in range(3):
         began = time.monotonic()
-        result = await barrier_queries.barrier(a.server, ADMIN, names=ANY_1_B, timeout=0.4)
-        assert result == barrier_queries.BarrierWaiting()
+        with pytest.raises(Unavailable, match="no standby has acknowledged"):
+            await barrier_queries.barrier(a.server, ADMIN, names=ANY_1_B, timeout=0.4)
         assert time.monotonic() - began < 0.8
     assert await waiting_barriers(a) == 1  # still in the server, but they do not pile up
 

@@ -10,6 +10,7 @@ from pgregent.adapters.postgres.monitor import end_of_wal
 from pgregent.adapters.postgres.monitor.observer import Observer, now
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import catch_up_from_archive, divergence, upstream_archive
+from pgregent.adapters.postgres.tasks import cancel, has_ended
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import NEEDS_CLONE, Divergence, PgState, Position, Postgres, Problem
 from pgregent.ports.postgres import Upstream
@@ -64,7 +65,7 @@ class SideWork:
             if source.host:
                 self.problems = ()
                 self._support_standby(config, source, seen)
-            elif seen.position is not None and _has_ended(self._comparing):
+            elif seen.position is not None and has_ended(self._comparing):
                 end = Position(seen.position.timeline, seen.replay_lsn)
                 self._comparing = asyncio.create_task(self._compare_with_archive(config, end))
         if seen.state is PgState.STARTING and seen.position is None:
@@ -82,16 +83,16 @@ class SideWork:
                 await self._files(upstream_archive.remember_command, config)
                 self._remembered = command
 
-        if command != self._remembered and _has_ended(self._remembering):
+        if command != self._remembered and has_ended(self._remembering):
             self._remembering = asyncio.create_task(write())
 
     def _support_standby(self, config: ServerConfig, source: Upstream, seen: Postgres) -> None:
         """Begin what a standby needs that may not be able to stream from `source`."""
         stalled = not seen.streaming or self._last.removed
-        if config.restore_command and stalled and _has_ended(self._feeding):
+        if config.restore_command and stalled and has_ended(self._feeding):
             self._feeder = catch_up_from_archive.Feeder(config, self._files, self._observer)
             self._feeding = asyncio.create_task(self._feeder.run(source))
-        if config.followed is not None and _has_ended(self._comparing):
+        if config.followed is not None and has_ended(self._comparing):
             wait = COMPARE_EVERY if seen.streaming and self._can_follow else COMPARE_AFTER
             self._comparing = asyncio.create_task(self._compare(config, source, wait))
 
@@ -133,7 +134,7 @@ class SideWork:
         no longer has: get that WAL from the archive, or note that it is gone."""
         if config.followed is None or source is None or not source.host:
             return
-        if _has_ended(self._feeding):
+        if has_ended(self._feeding):
             self._feeding = asyncio.create_task(self._support_starting(config, source))
 
     async def _support_starting(self, config: ServerConfig, source: Upstream) -> None:
@@ -164,7 +165,7 @@ class SideWork:
 
     def find_end(self, config: ServerConfig) -> None:
         """Find where the log ends, and tell the observer."""
-        if _has_ended(self._finding):
+        if has_ended(self._finding):
             self._finding = asyncio.create_task(end_of_wal.note_end(config, self._observer))
 
     def end_feeding(self) -> None:
@@ -173,20 +174,11 @@ class SideWork:
         self.divergence, self._can_follow = None, False
         self._feeder, self._last = None, divergence.Finding()
         self._awaited, self.problems = None, ()
-        if self._comparing is not None:
-            self._comparing.cancel()
-            self._comparing = None
-        if self._feeding is not None:
-            self._feeding.cancel()
-            self._feeding = None
+        cancel(self._comparing, self._feeding)
+        self._comparing = self._feeding = None
 
     def end(self) -> None:
         """End all work: the server stops, or its agent does."""
         self.end_feeding()
-        if self._finding is not None:
-            self._finding.cancel()
+        cancel(self._finding)
         self._finding = None
-
-
-def _has_ended(task: asyncio.Task[None] | None) -> bool:
-    return task is None or task.done()

@@ -34,7 +34,9 @@ async def empty_data_directory(data_dir: Path, timeout_s: float = EMPTY_TIMEOUT_
 
 
 @dataclass(frozen=True, slots=True)
-class _Process:
+class ProcessStat:
+    """Fields of /proc/PID/stat. `born` is in clock ticks since boot."""
+
     state: str
     parent: int
     terminal: int
@@ -70,18 +72,18 @@ def _empty(data_dir: Path, timeout_s: float) -> int:
     return len(killed)
 
 
-def _kill(pid: int, seen: _Process) -> None:
-    process = _process(pid)
+def _kill(pid: int, seen: ProcessStat) -> None:
+    process = process_stat(pid)
     if process is not None and process.born == seen.born:  # else a new process has this pid
         with contextlib.suppress(OSError):
             os.kill(pid, signal.SIGKILL)
 
 
-def _remains(data_dir: Path, victims: Mapping[int, _Process]) -> str | None:
+def _remains(data_dir: Path, victims: Mapping[int, ProcessStat]) -> str | None:
     if victims:
         return f"processes {sorted(victims)} do not die"
     pid, segment = _pid_file(data_dir)
-    process = None if pid is None else _process(pid)
+    process = None if pid is None else process_stat(pid)
     if process is not None and process.state == "Z":
         # PostgreSQL takes the dead number for a running postmaster and does not start.
         return f"process {pid} is dead, but its parent {process.parent} does not reap it"
@@ -90,9 +92,8 @@ def _remains(data_dir: Path, victims: Mapping[int, _Process]) -> str | None:
     return None
 
 
-def _victims(data_dir: Path, directory: os.stat_result) -> dict[int, _Process]:
-    pids = (int(name) for name in os.listdir("/proc") if name.isdigit())
-    processes = {pid: process for pid in pids if (process := _process(pid)) is not None}
+def _victims(data_dir: Path, directory: os.stat_result) -> dict[int, ProcessStat]:
+    processes = _processes()
     spared, ancestor = {os.getpid()}, os.getppid()
     while ancestor in processes:
         spared.add(ancestor)
@@ -115,15 +116,22 @@ def _victims(data_dir: Path, directory: os.stat_result) -> dict[int, _Process]:
     return victims
 
 
-def _process(pid: int) -> _Process | None:
+def _processes() -> dict[int, ProcessStat]:
+    pids = (int(name) for name in os.listdir("/proc") if name.isdigit())
+    return {pid: process for pid in pids if (process := process_stat(pid)) is not None}
+
+
+def process_stat(pid: int) -> ProcessStat | None:
     try:
         fields = Path(f"/proc/{pid}/stat").read_text(errors="replace").rpartition(")")[2].split()
     except OSError:
         return None
-    return _Process(fields[0], int(fields[1]), int(fields[4]), int(fields[19]))
+    return ProcessStat(fields[0], int(fields[1]), int(fields[4]), int(fields[19]))
 
 
-def _belongs(pid: int, process: _Process, directory: os.stat_result, segment: int | None) -> bool:
+def _belongs(
+    pid: int, process: ProcessStat, directory: os.stat_result, segment: int | None
+) -> bool:
     proc = Path(f"/proc/{pid}")
     try:
         if proc.stat().st_uid != directory.st_uid:
@@ -186,7 +194,7 @@ def remove_stale_pid_file(data_dir: Path, state_dir: Path) -> None:
     where its processes cannot be seen from here.
     """
     pid, segment = _pid_file(data_dir)
-    process = None if pid is None else _process(pid)
+    process = None if pid is None else process_stat(pid)
     if process is None or (segment is not None and _attached_count(segment) > 0):
         return
     try:
@@ -199,15 +207,13 @@ def remove_stale_pid_file(data_dir: Path, state_dir: Path) -> None:
             raise Unavailable("guard", f"{data_dir}/postmaster.pid: {error.strerror}") from error
 
 
-def children_titled(postmaster: int, title: bytes) -> list[int]:
-    """The pids of the postmaster's children whose process title begins with `title`."""
-    found: list[int] = []
-    for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
-        process = _process(pid)
+def children_titled(postmaster: int, title: bytes) -> dict[int, bytes]:
+    """Return the title, by pid, of each child whose process title starts with `title`."""
+    found: dict[int, bytes] = {}
+    for pid in (pid for pid, process in _processes().items() if process.parent == postmaster):
         with contextlib.suppress(OSError):
-            is_child = process is not None and process.parent == postmaster
-            if is_child and Path(f"/proc/{pid}/cmdline").read_bytes().startswith(title):
-                found.append(pid)
+            if (cmdline := Path(f"/proc/{pid}/cmdline").read_bytes()).startswith(title):
+                found[pid] = cmdline
     return found
 
 

@@ -70,13 +70,11 @@ def check_data_dir(data_dir: Path, bin_dir: Path, system_id: str) -> None:
             f"{bin_dir} has {have}: name that version's bin_dir"
         )
     control = controldata(bin_dir, data_dir)
-    if system_id:
-        identifier = str(control.system_identifier)
-        if identifier != system_id:
-            raise Refused(
-                f"data_dir {data_dir}: found system identifier {identifier}, expected {system_id}: "
-                "it belongs to another cluster; name the right data_dir, or move it away"
-            )
+    if system_id and (identifier := str(control.system_identifier)) != system_id:
+        raise Refused(
+            f"data_dir {data_dir}: found system identifier {identifier}, expected {system_id}: "
+            "it belongs to another cluster; name the right data_dir, or move it away"
+        )
 
 
 def check_replication(config: ServerConfig) -> None:
@@ -149,12 +147,11 @@ async def complaints(config: ServerConfig, *, on_its_host: bool) -> list[str]:
             await check_files(config)
         else:
             check_own_login(config)
-    wrong_values: list[str] = []
-    with _noting(wrong_values):
+    with _noting(found):
         await check_values(config)
         if on_its_host:
             await check_start(config)
-    return [*found, *wrong_values]
+    return found
 
 
 @contextlib.contextmanager
@@ -181,7 +178,9 @@ async def check_values(config: ServerConfig) -> None:
     parameters = conf_format.settings({**CLUSTER_PARAMETERS, **config.parameters})
     said = await _parse(config, parameters.encode())
     if said.code:
-        raise Refused(f"postgresql.parameters: PostgreSQL would not start: {_complaint(said.text)}")
+        # The line numbers are those of a temporary file.
+        shown = re.sub(r" line \d+(, near [^;]*)?", "", said.text)
+        raise Refused(f"postgresql.parameters: PostgreSQL would not start: {shown}")
 
 
 async def check_start(config: ServerConfig) -> None:
@@ -315,7 +314,7 @@ class _Said:
 async def _parse(config: ServerConfig, content: bytes) -> _Said:
     try:
         return await _asked(config, content)
-    except OSError:
+    except OSError:  # including TimeoutError
         return _Said()
 
 
@@ -335,8 +334,6 @@ async def _asked(config: ServerConfig, content: bytes) -> _Said:
         try:
             async with asyncio.timeout(CHECK_S):
                 out, err = await process.communicate()
-        except TimeoutError:
-            return _Said()
         finally:
             if process.returncode is None:
                 process.kill()
@@ -357,8 +354,3 @@ def _shown(said: str) -> str:
     noise = re.compile(r"contains errors|skipping missing")
     kept = [line for line in lines if line and not noise.search(line)]
     return "; ".join(kept[:5]) or "its parser refuses the values"
-
-
-def _complaint(text: str) -> str:
-    """`text` without the line numbers, which are those of a temporary file."""
-    return re.sub(r" line \d+(, near [^;]*)?", "", text)

@@ -1,7 +1,6 @@
 """The steps of a promotion that take time: replay, the end of recovery, and checkpoints."""
 
 import asyncio
-import contextlib
 import time
 
 from pgregent.adapters.postgres import sql
@@ -49,7 +48,7 @@ async def finish_replay(conn: sql.Connection, observer: Observer) -> None:
         if status.replay_lsn > replayed:
             until, replayed = time.monotonic() + REPLAY_PATIENCE, status.replay_lsn
             observer.replay_goes_on(status)
-        if await observer.replay_is_idle(conn):
+        if await status_queries.startup_waits_for_wal(conn):
             return
         await promotion_queries.terminate_sessions_blocking_replay(conn)
         await asyncio.sleep(POLL)
@@ -59,13 +58,13 @@ async def finish_replay(conn: sql.Connection, observer: Observer) -> None:
 async def end_recovery(conn: sql.Connection, observer: Observer) -> int:
     """Promote; returns the new timeline. With many files on a slow disk this takes long."""
     work = promotion_queries.promote(conn, timeout=NO_LIMIT)
-    with contextlib.suppress(TimeoutError):
+    try:
         done = await while_it_goes_on(
             work, observer.postmaster, PROMOTE_TIMEOUT, observer.promotion_goes_on
         )
-        if isinstance(done, promotion_queries.Promoted):
-            return done.timeline
-    raise Unavailable("postgres", "promotion has not completed")
+    except TimeoutError:
+        raise Unavailable("postgres", "promotion has not completed") from None
+    return done.timeline
 
 
 async def checkpoint(conn: sql.Connection, observer: Observer) -> None:

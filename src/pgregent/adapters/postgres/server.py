@@ -412,16 +412,9 @@ class LocalServer:
         await self._live.admit()
 
     async def barrier(self, names: str) -> None:
-        result = await barrier_queries.barrier(
+        await barrier_queries.barrier(
             self.config.local, self.config.superuser, names=names, timeout=BARRIER_TIMEOUT
         )
-        match result:
-            case barrier_queries.BarrierDone():
-                return
-            case barrier_queries.BarrierWaiting():
-                raise Unavailable("postgres", "no standby has acknowledged the barrier")
-            case barrier_queries.BarrierOtherRule(found):
-                raise Unavailable("postgres", f"a new session works under {found!r}")
 
     async def checkpoint(self) -> None:
         async with self._live.new_session() as conn:

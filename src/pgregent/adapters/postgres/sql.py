@@ -229,8 +229,11 @@ def hang_up(conn: Connection) -> None:
     That task has to close the connection. If this closed the socket, the event loop would keep a
     descriptor that soon is another file's.
     """
-    with contextlib.suppress(OSError, psycopg.Error), _socket_of(conn) as sock:
-        sock.shutdown(socket.SHUT_RDWR)
+    with (
+        contextlib.suppress(OSError, psycopg.Error),
+        socket.socket(fileno=os.dup(conn.fileno())) as s,
+    ):
+        s.shutdown(socket.SHUT_RDWR)
 
 
 async def with_timeout(work: Coroutine[Any, Any, T], timeout: float, conn: Connection | None) -> T:
@@ -242,18 +245,14 @@ async def with_timeout(work: Coroutine[Any, Any, T], timeout: float, conn: Conne
     finally:
         if not finished:
             task.add_done_callback(_discard)
-            await _abandon(task, conn)
+            if conn is None:
+                task.cancel()
+            else:
+                hang_up(conn)
+                await asyncio.wait({task}, timeout=_HANG_UP_S)
     if not finished:
         raise TimeoutError
     return task.result()
-
-
-async def _abandon(task: "asyncio.Task[Any]", conn: Connection | None) -> None:
-    if conn is None:
-        task.cancel()
-        return
-    hang_up(conn)
-    await asyncio.wait({task}, timeout=_HANG_UP_S)
 
 
 def _discard(task: "asyncio.Task[Any]") -> None:
@@ -263,10 +262,6 @@ def _discard(task: "asyncio.Task[Any]") -> None:
     result = task.result()
     if isinstance(result, psycopg.AsyncConnection):
         cast(Connection, result).pgconn.finish()
-
-
-def _socket_of(conn: Connection) -> socket.socket:
-    return socket.socket(fileno=os.dup(conn.fileno()))
 
 
 def error_text(error: psycopg.Error) -> str:
@@ -291,9 +286,7 @@ async def fetch(
         raise Unavailable("postgres", f"no answer within {timeout:g} s") from None
     except _REFUSALS as error:
         raise Refused(f"PostgreSQL refused: {error_text(error)}") from error
-    except psycopg.OperationalError as error:
-        raise Unavailable("postgres", error_text(error)) from None
-    except errors.InterfaceError as error:
+    except (psycopg.OperationalError, errors.InterfaceError) as error:
         raise Unavailable("postgres", error_text(error)) from None
     except (errors.InternalError_, errors.SyntaxErrorOrAccessRuleViolation) as error:
         raise Bug(f"PostgreSQL rejects a query of pgregent's: {error_text(error)}") from error

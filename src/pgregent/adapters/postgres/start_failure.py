@@ -104,7 +104,9 @@ async def find(config: ServerConfig) -> str:
 
 
 def _around(config: ServerConfig) -> str:
-    return _port(config) or _owner(config) or _disk(config)
+    data = config.data_dir
+    tablespaces = (data / "pg_tblspc").glob("*")
+    return _port(config) or _owner(config) or disks.full(data, data / "pg_wal", *tablespaces)
 
 
 def _port(config: ServerConfig) -> str:
@@ -141,8 +143,3 @@ def _owner(config: ServerConfig) -> str:
             return f"{path} belongs to user {found}, and PostgreSQL runs as {uid}: change the owner"
     mode = data.stat().st_mode & 0o777
     return f"{data} has mode {mode:04o}: expected 0700 or 0750" if mode & 0o027 else ""
-
-
-def _disk(config: ServerConfig) -> str:
-    data = config.data_dir
-    return disks.full(data, data / "pg_wal", *(data / "pg_tblspc").glob("*"))

@@ -22,6 +22,7 @@ from pgregent.adapters.postgres.process.progress import Progress
 from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig, needed_by_standbys
+from pgregent.adapters.postgres.tasks import cancel, has_ended
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.records import surely_whole_until, whole_until
 from pgregent.adapters.postgres.wal.timelines import newest_history, wal_timeline_at
@@ -93,9 +94,8 @@ class Observer:
         self._lock = asyncio.Lock()
         self._seen: Postgres | None = None
         self._answered_at = 0.0
-        self._ran_at = self._ran_before = self._busy_at = self._knocked_at = self._flushed_at = (
-            float("-inf")
-        )
+        self._ran_at = self._ran_before = self._busy_at = float("-inf")
+        self._knocked_at = self._flushed_at = float("-inf")
         self._flushed: int = 0
         self._whole_lsn = 0
         self._silent_to_new = False
@@ -154,8 +154,7 @@ class Observer:
     async def close(self) -> None:
         """Close the connection."""
         self.forget()
-        if self._login is not None:
-            self._login.cancel()
+        cancel(self._login)
         self._drop()
 
     async def answers(self, within: float = BUSY_LIMIT) -> bool:
@@ -248,7 +247,7 @@ class Observer:
 
     def _knock(self) -> None:
         """Begin a fresh connection, if one is due."""
-        if self._conn is None or (self._login is not None and not self._login.done()):
+        if self._conn is None or not has_ended(self._login):
             return
         flush_hangs = now() - self._flushed_at >= ANSWER_TIMEOUT
         state = self._state()
@@ -264,7 +263,7 @@ class Observer:
         """Whether new clients get no answer."""
         if self.postmaster is not None and not liveness.stopped(self.postmaster):
             self._ran_at = now()
-        waits = self._login is not None and not self._login.done() and not self._is_busy()
+        waits = not has_ended(self._login) and not self._is_busy()
         late = waits and now() - max(self._knocked_at, self._busy_at) >= ANSWER_TIMEOUT
         return late or self._silent_to_new or now() - self._ran_at >= ANSWER_TIMEOUT
 
@@ -412,10 +411,6 @@ class Observer:
             replayed_at=status.replayed_at,
             restores=bool(self.config.restore_command),
         )
-
-    async def replay_is_idle(self, conn: sql.Connection) -> bool:
-        """Whether recovery has read all local WAL and waits for more."""
-        return await status_queries.startup_waits_for_wal(conn)
 
     async def log_end(
         self,

@@ -26,11 +26,8 @@ async def probe(server: sql.Server, superuser: sql.Credentials) -> Answer:
             return Answer.SILENT
     try:
         word = await first_word(server, superuser.user, timeout=PROBE_TIMEOUT)
-    except TimeoutError:
-        return Answer.SILENT
-    except OSError as error:
-        refused = isinstance(error, ConnectionError)
-        return Answer.REFUSED if refused else Answer.SILENT
+    except OSError as error:  # including TimeoutError
+        return Answer.REFUSED if isinstance(error, ConnectionError) else Answer.SILENT
     return Answer.REFUSED if cannot_connect_now(word) else Answer.ANSWERED
 
 

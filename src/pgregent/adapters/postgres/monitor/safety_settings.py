@@ -17,6 +17,7 @@ from pgregent.adapters.postgres.conf import conf_files
 from pgregent.adapters.postgres.conf.auto_conf import in_auto_conf
 from pgregent.adapters.postgres.monitor.observer import Observer, now
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.tasks import cancel, has_ended
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import DURABILITY_REDUCED, MEMBER_UNFIT, PgState, Postgres, Problem
 
@@ -65,18 +66,16 @@ class SettingsWatch:
         reloaded = self._observer.loaded_at != self._loaded_at
         # Other names are the core's matter: it applies its rule again, which undoes ALTER SYSTEM.
         renamed = seen.state is PgState.PRIMARY and seen.names != names
-        if reloaded and _has_ended(self._undoing):
+        if reloaded and has_ended(self._undoing):
             self._loaded_at, self._checked_at = self._observer.loaded_at, float("-inf")
             self._undoing = asyncio.create_task(self._undo(leave_names=renamed))
-        if now() - self._checked_at >= CHECK_EVERY and _has_ended(self._checking):
+        if now() - self._checked_at >= CHECK_EVERY and has_ended(self._checking):
             self._checked_at = now()
             self._checking = asyncio.create_task(self._check(synchronous=bool(seen.names)))
 
     def end(self) -> None:
         """End all work: the server has ended, or its agent does."""
-        for task in (self._undoing, self._checking):
-            if task is not None:
-                task.cancel()
+        cancel(self._undoing, self._checking)
         self._undoing = self._checking = None
         self._loaded_at, self.problems = 0.0, ()
 
@@ -125,7 +124,3 @@ def _not_waiting(whose: list[str]) -> list[Problem]:
     named = ", ".join(whose[:MOST_NAMED]) + more
     text = f"commits of {named} wait for no standby: RESET their synchronous_commit"
     return [Problem(DURABILITY_REDUCED, text)] if whose else []
-
-
-def _has_ended(task: asyncio.Task[None] | None) -> bool:
-    return task is None or task.done()

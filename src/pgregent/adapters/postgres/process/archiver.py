@@ -7,9 +7,8 @@ import contextlib
 import os
 import signal
 import time
-from pathlib import Path
 
-from pgregent.adapters.postgres.postmaster import children_titled
+from pgregent.adapters.postgres.postmaster import children_titled, process_stat
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.core.errors import Refused, Unavailable
@@ -29,7 +28,7 @@ def end(config: ServerConfig, postmaster: int) -> None:
     with contextlib.suppress(Refused, Unavailable, OSError):
         if not controldata(config.bin_dir, config.data_dir).shut_down:
             return
-        for archiver in filter(_is_archiver, children_titled(postmaster, b"postgres: ")):
+        for archiver in _archivers(postmaster):
             os.kill(archiver, signal.SIGTERM)
             for command in children_titled(archiver, b""):
                 if _age(command) > COMMAND_PATIENCE_S:
@@ -39,20 +38,16 @@ def end(config: ServerConfig, postmaster: int) -> None:
 def wake(postmaster: int) -> None:
     """Have the archiver look for files that wait: SIGUSR1 sets its latch."""
     with contextlib.suppress(OSError):
-        for archiver in filter(_is_archiver, children_titled(postmaster, b"postgres: ")):
+        for archiver in _archivers(postmaster):
             os.kill(archiver, signal.SIGUSR1)
 
 
-def _is_archiver(pid: int) -> bool:
-    """Whether the process title is an archiver's. It may have the cluster_name before that word:
-    "postgres: n1: archiver archiving 0000…"."""
-    try:
-        title = Path(f"/proc/{pid}/cmdline").read_bytes()
-    except OSError:
-        return False
-    return title.split(b": ")[-1].startswith(b"archiver")
+def _archivers(postmaster: int) -> list[int]:
+    # The title may include cluster_name: "postgres: n1: archiver archiving 0000…".
+    titles = children_titled(postmaster, b"postgres: ")
+    return [pid for pid, title in titles.items() if title.split(b": ")[-1].startswith(b"archiver")]
 
 
 def _age(pid: int) -> float:
-    fields = Path(f"/proc/{pid}/stat").read_text(errors="replace").rpartition(")")[2].split()
-    return time.clock_gettime(time.CLOCK_BOOTTIME) - int(fields[19]) / TICKS
+    process = process_stat(pid)
+    return time.clock_gettime(time.CLOCK_BOOTTIME) - process.born / TICKS if process else 0.0

@@ -115,10 +115,6 @@ def _event(message: Mapping[str, Any]) -> GuardEvent | None:
             return None  # an event that only newer versions know
 
 
-def _ignore(event: GuardEvent) -> None:
-    pass
-
-
 class Guard:
     """A connection to a running guard. `on_event` runs in the event loop and must not block.
 
@@ -144,7 +140,7 @@ class Guard:
     async def connect(
         cls,
         state_dir: Path,
-        on_event: Callable[[GuardEvent], None] = _ignore,
+        on_event: Callable[[GuardEvent], None] = lambda event: None,
         timeout_s: float = CALL_TIMEOUT_S,
     ) -> "Guard":
         """Connect to the guard of `state_dir`; none is started."""
@@ -180,7 +176,7 @@ class Guard:
         data_dir: Path,
         *,
         user: str | None = None,
-        on_event: Callable[[GuardEvent], None] = _ignore,
+        on_event: Callable[[GuardEvent], None] = lambda event: None,
         timeout_s: float = 30.0,
     ) -> "Guard":
         """Connect to the guard of `state_dir`, which must exist; without one, first empty the data

@@ -209,9 +209,11 @@ def _copy_install(prefix: Path, copy: Path) -> None:
         for folder in (copy.parent, unfinished, unfinished / parent.name, pairs[0][1].parent):
             folder.chmod(0o755)
         unfinished.rename(copy)
-    except (OSError, shutil.Error) as error:
+    except OSError as error:
         shutil.rmtree(unfinished, ignore_errors=True)
-        raise _copy_refusal(error, prefix, copy) from error
+        doing = f"cannot copy {prefix} to {copy}"
+        # shutil.Error carries a list of (source, target, text) and no errno.
+        raise (refusal(error, doing) if error.errno else Refused(f"{doing}: {error}")) from error
 
 
 def _open_to_all(source: Path, target: Path) -> None:
@@ -222,12 +224,6 @@ def _open_to_all(source: Path, target: Path) -> None:
             if not path.is_symlink():
                 original = source / path.relative_to(target)
                 path.chmod(0o755 if original.stat().st_mode & 0o100 else 0o644)
-
-
-def _copy_refusal(error: OSError, prefix: Path, copy: Path) -> Refused:
-    doing = f"cannot copy {prefix} to {copy}"
-    # shutil.Error carries a list of (source, target, text) and no errno.
-    return Refused(f"{doing}: {error}") if error.errno is None else refusal(error, doing)
 
 
 def spawn(
@@ -256,9 +252,9 @@ def spawn(
             extra_groups=None if owner is None else [],
             preexec_fn=partial(_die_with_parent, os.getpid()),  # noqa: PLW1509 (takes no lock)
         )
-    except (OSError, subprocess.SubprocessError) as error:
-        if isinstance(error, OSError):
-            raise refusal(error, f"cannot run {argv[0]}") from error
+    except OSError as error:
+        raise refusal(error, f"cannot run {argv[0]}") from error
+    except subprocess.SubprocessError as error:
         raise Refused(f"cannot run {argv[0]}: {error}") from error
     finally:
         if given is not None:

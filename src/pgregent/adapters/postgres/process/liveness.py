@@ -3,14 +3,12 @@
 import os
 from pathlib import Path
 
+from pgregent.adapters.postgres.postmaster import process_stat
+
 
 def stopped(pid: int) -> bool:
     """Whether the process is suspended (by SIGSTOP or a debugger) or gone."""
-    try:
-        stat = Path(f"/proc/{pid}/stat").read_text(errors="replace")
-    except OSError:
-        return True
-    return stat.rpartition(")")[2].split()[0] in "TtZX"
+    return (process := process_stat(pid)) is None or process.state in "TtZX"
 
 
 def machine_is_busy() -> bool:

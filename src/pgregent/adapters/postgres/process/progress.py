@@ -43,9 +43,8 @@ class Progress:
 
     def _look(self, postmaster: int) -> object:
         marks: list[object] = []
-        for pid in children_titled(postmaster, b"postgres: "):
+        for pid, title in children_titled(postmaster, b"postgres: ").items():
             with contextlib.suppress(OSError):
-                title = Path(f"/proc/{pid}/cmdline").read_bytes()
                 startup = _STARTUP.match(title) if self._of_start else None
                 if startup is not None and startup[1]:
                     # Only the segment's number: recovery tries each timeline's name in turn.

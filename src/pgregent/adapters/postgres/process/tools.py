@@ -14,6 +14,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import IO
 
@@ -29,7 +30,7 @@ from pgregent.core.errors import Refused, Unavailable
 _PROGRESS = re.compile(r"\d+/\d+ kB ")
 _LAST_RECORD = re.compile(r"error in WAL record at ([0-9A-F]+/[0-9A-F]+): ")
 """pg_waldump's last words: the last valid record, and then what is wrong behind it."""
-OnLine = Callable[[str], None]
+OnLine = Callable[[str], object]
 _LINES_KEPT = 12
 LONGEST_S = 7 * 86400.0
 """Seconds that a program may take whose work grows with the database."""
@@ -174,19 +175,6 @@ async def rewind(
     15. If pg_rewind fails, this returns Failed and does not raise. It also fails for a standby that
     has replayed WAL of the source's timeline, and so needs no rewind.
     """
-    try:
-        control = await asyncio.to_thread(controldata, bin_dir, data_dir)
-    except (Refused, Unavailable) as error:
-        return Failed(str(error))
-    if (data_dir / "standby.signal").exists() and not control.shut_down:
-        # Recovery in single-user mode would append to a timeline that is not this server's.
-        return Failed(f"a standby that was not shut down cleanly cannot rewind ({control.state})")
-    unfinished = control.shut_down and control.min_recovery_end_timeline > control.timeline
-    if unfinished:
-        try:
-            await finish_recovery(bin_dir, data_dir, config_file=config_file, owner=owner)
-        except (Refused, Unavailable) as error:
-            return Failed(str(error))
     argv = [
         str(bin_dir / "pg_rewind"),
         f"--target-pgdata={data_dir.absolute()}",
@@ -195,6 +183,15 @@ async def rewind(
         *([f"--config-file={config_file}"] if config_file else []),
     ]
     try:
+        control = await asyncio.to_thread(controldata, bin_dir, data_dir)
+        if (data_dir / "standby.signal").exists() and not control.shut_down:
+            # Recovery in single-user mode would append to a timeline that is not this server's.
+            return Failed(
+                f"a standby that was not shut down cleanly cannot rewind ({control.state})"
+            )
+        unfinished = control.shut_down and control.min_recovery_end_timeline > control.timeline
+        if unfinished:
+            await finish_recovery(bin_dir, data_dir, config_file=config_file, owner=owner)
         ended = await _run(argv, owner=owner, timeout=timeout, idle=idle_timeout)
     except (Refused, Unavailable) as error:
         return Failed(str(error))
@@ -269,14 +266,9 @@ async def last_record(
     """Where the last valid record of a log begins. pg_waldump checks each record from `start`,
     where one begins, in the segments of timeline 1 in `folder`, up to number `last`, which have
     `size` bytes each. It runs as this process's user. Raises Refused, Unavailable("postgres")."""
-    argv = [
-        str(bin_dir / "pg_waldump"),
-        "--quiet",
-        f"--path={folder.absolute()}",
-        f"--start={format_lsn(start)}",
-        segment_name(1, start // size, size),
-        segment_name(1, last, size),
-    ]
+    segments = (segment_name(1, start // size, size), segment_name(1, last, size))
+    options = ("--quiet", f"--path={folder.absolute()}", f"--start={format_lsn(start)}")
+    argv = [str(bin_dir / "pg_waldump"), *options, *segments]
     ended = await _run(argv, owner=None, timeout=timeout)
     found = _LAST_RECORD.search(ended.last_words)
     if found is None:
@@ -376,9 +368,7 @@ async def _run(
         if on_line is not None:
             on_line(line)
 
-    def pass_on(line: str) -> None:
-        loop.call_soon_threadsafe(hear, line)
-
+    pass_on = partial(loop.call_soon_threadsafe, hear)
     process = spawn(argv, owner, env, read, cwd)
     ended = asyncio.ensure_future(asyncio.to_thread(_until_it_ends, process, pass_on))
     try:

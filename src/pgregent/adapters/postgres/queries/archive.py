@@ -4,9 +4,8 @@ from dataclasses import dataclass
 from typing import LiteralString
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.queries.status import lsn_of
 from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT
-from pgregent.adapters.postgres.sql import Connection, fetch
 from pgregent.adapters.postgres.wal.segment_files import extra_time
 from pgregent.adapters.postgres.wal.segments import segment_number
 
@@ -77,13 +76,13 @@ async def status(conn: sql.Connection) -> Status:
         mode=row["mode"],
         command=row["command"] or "",
         timeline=int(row["timeline"] or "0", 16),
-        lsn=status_queries.lsn_of(row["lsn"]),
-        receive_lsn=status_queries.lsn_of(row["receive_lsn"]),
+        lsn=lsn_of(row["lsn"]),
+        receive_lsn=lsn_of(row["receive_lsn"]),
         archived_count=row["archived_count"],
         last_archived=row["last_archived_wal"] or "",
         archived_lately=bool(row["archived_lately"]),
         failing_on=row["failing_on"] or "",
-        slot_lsn=None if row["slot"] is None else status_queries.lsn_of(row["slot"]),
+        slot_lsn=None if row["slot"] is None else lsn_of(row["slot"]),
         free_slots=row["free_slots"],
         segment_size=row["segment_size"],
     )
@@ -96,7 +95,7 @@ async def watermark(conn: sql.Connection) -> int:
     # In this order: a segment is marked .ready before the position or the slot has passed it.
     (row,) = await sql.fetch(conn, _UPSTREAM, (ARCHIVE_SLOT,), timeout=TIMEOUT)
     size: int = row["segment_size"]
-    found = [status_queries.lsn_of(lsn) // size for lsn in (row["lsn"], row["slot"]) if lsn]
+    found = [lsn_of(lsn) // size for lsn in (row["lsn"], row["slot"]) if lsn]
     if row["lsn"] and row["archives"]:
         (oldest,) = await sql.fetch(conn, _OLDEST_READY, timeout=TIMEOUT)
         if oldest["number"]:
@@ -111,10 +110,10 @@ async def switch_segment(conn: sql.Connection, segment_size: int) -> None:
     await sql.fetch(conn, query, timeout=TIMEOUT + extra_time(segment_size))
 
 
-async def standbys_archive_command(conn: Connection, *, timeout: float = 5.0) -> str | None:
+async def standbys_archive_command(conn: sql.Connection, *, timeout: float = 5.0) -> str | None:
     """The archive_command of a standby with archive_mode = on, which PostgreSQL does not run there.
     None if there is no command, or the server is not such a standby. Raises Unavailable."""
-    rows = await fetch(
+    rows = await sql.fetch(
         conn,
         "SELECT current_setting('archive_command') AS command"
         " WHERE pg_is_in_recovery() AND current_setting('archive_mode') = 'on'",

@@ -17,12 +17,6 @@ class Promoted:
     timeline: int
 
 
-@dataclass(frozen=True, slots=True)
-class PromotionPending:
-    """The server is still a standby. The promotion can complete at any later time, and nothing can
-    cancel it."""
-
-
 async def terminate_sessions_blocking_replay(conn: Connection, *, timeout: float = 1.0) -> int:
     """On a standby, end the client sessions that are not idle; returns how many. May be repeated.
 
@@ -46,7 +40,7 @@ async def terminate_sessions_blocking_replay(conn: Connection, *, timeout: float
     return int(rows[0]["ended"])
 
 
-async def promote(conn: Connection, *, timeout: float) -> Promoted | PromotionPending:
+async def promote(conn: Connection, *, timeout: float) -> Promoted:
     """Request promotion and wait for up to `timeout` seconds.
 
     Raises Refused (a primary already, nothing requested), Unavailable: it may have been requested.
@@ -59,7 +53,7 @@ async def promote(conn: Connection, *, timeout: float) -> Promoted | PromotionPe
         if rows[0]["timeline"] is not None:
             return Promoted(int(rows[0]["timeline"]))
         await asyncio.sleep(_PROMOTE_POLL_S)
-    return PromotionPending()
+    raise TimeoutError
 
 
 _TIMELINE: LiteralString = """

@@ -8,11 +8,7 @@ from pgregent.adapters.postgres.sql import Connection, Credentials, fetch
 
 
 async def ensure_role(
-    conn: Connection,
-    credentials: Credentials,
-    *,
-    replication: bool = False,
-    timeout: float = 5.0,
+    conn: Connection, credentials: Credentials, *, replication: bool = False, timeout: float = 5.0
 ) -> None:
     """Create the role; or give an existing one this password and the attributes that it lacks. Its
     other attributes stay, since the role of an adopted cluster may need them, and so does its
@@ -24,12 +20,8 @@ async def ensure_role(
     verifier = conn.pgconn.encrypt_password(
         credentials.password.encode(), credentials.user.encode(), b"scram-sha-256"
     ).decode()
-    found = await fetch(
-        conn,
-        "SELECT 1 AS found FROM pg_roles WHERE rolname = %s",
-        (credentials.user,),
-        timeout=timeout,
-    )
+    query = "SELECT 1 AS found FROM pg_roles WHERE rolname = %s"
+    found = await fetch(conn, query, (credentials.user,), timeout=timeout)
     statement = sql.SQL("{verb} ROLE {name} LOGIN {repl} {password}").format(
         verb=sql.SQL("ALTER" if found else "CREATE"),
         name=sql.Identifier(credentials.user),
@@ -91,10 +83,8 @@ async def ensure_database(
 
     Raises Refused, Unavailable.
     """
-    found = await fetch(
-        conn, "SELECT 1 AS one FROM pg_database WHERE datname = %s", (name,), timeout=timeout
-    )
-    if not found:
+    query = "SELECT 1 AS one FROM pg_database WHERE datname = %s"
+    if not await fetch(conn, query, (name,), timeout=timeout):
         statement = sql.SQL("CREATE DATABASE {} OWNER {}").format(
             sql.Identifier(name), sql.Identifier(owner)
         )

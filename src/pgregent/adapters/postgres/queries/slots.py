@@ -5,13 +5,14 @@ from dataclasses import dataclass
 from psycopg.sql import SQL, Identifier
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.queries.status import lsn_of, observe
 from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
 from pgregent.adapters.postgres.wal.segment_files import extra_time
 from pgregent.adapters.postgres.wal.segments import format_lsn
 
 LEAST_SKIPPED, MOST_SKIPPED = 32 << 20, 1 << 30
 """Bytes in the segments that a new primary ends early. It may always end two."""
+_DROP = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = %s"
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +55,7 @@ async def slots(conn: sql.Connection, *, timeout: float = 1.0) -> tuple[Slot, ..
         Slot(
             row["slot_name"],
             row["active"],
-            status_queries.lsn_of(row["restart_lsn"]),
+            lsn_of(row["restart_lsn"]),
             row["wal_status"] or "",
             row["has_xmin"],
         )
@@ -70,7 +71,7 @@ async def positions(conn: sql.Connection, *, timeout: float = 1.0) -> dict[str, 
         " FROM pg_replication_slots WHERE NOT temporary",
         timeout=timeout,
     )
-    return {row["slot_name"]: status_queries.lsn_of(row["lsn"]) for row in rows if row["lsn"]}
+    return {row["slot_name"]: lsn_of(row["lsn"]) for row in rows if row["lsn"]}
 
 
 async def slot_users(conn: sql.Connection, *, timeout: float = 1.0) -> dict[str, str]:
@@ -102,12 +103,7 @@ async def create_slot(conn: sql.Connection, name: str, *, timeout: float = 1.0) 
 
 async def drop_slot(conn: sql.Connection, name: str, *, timeout: float = 1.0) -> None:
     """Drop the slot `name`; absent is fine. Raises Refused when it is in use, Unavailable."""
-    await sql.fetch(
-        conn,
-        "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = %s",
-        (name,),
-        timeout=timeout,
-    )
+    await sql.fetch(conn, _DROP, (name,), timeout=timeout)
 
 
 async def drop_idle(conn: sql.Connection, name: str, *, timeout: float = 1.0) -> bool:
@@ -138,11 +134,11 @@ async def decoding_slots(conn: sql.Connection, *, timeout: float = 1.0) -> dict[
             row["slot_name"],
             row["database"],
             row["active"],
-            status_queries.lsn_of(row["confirmed_flush_lsn"]),
+            lsn_of(row["confirmed_flush_lsn"]),
             bool(row["lost"]) or row["conflicting"],
             row["failover"],
             row["synced"],
-            status_queries.lsn_of(row["restart_lsn"]),
+            lsn_of(row["restart_lsn"]),
             row["plugin"],
         )
         for row in rows
@@ -204,11 +200,7 @@ async def advance_copy(conn: sql.Connection, name: str, lsn: int, *, timeout: fl
 
 async def drop_copy(conn: sql.Connection, name: str, *, timeout: float = 1.0) -> None:
     """As `drop_slot`, but not once this server is promoted."""
-    query = (
-        "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"
-        " WHERE slot_name = %s AND pg_is_in_recovery()"
-    )
-    await sql.fetch(conn, query, (name,), timeout=timeout)
+    await sql.fetch(conn, _DROP + " AND pg_is_in_recovery()", (name,), timeout=timeout)
 
 
 async def move_idle(conn: sql.Connection, slot: Slot, lsn: int) -> None:
@@ -220,7 +212,7 @@ async def move_idle(conn: sql.Connection, slot: Slot, lsn: int) -> None:
         return
     if slot.has_xmin:
         rows = await sql.fetch(conn, "SELECT redo_lsn FROM pg_control_checkpoint()", timeout=1.0)
-        if status_queries.lsn_of(rows[0]["redo_lsn"]) <= lsn:
+        if lsn_of(rows[0]["redo_lsn"]) <= lsn:
             await drop_slot(conn, slot.name)
             await create_slot(conn, slot.name)
             return
@@ -239,12 +231,9 @@ async def hold(conn: sql.Connection, name: str, *, timeout: float = 5.0) -> int 
         (name,),
         timeout=timeout,
     )
-    rows = await sql.fetch(
-        conn,
-        "SELECT restart_lsn FROM pg_replication_slots WHERE active_pid = pg_backend_pid()",
-        timeout=timeout,
-    )
-    return status_queries.lsn_of(rows[0]["restart_lsn"]) if rows else None
+    query = "SELECT restart_lsn FROM pg_replication_slots WHERE active_pid = pg_backend_pid()"
+    rows = await sql.fetch(conn, query, timeout=timeout)
+    return lsn_of(rows[0]["restart_lsn"]) if rows else None
 
 
 async def read_state(conn: sql.Connection, name: str, *, timeout: float = 5.0) -> bytes:
@@ -294,22 +283,20 @@ _TURN = int.from_bytes(b"pgregent")
 async def take_turn(conn: sql.Connection, *, timeout: float = 5.0) -> bool:
     """Whether no other standby restarts now to copy slots. None does until this session ends.
     Raises Unavailable."""
-    rows = await sql.fetch(
-        conn, "SELECT pg_try_advisory_lock(%s) AS got", (_TURN,), timeout=timeout
-    )
-    return bool(rows[0]["got"])
+    query = "SELECT pg_try_advisory_lock(%s) AS got"
+    return bool((await sql.fetch(conn, query, (_TURN,), timeout=timeout))[0]["got"])
 
 
 async def skip_wal(conn: sql.Connection, beyond: int, *, timeout: float = 5.0) -> int:
     """Leave WAL segments empty until the next record comes after `beyond`, within LEAST_SKIPPED
     and MOST_SKIPPED. Returns where WAL goes on. Raises Refused, Unavailable."""
-    reached, size = 0, (await status_queries.observe(conn, timeout=timeout)).wal_segment_size
+    reached, size = 0, (await observe(conn, timeout=timeout)).wal_segment_size
     for ended in range(size, max(MOST_SKIPPED, 2 * size) + 1, size):
         # PostgreSQL switches only if something was written since the last switch.
         query = "SELECT pg_logical_emit_message(false, 'pgregent', 'skip'), pg_switch_wal()"
         await sql.fetch(conn, query, timeout=timeout + extra_time(size))
         rows = await sql.fetch(conn, "SELECT pg_current_wal_insert_lsn() AS lsn", timeout=timeout)
-        reached = status_queries.lsn_of(rows[0]["lsn"])
+        reached = lsn_of(rows[0]["lsn"])
         if ended >= LEAST_SKIPPED and reached >= beyond:
             break
     return reached

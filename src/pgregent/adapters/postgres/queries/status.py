@@ -1,6 +1,5 @@
 """Queries for a server's role, WAL positions and replication connections."""
 
-import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, LiteralString
@@ -19,7 +18,6 @@ class Walreceiver:
     sender_host: str
     sender_port: int
     received_timeline: int
-    flushed_lsn: int
     sender_end: int
     """Where the sender's log ended when it last said so."""
     slot: str
@@ -35,9 +33,7 @@ class Walsender:
     client_addr: str
     state: str
     sync_state: str
-    write_lsn: int
     flush_lsn: int
-    replay_lsn: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +50,6 @@ class PgStatus:
     in_recovery: bool
     timeline: int
     insert_lsn: int
-    write_lsn: int
     flush_lsn: int
     receive_lsn: int
     replay_lsn: int
@@ -81,7 +76,6 @@ SELECT r.in_recovery,
        CASE WHEN r.in_recovery THEN (SELECT greatest(c.timeline_id, m.min_recovery_end_timeline)
             FROM pg_control_checkpoint() c, pg_control_recovery() m) END AS control_timeline,
        CASE WHEN r.in_recovery THEN NULL ELSE pg_current_wal_insert_lsn() END AS insert_lsn,
-       CASE WHEN r.in_recovery THEN NULL ELSE pg_current_wal_lsn() END AS write_lsn,
        CASE WHEN r.in_recovery THEN NULL ELSE pg_current_wal_flush_lsn() END AS flush_lsn,
        CASE WHEN r.in_recovery THEN pg_last_wal_receive_lsn() END AS receive_lsn,
        CASE WHEN r.in_recovery THEN pg_last_wal_replay_lsn() END AS replay_lsn,
@@ -90,12 +84,11 @@ SELECT r.in_recovery,
        END AS replay_pause,
        current_setting('synchronous_standby_names') AS synchronous_standby_names,
        (SELECT to_json(w) FROM (
-            SELECT pid, status, sender_host, sender_port, received_tli, flushed_lsn,
-                   latest_end_lsn, slot_name
+            SELECT pid, status, sender_host, sender_port, received_tli, latest_end_lsn, slot_name
             FROM pg_stat_wal_receiver WHERE pid IS NOT NULL) w) AS walreceiver,
        (SELECT coalesce(json_agg(s), '[]') FROM (
             SELECT pid, usename, application_name, host(client_addr) AS client_addr, state,
-                   sync_state, write_lsn, flush_lsn, replay_lsn
+                   sync_state, flush_lsn
             FROM pg_stat_replication) s) AS walsenders
 FROM (SELECT pg_is_in_recovery() AS in_recovery OFFSET 0) r
 """
@@ -113,7 +106,7 @@ async def observe(conn: Connection, *, timeout: float = 1.0) -> PgStatus:
 
 
 def _status(row: Mapping[str, Any]) -> PgStatus:
-    walreceiver = None if row["walreceiver"] is None else _walreceiver(_json(row["walreceiver"]))
+    walreceiver = None if row["walreceiver"] is None else _walreceiver(row["walreceiver"])
     received = 0 if walreceiver is None else walreceiver.received_timeline
     return PgStatus(
         version=row["version"],
@@ -122,22 +115,17 @@ def _status(row: Mapping[str, Any]) -> PgStatus:
         in_recovery=row["in_recovery"],
         timeline=row["insert_timeline"] or max(received, row["control_timeline"] or 0),
         insert_lsn=lsn_of(row["insert_lsn"]),
-        write_lsn=lsn_of(row["write_lsn"]),
         flush_lsn=lsn_of(row["flush_lsn"]),
         receive_lsn=lsn_of(row["receive_lsn"]),
         replay_lsn=lsn_of(row["replay_lsn"]),
         replay_paused=row["replay_pause"] != "not paused",
         synchronous_standby_names=row["synchronous_standby_names"],
         walreceiver=walreceiver,
-        walsenders=tuple(_walsender(sender) for sender in _json(row["walsenders"])),
+        walsenders=tuple(_walsender(sender) for sender in row["walsenders"]),
         replayed_at=row["replayed_at"] or 0.0,
         wal_segment_size=row["wal_segment_size"],
         loaded_at=row["loaded_at"],
     )
-
-
-def _json(value: Any) -> Any:
-    return json.loads(value) if isinstance(value, str) else value
 
 
 def lsn_of(text: str | None) -> int:
@@ -151,7 +139,6 @@ def _walreceiver(row: Mapping[str, Any]) -> Walreceiver:
         sender_host=row["sender_host"] or "",
         sender_port=row["sender_port"] or 0,
         received_timeline=row["received_tli"] or 0,
-        flushed_lsn=lsn_of(row["flushed_lsn"]),
         sender_end=lsn_of(row["latest_end_lsn"]),
         slot=row["slot_name"] or "",
     )
@@ -165,9 +152,7 @@ def _walsender(row: Mapping[str, Any]) -> Walsender:
         client_addr=row["client_addr"] or "",
         state=row["state"] or "",
         sync_state=row["sync_state"] or "",
-        write_lsn=lsn_of(row["write_lsn"]),
         flush_lsn=lsn_of(row["flush_lsn"]),
-        replay_lsn=lsn_of(row["replay_lsn"]),
     )
 
 
@@ -176,12 +161,8 @@ async def walreceiver_gone(conn: Connection, *, timeout: float = 1.0) -> bool:
 
     Recovery may still start one with the primary_conninfo that it read last: see `sealing`.
     """
-    rows = await fetch(
-        conn,
-        "SELECT NOT EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'walreceiver') AS g",
-        timeout=timeout,
-    )
-    return bool(rows[0]["g"])
+    query = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walreceiver'"
+    return not await fetch(conn, query, timeout=timeout)
 
 
 async def startup_waits_for_wal(conn: Connection, *, timeout: float = 1.0) -> bool:
@@ -190,13 +171,11 @@ async def startup_waits_for_wal(conn: Connection, *, timeout: float = 1.0) -> bo
     In any other wait (a conflict with a reader, a pause, the disk) it may have local WAL left to
     read.
     """
-    rows = await fetch(
-        conn,
-        "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup' AND wait_event"
-        " IN ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream')) AS waits",
-        timeout=timeout,
+    query = (
+        "SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"
+        " AND wait_event IN ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream')"
     )
-    return bool(rows[0]["waits"])
+    return bool(await fetch(conn, query, timeout=timeout))
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,13 +7,7 @@ from pgregent.adapters.postgres.wal.segments import parse_lsn, segment_name
 
 async def history(conn: Connection, timeline: int, *, timeout: float = 5.0) -> bytes:
     """The history file of `timeline`; empty where there is none. Raises Unavailable."""
-    rows = await fetch(
-        conn,
-        "SELECT pg_read_binary_file(%s, 0, 1000000, true) AS content",
-        (f"pg_wal/{timeline:08X}.history",),
-        timeout=timeout,
-    )
-    return bytes(rows[0]["content"] or b"")
+    return await read_wal(conn, f"{timeline:08X}.history", 0, 1000000, timeout=timeout)
 
 
 async def read_wal(
@@ -28,13 +22,9 @@ async def read_wal(
 async def has_wal(conn: Connection, lsn: str, *, timeout: float = 5.0) -> bool:
     """Whether a server still has the segment that `lsn` ends in. Raises Unavailable."""
     size = (await observe(conn, timeout=timeout)).wal_segment_size
-    rows = await fetch(
-        conn,
-        "SELECT EXISTS (SELECT FROM pg_ls_waldir() WHERE right(name, 16) = %s) AS kept",
-        (segment_name(1, (parse_lsn(lsn) - 1) // size, size)[8:],),
-        timeout=timeout,
-    )
-    return bool(rows[0]["kept"])
+    number = segment_name(1, (parse_lsn(lsn) - 1) // size, size)[8:]
+    query = "SELECT name FROM pg_ls_waldir() WHERE right(name, 16) = %s"
+    return bool(await fetch(conn, query, (number,), timeout=timeout))
 
 
 async def keep_wal(conn: Connection, since: str = "", *, timeout: float = 5.0) -> str:
