@@ -178,10 +178,11 @@ async def test_basebackup_of_a_frozen_server_is_bounded(servers: Servers) -> Non
 CLONE = """
 import asyncio, sys
 from pathlib import Path
-from pgregent.adapters.postgres import render, tools
+from pgregent.adapters.postgres import atomic_files, conf_format
+from pgregent.adapters.postgres.process import tools
 bin_dir, target, port, user, passfile, uid, gid = sys.argv[1:]
-owner = None if uid == "-" else render.Owner(int(uid), int(gid))
-source = render.Upstream("127.0.0.1", int(port), user, Path(passfile), "x")
+owner = None if uid == "-" else atomic_files.Owner(int(uid), int(gid))
+source = conf_format.Upstream("127.0.0.1", int(port), user, Path(passfile), "x")
 asyncio.run(tools.basebackup(Path(bin_dir), Path(target), source, owner=owner))
 """
 
