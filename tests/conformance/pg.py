@@ -109,7 +109,7 @@ def _stop_with_tests() -> None:
 
 @dataclass
 class Pg:
-    """One server. `role` is what it was last told to be."""
+    """One server."""
 
     name: str
     bin_dir: Path

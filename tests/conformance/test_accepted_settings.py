@@ -1,4 +1,4 @@
-"""What is accepted now starts tomorrow: settings with which PostgreSQL would not start."""
+"""Settings with which PostgreSQL would not start are rejected in advance."""
 
 import os
 import time
@@ -67,7 +67,7 @@ async def test_combinations_that_the_parser_lets_through(config: ServerConfig) -
 
 
 async def test_a_parameter_that_postgresql_does_not_know(config: ServerConfig) -> None:
-    """Patroni leaves it out. Who changes the cluster's parameters is told."""
+    """It is ignored at startup, as in Patroni, but rejected in a configuration change."""
     unknown = replace(config, parameters={"stats_temp_dir": "/nowhere", "work_mem": "5MB"})
     await check_configuration(unknown)
     with pytest.raises(Refused, match='unrecognized configuration parameter "stats_temp_dir"'):
@@ -85,7 +85,7 @@ async def test_records_that_postgresql_does_not_know(config: ServerConfig) -> No
 
 
 async def test_files_that_are_named_from_the_data_directory(config: ServerConfig) -> None:
-    """They are found, and PostgreSQL's own file is read with what it includes."""
+    """Relative paths resolve, and postgresql.conf is read with its includes."""
     data = config.data_dir
     (data / "names").write_text("admin\n")
     (data.parent / "more.conf").write_text("shared_preload_libraries = 'missing_one'\n")
@@ -98,7 +98,7 @@ async def test_files_that_are_named_from_the_data_directory(config: ServerConfig
 
 
 async def test_what_a_server_beside_it_uses_stays(config: ServerConfig) -> None:
-    """Debian's own file names where the server's number is kept."""
+    """Debian's postgresql.conf sets external_pid_file."""
     data, kept = config.data_dir, config.data_dir.parent / "main.pid"
     kept.write_text("7\n")
     os.chmod(kept, 0o666)

@@ -1,4 +1,4 @@
-"""When a member of a standby cluster is compared with the cluster that it follows."""
+"""When a member of a standby cluster is compared with the upstream cluster."""
 
 import asyncio
 from typing import Any, cast
@@ -23,15 +23,15 @@ class Config:
 
 
 async def no_files(*_: object) -> None:
-    """Leaves out the work on files."""
+    """Skip all file operations."""
 
 
 @pytest.mark.parametrize("streaming", [True, False])
 async def test_a_standby_that_seems_to_stream_is_compared_too(
     monkeypatch: pytest.MonkeyPatch, streaming: bool
 ) -> None:
-    """PostgreSQL shows a walreceiver that streams for most of the time in which it receives the
-    last segment of a timeline that the other cluster has left, again and again."""
+    """A walreceiver mostly shows as streaming while it receives, over and over, the last segment of
+    a timeline that the upstream cluster has left."""
 
     async def compare(*_: object) -> divergence.Finding:
         return divergence.Finding(4711)
@@ -49,7 +49,7 @@ async def test_a_standby_that_seems_to_stream_is_compared_too(
 
 
 async def test_one_comparison_alone_replaces_no_data(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The other cluster may just have changed its primary."""
+    """The upstream cluster may just have changed its primary."""
     answers = iter([-1, 0, 4711, 0])
 
     async def compare(*_: object) -> divergence.Finding:

@@ -1,4 +1,4 @@
-"""In an election, a standby completes its log from another one that may not be primary."""
+"""In an election, a standby fetches missing WAL from another standby."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Where a standby's log ends is not said from before recovery had read it all."""
+"""A standby does not report its end of WAL before recovery has read all of it."""
 
 import asyncio
 from collections.abc import AsyncGenerator
@@ -25,7 +25,7 @@ async def trio(bin_dir: Path) -> AsyncGenerator[Trio]:
 
 
 async def _streamed(trio: Trio) -> Position:
-    """Where the log of n2 ends that its primary left; recovery waits before the first commit."""
+    """Return n2's end of WAL after its primary stopped. Replay waits before the first commit."""
     await trio.make_primary("n1")
     n1, n2 = trio.servers["n1"], trio.servers["n2"]
     assert isinstance(n2, LocalServer)
@@ -51,8 +51,8 @@ async def _streamed(trio: Trio) -> Position:
 async def test_what_recovery_reads_between_two_looks_is_in_the_vote(
     trio: Trio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Started again it has received nothing: its log ends where recovery has nothing more to
-    read, which is so only just before the adapter asks."""
+    """After a restart the standby has received nothing, so its WAL ends where recovery runs out of
+    records. Here that happens just before the adapter checks."""
     end = await _streamed(trio)
     n2 = trio.servers["n2"]
     assert isinstance(n2, LocalServer)
@@ -75,7 +75,7 @@ async def test_what_recovery_reads_between_two_looks_is_in_the_vote(
     monkeypatch.setattr(status_queries, "startup_waits_for_wal", goes_on_first)
     async with asyncio.timeout(20.0):
         sealed = await n2.seal(1, NOBODY)
-    assert sealed.position == end, "its vote says less than its log has"
+    assert sealed.position == end, "the vote is behind the end of WAL"
 
 
 async def test_a_promotion_does_not_wait_for_the_delay_of_a_standby(trio: Trio) -> None:

@@ -1,4 +1,4 @@
-"""PostgreSQL and the operator's commands inherit the agent's environment, but for its own."""
+"""PostgreSQL and the operator's commands inherit the agent's environment, minus its variables."""
 
 from collections.abc import AsyncGenerator
 from pathlib import Path

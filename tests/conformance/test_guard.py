@@ -1,4 +1,4 @@
-"""The guard with a real PostgreSQL: it owns every process of it, and ends them in time."""
+"""The guard with a real PostgreSQL: it owns all server processes, and kills them in time."""
 
 import asyncio
 import contextlib
@@ -108,7 +108,7 @@ class Server:
         return connection
 
     def processes(self) -> set[int]:
-        """Who works in the data directory; found without any code of the product."""
+        """Return the processes in the data directory, without using pgregent's code."""
         found: set[int] = set()
         for entry in Path("/proc").iterdir():
             with contextlib.suppress(OSError):
@@ -124,7 +124,7 @@ class Server:
         return found
 
     def pids_titled(self, word: bytes) -> set[int]:
-        """Those whose process title has this word; some may end while they are looked at."""
+        """Return the processes whose title has this word. Some may exit meanwhile."""
         found: set[int] = set()
         for pid in self.processes():
             with contextlib.suppress(OSError):
@@ -179,7 +179,7 @@ def server(bin_dir: Path) -> Iterator[Server]:
 
 @dataclass
 class Site:
-    """One state directory, and what the guards in it have said."""
+    """One state directory, and the events that its guards have sent."""
 
     state_dir: Path
     server: Server
@@ -242,7 +242,7 @@ async def test_killed_postmaster_takes_its_backends_along(site: Site) -> None:
 
 @contextlib.contextmanager
 def stranger(site: Site, cwd: Path) -> Iterator[int]:
-    """A process of PostgreSQL's user that has nothing to do with it; its pid."""
+    """Yield the pid of an unrelated process of PostgreSQL's user."""
     sleeper = subprocess.Popen(
         ["sleep", "600"], user=site.server.data_dir.stat().st_uid, cwd=cwd, stdin=subprocess.DEVNULL
     )
@@ -401,7 +401,7 @@ async def test_extension_that_comes_late_does_not_rescue(site: Site) -> None:
     assert site.server.running(), "the guard was not frozen"
     assert not extension.done()
     os.kill(guard.pid, signal.SIGCONT)
-    with pytest.raises(Unavailable, match="the server that runs is None"):
+    with pytest.raises(Unavailable, match="the running server is None"):
         await extension
     await until(site.empty)
     assert site.server.processes() == set()
@@ -460,7 +460,7 @@ async def test_server_outlives_its_client_and_the_next_one_takes_over(site: Site
     assert (status.guard, status.postmaster) == (guard_pid, postmaster)
     assert list(status.argv) == server.argv()
     assert session.execute("SELECT 1").fetchone() == (1,), "the session was cut"
-    with pytest.raises(Unavailable, match="still runs"):
+    with pytest.raises(Unavailable, match="is still running"):
         await server.start(guard)
     await guard.stop("fast", 20)
     await guard.quit()
@@ -535,7 +535,7 @@ async def test_only_one_guard_for_a_directory(site: Site) -> None:
 async def test_frozen_guard_is_reported_in_time(site: Site) -> None:
     guard = await site.guard()
     os.kill(guard.pid, signal.SIGSTOP)
-    with pytest.raises(Unavailable, match=f"pid {guard.pid}.* does not answer"):
+    with pytest.raises(Unavailable, match=f"pid {guard.pid}.* does not respond"):
         await site.guard(timeout_s=0.1)
     await guard.close()
 
@@ -571,7 +571,7 @@ async def test_guard_that_cannot_start_says_why(site: Site) -> None:
 
 
 class Raw:
-    """A client without manners."""
+    """A raw socket client that need not follow the protocol."""
 
     def __init__(self, state_dir: Path) -> None:
         self.socket = socket.socket(socket.AF_UNIX)
@@ -602,8 +602,8 @@ async def test_protocol_tells_versions_and_survives_nonsense(site: Site) -> None
     nonsense = {
         b'{"id": 2, "command": "fly"}': "unknown command 'fly'",
         b'{"id": 3, "command": "stop", "mode": "slow"}': "expected smart, fast or immediate",
-        b'{"id": 4, "command": "start", "argv": [1], "env": {}}': "expected a list of texts",
-        b'{"id": 5, "command": "signal", "name": "HUP"}': "no postmaster runs",
+        b'{"id": 4, "command": "start", "argv": [1], "env": {}}': "expected a list of strings",
+        b'{"id": 5, "command": "signal", "name": "HUP"}': "no postmaster is running",
         b'{"id": 6, "command": "signal", "name": "KILL"}': "expected HUP or USR1",
         b"[" * 100_000: "not a JSON line",
         b"\xff": "not a JSON line",

@@ -1,4 +1,4 @@
-"""What an agent notices of a server that still answers it: disks, logins and settings."""
+"""Faults that an agent detects while its server still responds: disks, logins and settings."""
 
 import os
 import signal
@@ -65,7 +65,7 @@ async def test_settings_that_promises_rest_on(members: Members) -> None:
 
     await run(server, "CREATE ROLE shop; ALTER ROLE shop SET synchronous_commit = local")
     await server.apply_names(NOBODY, checkpoint=False)
-    await reports(server, DURABILITY_REDUCED, "commits of role shop wait for no standby")
+    await reports(server, DURABILITY_REDUCED, "commits of role shop do not wait for a standby")
     await server.apply_names("", checkpoint=False)
     await reports(server, DURABILITY_REDUCED, "")
 
@@ -116,7 +116,7 @@ async def test_a_disk_that_is_full_or_hangs(members: Members) -> None:
         disk.empty()
         disk.freeze()
         try:
-            await has_fault(server, "pg_wal completes no writes")
+            await has_fault(server, "pg_wal does not complete writes")
         finally:
             disk.thaw()
 

@@ -1,4 +1,4 @@
-"""A standby that has heard of a timeline and got nothing of it is promoted."""
+"""Promoting a standby that has a timeline's history file, but none of its WAL."""
 
 from pathlib import Path
 
@@ -23,13 +23,13 @@ async def test_its_timeline_forks_from_the_one_that_its_log_is_on(bin_dir: Path)
         await trio.eventually("n2 has more", has_more)
         await n1.stop(True)
         assert (await n2.promote(2, NOBODY)).parent == 1
-        # n2 has no slot for n3 yet, which hears of the timeline before it asks for that.
+        # n2 has no slot for n3 yet, which gets the history file before it asks for the slot.
         await n3.follow(label("n3"), NOBODY, trio.upstream("n2"))
 
         async def heard() -> bool:
             return 2 in history_files(n3.config.data_dir)
 
-        await trio.eventually("n3 has heard of timeline 2", heard)
+        await trio.eventually("n3 has the history file of timeline 2", heard)
         await n2.stop(True)
         end = (await n3.seal(2, NOBODY)).position
         promoted = await n3.promote(3, NOBODY)

@@ -1,4 +1,4 @@
-"""Whom an agent holds for alive: a server that refuses it, too; and its own sessions."""
+"""When a server counts as alive (also if it rejects the agent), and the agent's own sessions."""
 
 import asyncio
 import os
@@ -31,7 +31,7 @@ NOT_THE_AGENT = ("host all shop all scram-sha-256", "host replication all all sc
 
 @pytest.fixture(autouse=True)
 def soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Fresh connections come often enough for a test."""
+    """Make login checks frequent enough for a test."""
     monkeypatch.setattr(observer, "LOGIN_EVERY", 0.2)
 
 
@@ -50,7 +50,7 @@ async def run(server: LocalServer, statement: str) -> None:
 
 
 async def stays_alive(server: LocalServer, why: str) -> None:
-    """It is refused, says so, and sees the server as it was and answering."""
+    """Assert that the agent reports the rejected login, and still sees a responsive primary."""
 
     async def refused() -> bool:
         return why in (await server.observe()).refusal
@@ -218,8 +218,8 @@ async def test_a_promotion_waits_for_a_replay_that_goes_on(
     members: Members,  # noqa: F811
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Given up, it would be another member's turn, and this one's replay would begin anew. The
-    others give it up if they do not see its replay go on."""
+    """If it were cancelled, another member would be elected and replay would start over. The other
+    members cancel it unless they see replay progress."""
     server = await primary(members)
     await server.keep_slots(("n2",))
     standby = await members.add("n2")
@@ -325,12 +325,12 @@ async def test_a_postmaster_that_ends_before_its_number_is_known_is_not_waited_f
         return started
 
     monkeypatch.setattr(Guard, "start", told_late)
-    with pytest.raises(Unavailable, match="it ended while it started"):
+    with pytest.raises(Unavailable, match="exited during startup"):
         async with asyncio.timeout(20):
             await server.start("", "", None, False, members.deadline)
 
 
-# A server's words, in any language.
+# A server's first message, in any language.
 
 
 @asynccontextmanager

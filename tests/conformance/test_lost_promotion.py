@@ -1,4 +1,4 @@
-"""A promotion whose answer is lost leaves as true a history file as any other."""
+"""A promotion whose response is lost still leaves a correct history file."""
 
 import contextlib
 from pathlib import Path
@@ -31,14 +31,14 @@ async def test_who_is_rewound_forgets_what_the_primary_lacks(
             return seen is not None and seen.lsn > end.lsn
 
         await trio.eventually("n2 has more", has_more)
-        await n1.stop(False)  # n2 gets all of its log.
+        await n1.stop(False)  # n2 gets all of its WAL.
         assert (await n2.promote(2, NOBODY)).parent == 1
         await n3.follow(label("n3"), NOBODY, trio.upstream("n2"))
 
         async def heard() -> bool:
             return 2 in history_files(n3.config.data_dir)
 
-        await trio.eventually("n3 has heard of timeline 2", heard)
+        await trio.eventually("n3 has the history file of timeline 2", heard)
         await n2.stop(True)
         end = (await n3.seal(2, NOBODY)).position
         whole = promotion_queries.promote

@@ -1,4 +1,4 @@
-"""A standby whose primary was given more connections than it has itself."""
+"""A standby whose primary has a higher max_connections."""
 
 from dataclasses import replace
 
@@ -57,8 +57,8 @@ async def test_alter_system_does_not_set_what_is_the_clusters(members: Members) 
 
 
 async def test_what_waits_for_a_restart_is_what_one_would_change(members: Members) -> None:
-    """A standby that has to keep its primary's higher setting shows the lower one as waiting; a
-    parameter that was given and taken back waits for nothing."""
+    """A standby that must keep its primary's higher value shows the lower one as pending. A
+    parameter that was added and removed again is not pending."""
     more = {"dcs": {"postgresql": {"parameters": {"max_connections": 120}}}}
     n1, n2 = await members.add("n1", bootstrap=more), await members.add("n2", bootstrap=more)
     await members.start_primary(n1)

@@ -32,7 +32,7 @@ async def trio(
 
 
 async def streams(trio: Trio, name: str, of: str) -> bool:
-    """Whether both sides say so, on the same timeline, and it has flushed all there is."""
+    """True if both sides report streaming on the same timeline, and all WAL is flushed."""
     here, there = await trio.servers[name].observe(), await trio.servers[of].observe()
     assert there.state is PgState.PRIMARY and there.position is not None
     flushed = {w.application_name.lower(): w.flush_lsn for w in there.walsenders if w.streaming}
@@ -71,12 +71,12 @@ async def acknowledged(write: Write) -> bool:
 
 
 async def position(trio: Trio, name: str) -> Position:
-    """Where its log ends; waits until recovery knows."""
+    """Return the end of WAL, once recovery has found it."""
 
     async def known() -> Position | None:
         return (await trio.servers[name].observe()).position
 
-    found = await trio.eventually(f"{name} knows where its log ends", known)
+    found = await trio.eventually(f"{name} knows its end of WAL", known)
     assert found is not None
     return found
 

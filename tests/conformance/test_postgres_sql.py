@@ -1,4 +1,4 @@
-"""What is asked of running servers, and the handover that it all is for."""
+"""The queries to running servers, and a failover built from them."""
 
 import asyncio
 import os
@@ -55,7 +55,7 @@ def servers(installed: Servers) -> Iterator[Servers]:
 
 
 async def set_names(pg: Pg, names: str) -> None:
-    """Change the rule as it must be done when it was empty before."""
+    """Set synchronous_standby_names, with the checkpoint needed if it was empty before."""
     pg.set_role(conf_format.Role(synchronous_standby_names=names))
     async with pg.session() as conn:
         await config_queries.reload(conn)
@@ -174,7 +174,7 @@ async def test_a_frozen_server_is_given_up_in_time(servers: Servers) -> None:
 
 async def test_connect_to_nobody_says_so_at_once() -> None:
     began = time.monotonic()
-    with pytest.raises(Unavailable, match="cannot connect to 127"):
+    with pytest.raises(Unavailable, match="could not connect to 127"):
         await sql.connect(sql.Server("127.0.0.1", 1), ADMIN, timeout=3)
     assert time.monotonic() - began < 1
 
@@ -192,7 +192,7 @@ async def waiting_barriers(pg: Pg) -> int:
 async def test_barrier(servers: Servers) -> None:
     a = await servers.primary("a")
     b = await servers.standby("b", a)
-    with pytest.raises(Unavailable, match="works under ''"):
+    with pytest.raises(Unavailable, match="is still ''"):
         await barrier_queries.barrier(a.server, ADMIN, names=ANY_1_B, timeout=5)
     await set_names(a, ANY_1_B)
     lsn = await barrier_done(a, ANY_1_B)

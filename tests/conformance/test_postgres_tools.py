@@ -45,7 +45,7 @@ def fake_install(folder: Path, version: str, *missing: str) -> Path:
 def test_find_bin_dir_refuses_what_is_incomplete_or_of_another_version(tmp_path: Path) -> None:
     with pytest.raises(Refused, match=r"lacks pg_rewind"):
         installation.find_bin_dir(fake_install(tmp_path / "a", "15.1", "pg_rewind"))
-    with pytest.raises(Refused, match=r"holds PostgreSQL 13\.4; expected 14 to 18"):
+    with pytest.raises(Refused, match=r"contains PostgreSQL 13\.4; expected 14 to 18"):
         installation.find_bin_dir(fake_install(tmp_path / "b", "13.4"))
     good = fake_install(tmp_path / "c", "18beta1")
     assert installation.find_bin_dir(good) == good
@@ -64,7 +64,7 @@ def test_service_owner() -> None:
     owner = installation.service_owner("nobody")
     assert owner is not None and owner.uid != 0
     for name in ("root", "no-such-user"):
-        with pytest.raises(Refused, match="does not run as root"):
+        with pytest.raises(Refused, match="cannot run as root"):
             installation.service_owner(name)
 
 

@@ -1,4 +1,4 @@
-"""Other parameters and another pg_hba.conf for a server that runs."""
+"""Changing parameters and pg_hba.conf of a running server."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -62,7 +62,7 @@ async def in_force(server: LocalServer, value: str) -> None:
 
 
 async def test_a_primary_that_has_not_let_clients_in_stays_closed(members: Members) -> None:
-    """Also where another agent than the one that started it is told of the change."""
+    """Also if a later agent applies the change."""
     server = await members.add("n1", postgresql={"pg_hba": list(HBA)})
     await members.start_primary(server)
     conn = await sql.connect(sql.Server("127.0.0.1", server.config.port), pg.ADMIN, timeout=5)

@@ -1,4 +1,4 @@
-"""What a member's file says, through the agent's own reading of it, with a real PostgreSQL."""
+"""A member's configuration file, as the agent reads it, applied to a real PostgreSQL."""
 
 import asyncio
 import os
@@ -55,7 +55,7 @@ class Members:
         postgresql: dict[str, object] | None = None,
         bootstrap: dict[str, object] | None = None,
     ) -> LocalServer:
-        """A member whose file says this in these sections, with its guard."""
+        """Add a member with these configuration sections, and start its guard."""
         place = self.root / name
         for folder in (place, place / "log"):
             folder.mkdir(mode=0o711)
@@ -166,7 +166,7 @@ async def test_without_slots_a_standby_streams_and_none_is_kept(members: Members
     n1 = await members.add("n1", bootstrap=off)
     n2 = await members.add("n2", bootstrap=off)
     await members.start_primary(n1)
-    # As a cluster leaves one whose members were told to do without afterwards.
+    # As a cluster leaves one in which use_slots was turned off later.
     await shown(n1, "SELECT pg_create_physical_replication_slot('n2')")
     await n1.keep_slots(("n2",))
     await members.start_standby(n2, n1)
@@ -314,7 +314,7 @@ async def test_a_start_is_given_up_after_primary_start_timeout(
     )
     pg.copy_tree(members.template, n1.config.data_dir)
     began = time.monotonic()
-    with pytest.raises(Unavailable, match="not started in"):
+    with pytest.raises(Unavailable, match="startup made no progress for"):
         await n1.start("", "", None, False, members.deadline)
     assert 1.5 <= time.monotonic() - began < 8
     assert (await n1.observe()).state is PgState.UNKNOWN
@@ -361,7 +361,7 @@ async def test_a_superuser_without_a_password_logs_in_only_on_its_own_host(
 
 @pytest.mark.needs("root")  # For Debian's socket directory.
 async def test_sockets_and_modes_are_as_postgresql_has_them(members: Members) -> None:
-    """Without a word on them, clients on the host find the server where they look for it."""
+    """By default, local clients find the socket in the usual directory."""
     plain: dict[str, object] = {"parameters": {"fsync": "off", "shared_buffers": "16MB"}}
     initdb: dict[str, object] = {"initdb": ["allow-group-access"]}
     primary = await members.add("n1", postgresql=plain, bootstrap=initdb)

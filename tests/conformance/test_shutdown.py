@@ -120,7 +120,7 @@ async def test_no_file_is_touched_below_a_server_that_was_started_by_hand(
     await pg.eventually("the guard's own server has ended", seen)
     assert runs(postmaster), "nobody has asked for anything yet"
     if then == "start":
-        with pytest.raises(Unavailable, match=f"started it by hand .process {postmaster}"):
+        with pytest.raises(Unavailable, match=f"started manually .process {postmaster}"):
             await n2.start("", NOBODY, None, True, trio.deadline)
         assert (await n2.observe()).clean, "a fast shutdown, and no kill"
     else:

@@ -25,7 +25,7 @@ __all__ = ["members"]
 
 
 async def exit_of(server: LocalServer, deadline: float | None) -> tuple[str, bool]:
-    """What is told of a start that fails."""
+    """Return what is reported about a failed start."""
     told: asyncio.Queue[tuple[str, bool]] = asyncio.Queue()
 
     def on_exit(why: str, *, data_at_fault: bool = True) -> None:
@@ -62,7 +62,10 @@ async def test_only_data_that_may_be_at_fault_is_told_as_that(members: Members) 
 
     with taken(config.port):
         why, data_at_fault = await exit_of(server, members.deadline)
-    assert (data_at_fault, f"cannot listen on 127.0.0.1:{config.port}" in why) == (False, True), why
+    assert (data_at_fault, f"could not listen on 127.0.0.1:{config.port}" in why) == (
+        False,
+        True,
+    ), why
 
     config.data_dir.chmod(0o777)
     why, data_at_fault = await exit_of(server, members.deadline)
@@ -73,7 +76,7 @@ async def test_only_data_that_may_be_at_fault_is_told_as_that(members: Members) 
         lost = config.data_dir / "global" / "pg_filenode.map"
         os.chown(lost, 0, 0)
         why, data_at_fault = await exit_of(server, members.deadline)
-        assert (data_at_fault, f"{lost} belongs to user 0" in why) == (False, True), why
+        assert (data_at_fault, f"{lost} is owned by uid 0" in why) == (False, True), why
         os.chown(lost, members.owner.uid, members.owner.gid)
 
     for segment in (config.data_dir / "pg_wal").glob("0*"):
@@ -156,8 +159,8 @@ def test_such_a_start_does_not_count_against_the_data() -> None:
         server_exited(state, "no such library", data_at_fault=False)
     assert (state.start_failures, state.start_complaint) == (0, "no such library")
     state.pg = Start(1, None, None)
-    server_exited(state, "its postmaster ended")
-    assert (state.start_failures, state.start_complaint) == (1, "its postmaster ended")
+    server_exited(state, "the postmaster exited")
+    assert (state.start_failures, state.start_complaint) == (1, "the postmaster exited")
 
 
 @pytest.mark.needs("root")

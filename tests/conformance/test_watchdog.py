@@ -37,7 +37,7 @@ runpy.run_path({guard!r}, run_name="__main__")
 
 
 class Device:
-    """The pipe, and what was written there since the last look."""
+    """The pipe, and what was written to it since the last read."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -114,7 +114,10 @@ async def test_a_device_that_cannot_be_used_changes_nothing(site: Site, device: 
     """A primary that runs when the device becomes required goes on."""
     guard = await site.guard()
     slow = device.path.rename(device.path.with_name("slow"))
-    for path, why in {device.path: "No such file", slow: "slow cannot wait for 2 s only"}.items():
+    for path, why in {
+        device.path: "No such file",
+        slow: "slow does not support a timeout as short as 2 s",
+    }.items():
         with pytest.raises(Unavailable, match=why):
             await guard.watch(path, 2)
     started = await site.server.start(guard, deadline=boottime() + 60.0)

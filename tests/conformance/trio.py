@@ -41,7 +41,7 @@ SERVERS_END_AFTER = 120.0
 
 @dataclass
 class Write:
-    """A client's commit. `acked`: the client was told, and not warned."""
+    """A client's commit. `acked`: it was acknowledged without a warning."""
 
     number: int
     acked: bool = False
@@ -71,7 +71,7 @@ class Trio(ABC):
 
     @abstractmethod
     async def held(self, name: str) -> set[int]:
-        """The writes in the log of a running server; not for a primary with commits that wait,
+        """Return the writes in a running server's WAL. Not for a primary with waiting commits,
         which its readers do not see."""
 
     @abstractmethod
@@ -208,7 +208,7 @@ class RealTrio(Trio):
             seen = await self.servers[name].observe()
             return seen.position is not None and seen.replay_lsn >= seen.position.lsn
 
-        await self.eventually(f"{name} has replayed its log", replayed)
+        await self.eventually(f"{name} has replayed its WAL", replayed)
         async with self._session(name) as conn:
             cursor = await conn.execute("SELECT number FROM writes")
             return {int(row["number"]) for row in await cursor.fetchall()}
@@ -326,7 +326,7 @@ class FakeServer:
         return await self._do(self._port.complete_log(round_, names, source.name, until))
 
     async def promote(self, term: int, names: str) -> Promoted:
-        # The checker wants to know who was appointed.
+        # The checker wants to know who was elected.
         self.node.checker.appointed[term] = self.node.store.incarnation
         return await self._do(self._port.promote(term, names))
 

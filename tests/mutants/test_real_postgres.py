@@ -172,7 +172,7 @@ async def test_a_promotion_without_progress_is_given_up(
 
     monkeypatch.setattr(promotion_queries, "promote", frozen)
     try:
-        with pytest.raises(Unavailable, match="has not completed"):
+        with pytest.raises(Unavailable, match="timed out waiting for the promotion"):
             await n2.promote(2, NOBODY)
     finally:
         os.kill(startup, signal.SIGCONT)

@@ -1,4 +1,4 @@
-"""Work that goes on beside the effects on a member's server, and ends with that server."""
+"""Background tasks that support a member's server, and are cancelled when it stops."""
 
 import asyncio
 import contextlib
@@ -17,15 +17,15 @@ from pgregent.ports.postgres import Upstream
 
 COMPARE_AFTER = 1.0
 COMPARE_EVERY = 5.0
-"""Seconds after which a member is compared with the cluster that it follows: if it does not stream
-or never was compared, and if it streams."""
+"""Seconds between comparisons with the upstream cluster: the first while the member is not
+streaming or was never compared, the second otherwise."""
 
 log = logging.getLogger("pgregent")
 
 
 class SideWork:
-    """Gets WAL from the archive that the upstream cannot send, compares a standby cluster's member
-    with the other cluster, and finds the end of the log of a server that lets nobody in."""
+    """Restores WAL that the upstream cannot send, compares a standby cluster's member with the
+    upstream cluster, and finds the end of WAL of a server that does not accept connections."""
 
     def __init__(self, observer: Observer, files: Files) -> None:
         self._observer = observer
@@ -35,31 +35,30 @@ class SideWork:
         self._comparing: asyncio.Task[None] | None = None
         self._remembering: asyncio.Task[None] | None = None
         self._remembered: str | None = None
-        """The restore_command that was last kept for a promotion."""
+        """The restore_command that was last saved for use in a promotion."""
         self._feeder: catch_up_from_archive.Feeder | None = None
         self._last = divergence.Finding()
         self._told = ""
         self._can_follow = False
-        """Whether the last comparison found that this standby can follow."""
+        """True if the last comparison found that this standby can follow its upstream."""
         self._awaited: int | None = None
-        """The removed segment for which a starting server waits, since `_awaited_since`."""
+        """The removed segment that a starting server is waiting for."""
         self._awaited_since = 0.0
         self.problems: tuple[Problem, ...] = ()
         self.divergence: Divergence | None = None
         self.no_primary = False
-        """Whether none of the hosts that a standby cluster follows is a primary now."""
+        """True if no host of the upstream cluster is currently a primary."""
 
     def in_lineage(self, config: ServerConfig, seen: Postgres) -> bool:
-        """Whether this standby's WAL is known to be a beginning of its upstream's."""
+        """True if this standby's WAL is known to be a prefix of its upstream's."""
         return seen.streaming and (config.followed is None or self._can_follow)
 
     async def read_archive(self, config: ServerConfig) -> int:
-        """Give a sealed standby all WAL that the other cluster has archived; returns the newest
-        timeline in the archive, 0 if that is unknown."""
+        """Restore all archived WAL to a sealed standby. Return the newest timeline there, or 0."""
         return await catch_up_from_archive.read_to_end(config, self._files, self._observer)
 
     def begin(self, config: ServerConfig, seen: Postgres, source: Upstream | None) -> None:
-        """Begin what a server that looks like this, and streams from `source`, needs."""
+        """Start the tasks that are due, given the observed state and the server's upstream."""
         self._remember_command(config, seen)
         if source is not None and seen.state is PgState.STANDBY:
             if source.host:
@@ -87,7 +86,7 @@ class SideWork:
             self._remembering = asyncio.create_task(write())
 
     def _support_standby(self, config: ServerConfig, source: Upstream, seen: Postgres) -> None:
-        """Begin what a standby needs that may not be able to stream from `source`."""
+        """Start the tasks for a standby that may not be able to stream from its upstream."""
         stalled = not seen.streaming or self._last.removed
         if config.restore_command and stalled and has_ended(self._feeding):
             self._feeder = catch_up_from_archive.Feeder(config, self._files, self._observer)
@@ -97,7 +96,7 @@ class SideWork:
             self._comparing = asyncio.create_task(self._compare(config, source, wait))
 
     async def _compare(self, config: ServerConfig, source: Upstream, wait: float) -> None:
-        """Find out whether a member of a standby cluster can stream."""
+        """Check whether a member of a standby cluster can stream."""
         followed = config.followed
         await asyncio.sleep(wait)
         if followed is None or not followed.host:
@@ -106,7 +105,7 @@ class SideWork:
         try:
             found = await divergence.compare(config, self._observer, there, source, self._last)
         except (Refused, Unavailable) as error:
-            self._warn(f"cannot compare this standby with the other cluster: {error}")
+            self._warn(f"could not compare this standby with the upstream cluster: {error}")
             return
         self._last, self.no_primary = found, found.no_primary
         if found.removed:
@@ -120,7 +119,7 @@ class SideWork:
         await asyncio.sleep(COMPARE_EVERY)
 
     def _note(self, lsn: int, archive_failed_for: float = math.inf) -> None:
-        """Note what a comparison found, for the core; `lsn` is 0 if this standby can follow."""
+        """Record a comparison's result for the core. `lsn` is 0 if this standby can follow."""
         last = self.divergence
         times = last.comparisons + 1 if last is not None and last.lsn == lsn else 1
         self.divergence = Divergence(lsn, times, archive_failed_for) if lsn else None
@@ -130,8 +129,8 @@ class SideWork:
         self._note(NEEDS_CLONE, seconds if config.restore_command else math.inf)
 
     def check_for_removed_wal(self, config: ServerConfig, source: Upstream | None) -> None:
-        """If a member of a standby cluster, which lets nobody in yet, waits for WAL that `source`
-        no longer has: get that WAL from the archive, or note that it is gone."""
+        """If a starting member of a standby cluster waits for WAL that its upstream has removed,
+        restore that WAL from the archive, or record that it is gone."""
         if config.followed is None or source is None or not source.host:
             return
         if has_ended(self._feeding):
@@ -164,13 +163,12 @@ class SideWork:
             log.warning("%s", text)
 
     def find_end(self, config: ServerConfig) -> None:
-        """Find where the log ends, and tell the observer."""
+        """Start a task that finds the end of WAL and reports it to the observer."""
         if has_ended(self._finding):
             self._finding = asyncio.create_task(end_of_wal.note_end(config, self._observer))
 
     def end_feeding(self) -> None:
-        """Get no more WAL from the archive: the server is to stream from another member, or from
-        nobody."""
+        """Stop restoring and comparing WAL, because the upstream is changed or removed."""
         self.divergence, self._can_follow = None, False
         self._feeder, self._last = None, divergence.Finding()
         self._awaited, self.problems = None, ()
@@ -178,7 +176,7 @@ class SideWork:
         self._comparing = self._feeding = None
 
     def end(self) -> None:
-        """End all work: the server stops, or its agent does."""
+        """Cancel all tasks, because the server or the agent stops."""
         self.end_feeding()
         cancel(self._finding)
         self._finding = None

@@ -19,9 +19,9 @@ from pgregent.ports.postgres import FOLLOWED, Upstream
 
 POLL = 0.005
 REMEDY_PATIENCE = 1.0
-"""Seconds to wait, after a reload, for a server that refused its agent to let the agent in."""
+"""Seconds to wait after a reload for a server that rejected the agent's login to accept it."""
 RELOAD_TIMEOUT = 5.0
-"""Seconds for which the agent waits until the server has read its configuration again."""
+"""Seconds to wait for the server to reload its configuration."""
 
 
 class RoleSettings(NamedTuple):
@@ -46,12 +46,12 @@ class LiveConfig:
         self._config, self._followed = config, followed
         self._observer, self._supervisor, self._files = observer, supervisor, files
         self.open_to_clients: bool | None = None
-        """Whether the server's pg_hba.conf lets clients in; None if an earlier agent wrote it."""
+        """Whether pg_hba.conf accepts clients; None if an earlier agent wrote the file."""
         self.role = RoleSettings("", "", None)
         self.standbys: tuple[str, ...] = ()
-        """The same of `standbys`: only a primary has any."""
+        """The `standbys` argument of `conf_files.write_role`; empty on a standby."""
         self.changed_at = 0.0
-        """When the server was last told to read changed parameters, in seconds since 1970."""
+        """Unix time of the last reload that changed parameters."""
 
     def new_session(self) -> contextlib.AbstractAsyncContextManager[sql.Connection]:
         """Open a superuser session, which has the configuration that the postmaster read last."""
@@ -84,8 +84,7 @@ class LiveConfig:
         self.rewrite_password()
 
     def rewrite_password(self) -> None:
-        """Write the agent's present replication password into the walreceiver's password file, and
-        the present address of the server that a standby cluster follows."""
+        """Write the current replication password, and the upstream cluster's current address."""
         if self._follows_upstream_cluster():
             self.role = self.role._replace(upstream=self._followed())
         if self.role.upstream is not None:
@@ -98,8 +97,7 @@ class LiveConfig:
         )
 
     async def choose_hosts(self) -> None:
-        """Have a standby cluster's leader stream from a standby of the other cluster only while
-        that cluster has no primary."""
+        """Let a standby leader stream from an upstream standby only while there is no primary."""
         if self._follows_upstream_cluster() and self.role.upstream != (wanted := self._followed()):
             self.role = self.role._replace(upstream=wanted)
             with contextlib.suppress(Refused, Unavailable):
@@ -107,8 +105,7 @@ class LiveConfig:
                 await self._supervisor.reload()
 
     async def pending_restart(self) -> Mapping[str, tuple[str, str]]:
-        """The parameters that wait for a restart of the server: name to the value in force and the
-        value in the configuration files. Raises Unavailable."""
+        """Wait for the last reload, and return the parameters that need a restart."""
         if self._observer.postmaster is None:
             return {}
         until = time.monotonic() + RELOAD_TIMEOUT
@@ -130,7 +127,7 @@ class LiveConfig:
         await self._supervisor.reload()
         while await self._loaded_at() == before:  # It may be earlier: a clock can be set back.
             if time.monotonic() > until:
-                raise Unavailable("postgres", "the postmaster has not read pg_hba.conf again")
+                raise Unavailable("postgres", "timed out waiting for the reload of pg_hba.conf")
             await asyncio.sleep(POLL)
 
     async def _loaded_at(self) -> float:

@@ -18,18 +18,17 @@ PID_FILE_COPY = "postmaster.pid"
 
 
 async def empty_data_directory(data_dir: Path, timeout_s: float = EMPTY_TIMEOUT_S) -> int:
-    """Kill every process of `data_dir` until none is left; returns how many. Removes no file.
+    """Kill every process that uses `data_dir`, and return their number. No file is removed.
 
-    These are the processes that work in the directory, those attached to its server's shared
-    memory, and the descendants of both; not a person's shell there (it has a terminal), nor this
-    process and its ancestors. Raises Unavailable when some cannot be killed within `timeout_s` or
-    their absence cannot be proved.
+    That means processes with this working directory, those attached to the server's shared memory,
+    and their descendants. Interactive shells, this process and its ancestors are spared. Raises
+    Unavailable if it cannot prove within `timeout_s` that none is left.
     """
     work = asyncio.ensure_future(asyncio.to_thread(_empty, data_dir, timeout_s))
     # /proc can hang with the disk that a process works in: abandon, do not await, the thread.
     await asyncio.wait([work], timeout=timeout_s + 1.0)
     if not work.done():
-        raise Unavailable("guard", f"{data_dir}: processes cannot be listed, /proc hangs")
+        raise Unavailable("guard", f"could not list processes using {data_dir}: /proc hangs")
     return work.result()
 
 
@@ -49,14 +48,14 @@ def _empty(data_dir: Path, timeout_s: float) -> int:
     except FileNotFoundError:
         return 0
     except OSError as error:
-        raise Unavailable("guard", f"{data_dir}: {error.strerror}") from error
+        raise Unavailable("guard", f"could not access {data_dir}: {error.strerror}") from error
     if os.geteuid() not in (0, directory.st_uid):
-        owner = f"it belongs to uid {directory.st_uid}"
-        raise Unavailable("guard", f"{data_dir}: {owner}, whose processes cannot be seen")
+        owner = f"uid {directory.st_uid}, the owner of {data_dir}"
+        raise Unavailable("guard", f"cannot see the processes of {owner}; run as that user")
     give_up = time.monotonic() + timeout_s
     killed: set[int] = set()
     clean = 0
-    while clean < 2:  # one look can miss a process that is forked while it goes on
+    while clean < 2:  # one scan can miss a process that is forked meanwhile
         victims = _victims(data_dir, directory)
         for pid, seen in victims.items():
             _kill(pid, seen)
@@ -67,7 +66,7 @@ def _empty(data_dir: Path, timeout_s: float) -> int:
         problem = _remains(data_dir, victims)
         clean = clean + 1 if problem is None else 0
         if problem is not None and time.monotonic() >= give_up:
-            raise Unavailable("guard", f"{data_dir} is not empty: {problem}")
+            raise Unavailable("guard", f"{data_dir} is still in use: {problem}")
         time.sleep(0 if clean else 0.01)
     return len(killed)
 
@@ -81,14 +80,14 @@ def _kill(pid: int, seen: ProcessStat) -> None:
 
 def _remains(data_dir: Path, victims: Mapping[int, ProcessStat]) -> str | None:
     if victims:
-        return f"processes {sorted(victims)} do not die"
+        return f"could not kill processes {sorted(victims)}"
     pid, segment = _pid_file(data_dir)
     process = None if pid is None else process_stat(pid)
     if process is not None and process.state == "Z":
-        # PostgreSQL takes the dead number for a running postmaster and does not start.
-        return f"process {pid} is dead, but its parent {process.parent} does not reap it"
+        # PostgreSQL mistakes the zombie for a running postmaster and does not start.
+        return f"process {pid} is a zombie that its parent {process.parent} has not reaped"
     if segment is not None and (attached := _attached_count(segment)) > 0:
-        return f"{attached} processes are attached to its shared memory {segment}"
+        return f"{attached} processes are attached to shared memory segment {segment}"
     return None
 
 
@@ -148,16 +147,15 @@ def _belongs(
 
 
 def remember_pid_file(data_dir: Path, state_dir: Path, postmaster: int) -> None:
-    """Keep a copy of the head of postmaster.pid if the guard's own server `postmaster` wrote it. It
-    may be another server's, which keeps this one from starting. Raises OSError, also if there is no
-    such file yet."""
+    """Save the head of postmaster.pid if `postmaster` wrote it, and not another server that blocks
+    this start. Raises OSError, also if the file does not exist yet."""
     head = pid_file_head(data_dir)
     if head.partition(b"\n")[0].strip() == b"%d" % postmaster:
         (state_dir / PID_FILE_COPY).write_bytes(head)
 
 
 def postmaster_of(data_dir: Path) -> int | None:
-    """The postmaster that works in `data_dir`, whoever has started it. Raises Unavailable."""
+    """Return the pid of the postmaster in `data_dir`, whoever started it. Raises Unavailable."""
     pid, _ = _pid_file(data_dir)
     try:
         works_here = os.path.samestat(Path(f"/proc/{pid}/cwd").stat(), data_dir.stat())
@@ -167,9 +165,8 @@ def postmaster_of(data_dir: Path) -> int | None:
 
 
 def postmaster_status(data_dir: Path, postmaster: int | None) -> str:
-    """The postmaster's status in postmaster.pid: "starting" (until it lets clients in), "ready",
-    "standby" (hot_standby is off, so it lets none in) or "stopping". A postmaster that has not
-    written the file yet counts as "starting"."""
+    """Return the status in postmaster.pid: "starting" (also if not written yet), "ready", "standby"
+    (hot_standby is off, so no connections are accepted) or "stopping"."""
     try:
         lines = (data_dir / "postmaster.pid").read_text(errors="replace").splitlines()
     except OSError:
@@ -179,19 +176,16 @@ def postmaster_status(data_dir: Path, postmaster: int | None) -> str:
 
 
 def listens_at(data_dir: Path) -> tuple[str, int] | None:
-    """The first address, as it was configured, and the port at which the running server listens.
-    None while the server has not written them yet. Raises OSError."""
+    """Return the running server's first listen address and port, if written yet. Raises OSError."""
     lines = (data_dir / "postmaster.pid").read_text(errors="replace").splitlines()
     return (lines[5].strip(), int(lines[3])) if len(lines) > 5 else None
 
 
 def remove_stale_pid_file(data_dir: Path, state_dir: Path) -> None:
-    """Remove a postmaster.pid that the guard's own server left, if no process of that server lives
-    and its pid belongs to another process now. Raises Unavailable.
+    """Remove the postmaster.pid of the guard's dead server if another process now has its pid.
 
-    PostgreSQL would take that process for a running postmaster: in a container that was started
-    again the few pids repeat. A file that another server wrote is left alone: that server may run
-    where its processes cannot be seen from here.
+    PostgreSQL would mistake that process for a postmaster; pids repeat in a restarted container.
+    Another server's file is kept: its processes may be invisible from here. Raises Unavailable.
     """
     pid, segment = _pid_file(data_dir)
     process = None if pid is None else process_stat(pid)
@@ -218,13 +212,13 @@ def children_titled(postmaster: int, title: bytes) -> dict[int, bytes]:
 
 
 def pid_file_head(data_dir: Path) -> bytes:
-    """The pid, directory and start time in postmaster.pid; empty while the server writes them."""
+    """Return the pid, directory and start time in postmaster.pid; empty until all are written."""
     lines = (data_dir / "postmaster.pid").read_bytes().splitlines(keepends=True)[:3]
     return b"".join(lines) if len(lines) == 3 else b""
 
 
 def _pid_file(data_dir: Path) -> tuple[int | None, int | None]:
-    """The postmaster's pid and shared memory id, as far as postmaster.pid has them."""
+    """Return the pid and the shared memory id in postmaster.pid; None for each that is missing."""
     try:
         lines = (data_dir / "postmaster.pid").read_text(errors="replace").splitlines()
     except FileNotFoundError:

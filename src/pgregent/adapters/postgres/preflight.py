@@ -1,4 +1,4 @@
-"""Checks data directories and configurations, before an agent changes or uses them."""
+"""Checks data directories and configurations before an agent uses them."""
 
 import asyncio
 import contextlib
@@ -28,7 +28,7 @@ EMPTY_PROMISES = {
     "full_page_writes": ("on",),
     "synchronous_commit": ("on", "remote_apply"),
 }
-"""The parameters that could make an acknowledged commit worthless, and their allowed values."""
+"""The parameters that can make acknowledged commits unsafe, with their allowed values."""
 
 
 def check_parameters(parameters: Mapping[str, str]) -> None:
@@ -40,15 +40,15 @@ def check_parameters(parameters: Mapping[str, str]) -> None:
         if truth not in allowed:
             found.append(
                 f"postgresql.parameters.{name}: found {value}, expected {' or '.join(allowed)}: "
-                "with it an acknowledged commit could be lost; remove it"
+                "acknowledged commits could be lost; remove this parameter"
             )
     if found:
         raise Refused("\n".join(found))
 
 
 def check_data_dir(data_dir: Path, bin_dir: Path, system_id: str) -> None:
-    """Raise Refused unless `data_dir` is absent, empty, or one of this PostgreSQL's major version
-    and of the cluster `system_id` ("": any)."""
+    """Raise Refused unless `data_dir` is absent or empty, or matches the installed major version
+    and `system_id` (if given)."""
     try:
         names = sorted(p.name for p in data_dir.iterdir())
     except FileNotFoundError:
@@ -60,20 +60,20 @@ def check_data_dir(data_dir: Path, bin_dir: Path, system_id: str) -> None:
     if "PG_VERSION" not in names:
         raise Refused(
             f"data_dir {data_dir}: found {', '.join(names[:3])}, expected an empty directory or a "
-            "PostgreSQL data directory: name another data_dir, or move these away"
+            "PostgreSQL data directory: set another data_dir, or move these files away"
         )
     found = (data_dir / "PG_VERSION").read_text().strip()
     have = installation.postgres_version(bin_dir)
     if found != str(have.major):
         raise Refused(
-            f"data_dir {data_dir}: found PostgreSQL {found}'s files, expected {have.major}'s, as "
-            f"{bin_dir} has {have}: name that version's bin_dir"
+            f"data_dir {data_dir} was initialized by PostgreSQL {found}, but "
+            f"{bin_dir} contains version {have}; set bin_dir to version {found}"
         )
     control = controldata(bin_dir, data_dir)
     if system_id and (identifier := str(control.system_identifier)) != system_id:
         raise Refused(
             f"data_dir {data_dir}: found system identifier {identifier}, expected {system_id}: "
-            "it belongs to another cluster; name the right data_dir, or move it away"
+            "the directory belongs to another cluster; correct data_dir, or move it away"
         )
 
 
@@ -84,7 +84,7 @@ def check_replication(config: ServerConfig) -> None:
     if level.lower() == "minimal":
         found.append(
             f"postgresql.parameters.wal_level: found {level}, expected replica or logical: "
-            "no standby could stream; remove it"
+            "no standby could stream; remove this parameter"
         )
     least = {"max_wal_senders": 2, "max_replication_slots": 1 if config.use_slots else 0}
     for name, minimum in least.items():
@@ -92,19 +92,17 @@ def check_replication(config: ServerConfig) -> None:
         if value.isdigit() and int(value) < minimum:
             found.append(
                 f"postgresql.parameters.{name}: found {value}, expected at least {minimum}: "
-                "no standby could be made, or stream; raise it, by one more for each member"
+                "standbys could not clone or stream; raise it, and add one for each member"
             )
     if found:
         raise Refused("\n".join(found))
 
 
 async def check_configuration(config: ServerConfig, before: ServerConfig | None = None) -> None:
-    """Raise Refused for a configuration with which PostgreSQL would not start, or with which
-    pgregent does not let it start, and for a pg_hba that keeps members out. This runs PostgreSQL's
-    own programs; a check for which they cannot run is left out.
+    """Raise Refused for a configuration that is unsafe, cannot start, or locks members out.
 
-    `before` is the configuration in force: a mistake that it has already is no reason to refuse a
-    change of something else.
+    Checks that need PostgreSQL's programs are skipped if those cannot run. `before` is the current
+    configuration: an error that it already has does not block an unrelated change.
     """
     check_parameters(config.parameters)
     if before is not None and _starts_with(config) == _starts_with(before):
@@ -120,7 +118,7 @@ async def check_configuration(config: ServerConfig, before: ServerConfig | None 
 
 
 async def current_custom_conf(config: ServerConfig) -> bytes | None:
-    """What custom_conf says now; its earlier content if the present one is refused."""
+    """Return the content of custom_conf, or its previous content if the new one is invalid."""
     if config.custom_conf_path is None:
         return config.custom_conf
     try:
@@ -128,14 +126,14 @@ async def current_custom_conf(config: ServerConfig) -> bytes | None:
         if content != config.custom_conf:
             await check_configuration(replace(config, custom_conf=content), config)
     except Refused as refused:
-        log.error("%s; starting with its earlier content", refused)
+        log.error("%s; starting with the previous content of custom_conf", refused)
         return config.custom_conf
     return content
 
 
 async def complaints(config: ServerConfig, *, on_its_host: bool) -> list[str]:
-    """All that an agent refuses at its start, not only the first of it. `on_its_host`: the
-    directories that the configuration names are on this machine."""
+    """Return all errors that would stop an agent from starting. With `on_its_host`, also check the
+    configured directories on this machine."""
     config = without(config, await unknown_parameters(config))
     found: list[str] = []
     with _noting(found):
@@ -163,12 +161,12 @@ def _noting(found: list[str]) -> Generator[None]:
 
 
 async def unknown_parameters(config: ServerConfig) -> frozenset[str]:
-    """The parameters that the installed PostgreSQL does not know. Patroni leaves them out, too."""
+    """Return the parameters unknown to the installed PostgreSQL. Patroni ignores them, too."""
     return (await _parse(config, conf_format.settings(config.parameters).encode())).unknown
 
 
 def without(config: ServerConfig, unknown: Collection[str]) -> ServerConfig:
-    """The configuration without these parameters."""
+    """Return the configuration without these parameters."""
     kept = {name: value for name, value in config.parameters.items() if name not in unknown}
     return replace(config, parameters=kept)
 
@@ -184,8 +182,7 @@ async def check_values(config: ServerConfig) -> None:
 
 
 async def check_start(config: ServerConfig) -> None:
-    """Raise Refused if PostgreSQL does not start with the configuration in a throw-away data
-    directory."""
+    """Raise Refused if a trial start in a temporary data directory fails."""
     if found := await dry_run.complaint(config):
         raise Refused(f"PostgreSQL would not start with this configuration: {found}")
 
@@ -195,23 +192,22 @@ def _starts_with(config: ServerConfig) -> tuple[object, ...]:
 
 
 async def check_files(config: ServerConfig) -> None:
-    """Raise Refused for a config_dir that the agent cannot write to, for a pg_hba that keeps the
-    agent out, and for a custom_conf with which PostgreSQL would not start, or would use another
-    data directory."""
+    """Raise Refused for an unwritable config_dir, a pg_hba that locks the agent out, or a
+    custom_conf that is invalid or names another data directory."""
     check_own_login(config)
     folder = config.config_dir
     if folder is not None and not folder.is_dir():
         if not _command_comes_first(config):
-            raise Refused(f"postgresql.config_dir {folder}: found no directory there: create it")
+            raise Refused(f"postgresql.config_dir {folder}: no such directory; create it")
     elif folder is not None and not os.access(folder, os.W_OK | os.X_OK):
         raise Refused(
-            f"postgresql.config_dir {folder}: the agent cannot write there: change its owner"
+            f"postgresql.config_dir {folder}: not writable by the agent; change its owner"
         )
     if config.custom_conf is None:
         return
     said = await _parse(config, config.custom_conf)
     if said.code:
-        # PostgreSQL quotes the text near a mistake, which may be a secret.
+        # PostgreSQL quotes the text near an error, which may be a secret.
         shown = re.sub(r", near [^;]*", "", said.text)
         raise Refused(f"postgresql.custom_conf: PostgreSQL would not start: {shown}")
     # pg_rewind would run recovery in the directory that this parameter names.
@@ -223,15 +219,13 @@ async def check_files(config: ServerConfig) -> None:
 
 
 def _command_comes_first(config: ServerConfig) -> bool:
-    """Whether a command of the operator's, such as Debian's pg_createcluster, may yet make the
-    data directory, and config_dir with it."""
+    """True if a command such as pg_createcluster may still create data_dir and config_dir."""
     commands = config.restoration is not None or any(m.command for m in config.replica_methods)
     return commands and not os.path.exists(config.data_dir / "PG_VERSION")
 
 
 def check_own_login(config: ServerConfig) -> None:
-    """Raise Refused for a pg_hba that keeps the agent out of its own server, or asks standbys for a
-    password that this member lacks."""
+    """Raise Refused if pg_hba locks the agent out, or needs an unset replication password."""
     if _has_own_hba(config):
         return
     _check_replication_password(config)
@@ -255,14 +249,13 @@ def check_own_login(config: ServerConfig) -> None:
         line = f"host all {user} {addresses[0]}/{128 if ':' in addresses[0] else 32} {method}"
         without = "" if known else " without a password"
         raise Refused(
-            f"pg_hba: it keeps the agent out of its own server, to which it connects at {host} as "
-            f"{user}{without}: add the line `{line}`, before any that rejects it"
+            f"pg_hba: no line allows the agent to connect to its own server at {host} as "
+            f"{user}{without}: add the line `{line}`, before any reject line"
         )
 
 
 def _has_own_hba(config: ServerConfig) -> bool:
-    """Whether the operator's file says who gets in. It may change at any time, so what it says now
-    is no reason to refuse a configuration."""
+    """True if the operator manages pg_hba.conf. It can change at any time, so it is not checked."""
     return not config.pg_hba and os.path.exists(config.conf_dir / conf_format.HBA_CONF)
 
 
@@ -276,12 +269,12 @@ def _check_replication_password(config: ServerConfig) -> None:
     if hba.may_log_in(lines, login):
         raise Refused(
             "postgresql.authentication.replication.password: found none, expected one, because "
-            f"pg_hba asks {role.user} for a password: give all members the same one"
+            f"pg_hba requires a password for {role.user}; set the same one on all members"
         )
 
 
 def check_members_login(config: ServerConfig) -> None:
-    """Raise Refused for a pg_hba that surely keeps the other members out of a primary."""
+    """Raise Refused for a pg_hba that certainly locks the other members out of a primary."""
     if _has_own_hba(config):
         return
     lines = config.first_hba
@@ -293,15 +286,15 @@ def check_members_login(config: ServerConfig) -> None:
         if not hba.may_log_in(lines, hba.Login(user, database, None)):
             name = "replication" if database == "replication" else "all"
             raise Refused(
-                f"pg_hba: it lets {user} in from no other host, so {why}: add the line "
+                f"pg_hba: {user} cannot connect from other hosts, so {why}: add the line "
                 f"`host {name} {user} ADDRESS scram-sha-256` with the members' network as ADDRESS, "
-                "before any that rejects it"
+                "before any reject line"
             )
 
 
 @dataclass(frozen=True, slots=True)
 class _Said:
-    """What PostgreSQL's parser said. `code` 0: it found no mistake, or did not answer."""
+    """The result of PostgreSQL's parser. `code` is 0 if it found no error or did not respond."""
 
     code: int = 0
     text: str = ""
@@ -321,7 +314,7 @@ async def _parse(config: ServerConfig, content: bytes) -> _Said:
 async def _asked(config: ServerConfig, content: bytes) -> _Said:
     with tempfile.TemporaryDirectory(prefix="pgregent-check-") as folder:
         file = Path(folder) / "postgresql.conf"
-        # A file and not arguments, which everybody on the machine could read.
+        # Use a file: every user of the machine can read command-line arguments.
         file.write_bytes(content)
         argv = (str(config.bin_dir / "postgres"), "-C", "data_directory", "-D", folder)
         process = await asyncio.create_subprocess_exec(
@@ -349,8 +342,8 @@ async def _asked(config: ServerConfig, content: bytes) -> _Said:
 
 
 def _shown(said: str) -> str:
-    """The parser's messages in one line, without those that only follow from others."""
+    """Join the parser's messages into one line, omitting follow-up errors."""
     lines = [line.partition(": ")[2].strip() for line in said.splitlines()]
     noise = re.compile(r"contains errors|skipping missing")
     kept = [line for line in lines if line and not noise.search(line)]
-    return "; ".join(kept[:5]) or "its parser refuses the values"
+    return "; ".join(kept[:5]) or "the configuration parser rejected the values"

@@ -20,17 +20,15 @@ from pgregent.adapters.postgres.wal.timelines import (
 from pgregent.core.errors import Unavailable
 
 CHECKPOINT_PATIENCE = 300.0
-"""Seconds without progress after which the agent stops waiting for a checkpoint."""
 PROMOTE_TIMEOUT = 15.0
-"""Seconds without progress after which the agent stops waiting for a promotion."""
 REPLAY_PATIENCE = 15.0
-"""Seconds without progress after which replay, which a promotion waits for, counts as stuck."""
+"""Each of these timeouts is in seconds, and counts from the last progress."""
 POLL = 0.005
 
 
 def fill_history_below(config: ServerConfig, term: int) -> None:
-    """Have the next promotion take the timeline `term`. An ancestor's file that a clone lacks is
-    rebuilt: a stub in its place could reach the archive."""
+    """Create history files so that the next promotion picks timeline `term`. If a clone lacks an
+    ancestor's file, rebuild it: a stub in its place could reach the archive."""
     files = history_files(config.data_dir)
     if newest := max((n for n, text in files.items() if not is_stub(text)), default=0):
         fill_history(config.data_dir, newest, files[newest], config.owner)
@@ -38,8 +36,8 @@ def fill_history_below(config: ServerConfig, term: int) -> None:
 
 
 async def finish_replay(conn: sql.Connection, observer: Observer) -> None:
-    """Wait until all received WAL is replayed, and end the sessions that hold replay back. A
-    lower max_standby_streaming_delay would not help: waiting replay does not read it again."""
+    """Wait until all received WAL is replayed, terminating sessions that block replay. Lowering
+    max_standby_streaming_delay would not help: blocked replay does not reread it."""
     until, replayed = time.monotonic() + REPLAY_PATIENCE, 0
     while time.monotonic() < until:
         status = await status_queries.observe(conn)
@@ -52,18 +50,18 @@ async def finish_replay(conn: sql.Connection, observer: Observer) -> None:
             return
         await promotion_queries.terminate_sessions_blocking_replay(conn)
         await asyncio.sleep(POLL)
-    raise Unavailable("postgres", f"replay is stuck at {format_lsn(replayed)}")
+    raise Unavailable("postgres", f"cannot promote: WAL replay is stuck at {format_lsn(replayed)}")
 
 
 async def end_recovery(conn: sql.Connection, observer: Observer) -> int:
-    """Promote; returns the new timeline. With many files on a slow disk this takes long."""
+    """Promote, and return the new timeline. This takes long with many files on a slow disk."""
     work = promotion_queries.promote(conn, timeout=NO_LIMIT)
     try:
         done = await while_it_goes_on(
             work, observer.postmaster, PROMOTE_TIMEOUT, observer.promotion_goes_on
         )
     except TimeoutError:
-        raise Unavailable("postgres", "promotion has not completed") from None
+        raise Unavailable("postgres", "timed out waiting for the promotion to complete") from None
     return done.timeline
 
 
@@ -73,4 +71,4 @@ async def checkpoint(conn: sql.Connection, observer: Observer) -> None:
     try:
         await while_it_goes_on(work, observer.postmaster, CHECKPOINT_PATIENCE)
     except TimeoutError:
-        raise Unavailable("postgres", "the checkpoint makes no progress") from None
+        raise Unavailable("postgres", "timed out waiting for CHECKPOINT: no progress") from None

@@ -19,7 +19,7 @@ SEAL_TIMEOUT = 10.0
 CATCH_UP_TIMEOUT = 10.0
 POLL = 0.005
 MOST_RECORDS = 100_000
-"""Records in which a vote looks for the last complete one: 0.5 s, if replay is that far behind."""
+"""How many unreplayed records a vote scans for the last complete one (about 0.5 s)."""
 
 
 class SealedWal:
@@ -50,7 +50,7 @@ class SealedWal:
                     await self._cut(config, position.lsn)
                     return position
                 await asyncio.sleep(POLL)
-        raise Unavailable("postgres", f"it still reads its WAL after {SEAL_TIMEOUT:.0f} s")
+        raise Unavailable("postgres", f"recovery is still reading WAL after {SEAL_TIMEOUT:.0f} s")
 
     async def _cut(self, config: ServerConfig, known: int) -> None:
         found = await self._files(torn_record.cut, config.data_dir, known)
@@ -72,8 +72,8 @@ class SealedWal:
                 await asyncio.sleep(POLL)
 
     async def streams_from(self, config: ServerConfig, upstream: Upstream) -> bool:
-        """Whether the server already streams from `upstream` (an earlier agent may have seen to
-        that), and has replayed WAL of the timeline that it receives: then no WAL is missing."""
+        """True if the server already streams from `upstream` (perhaps set up by an earlier agent)
+        and has replayed WAL of the timeline that it receives, so that no WAL is missing."""
         async with self._observer.connection() as conn:
             status = await status_queries.observe(conn)
         receiver = status.walreceiver

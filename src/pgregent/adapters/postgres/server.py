@@ -1,4 +1,4 @@
-"""The local server: guard, tools, SQL and files put together, one method per effect."""
+"""The local PostgreSQL server: one method for each effect that the core can request."""
 
 import asyncio
 import contextlib
@@ -43,11 +43,11 @@ from pgregent.ports.postgres import FOLLOWED, Answer, OnExit, Original, Upstream
 
 BARRIER_TIMEOUT = 10.0
 CATCH_UP_NAME = "pgregent_catch_up"
-"""The application_name of a standby that streams from another one in an election. It is never in
-synchronous_standby_names, so this standby confirms no commits."""
+"""The application_name of a standby that streams from another standby during an election. It is
+never in synchronous_standby_names, so that standby confirms no commits."""
 RECOVERING = (PgState.STARTING, PgState.STANDBY)
 OTHER_PASSWORD_AFTER = 2.0
-"""Seconds for which a standby that knows two passwords tries to stream with one of them."""
+"""Seconds between a standby's attempts to stream with its old and its new password."""
 
 FetchWal = Callable[[str, int, int, int], Awaitable[tuple[int, bytes]]]
 P = ParamSpec("P")
@@ -55,11 +55,11 @@ T = TypeVar("T")
 
 
 async def _no_agent(api_url: str, number: int, start: int, end: int) -> tuple[int, bytes]:
-    raise Unavailable("peer", f"nobody asks the agent at {api_url}")
+    raise Unavailable("peer", f"cannot fetch WAL from {api_url}: no peer client is set up")
 
 
 class LocalServer:
-    """Implements the port ports.postgres.PostgresServer, which documents the methods."""
+    """Implements ports.postgres.PostgresServer, which documents the methods."""
 
     def __init__(
         self, config: ServerConfig, on_set_aside: Callable[[Path, int], None], lease: float = 5.0
@@ -68,9 +68,9 @@ class LocalServer:
         self._config_dir = config.config_dir
         self._on_set_aside = on_set_aside
         self.on_address: Callable[[sql.Server | None], None] = lambda still_at: None
-        """Called with `ServerConfig.still_at` when a server is found running, or is started."""
+        """Called with `ServerConfig.running_address` when a server is started or found running."""
         self.fetch_wal: FetchWal = _no_agent
-        """Asks the agent at a URL for a part of a segment: its number, the part's start and end."""
+        """Fetches WAL from another agent, given its URL, a segment number, and a byte range."""
         self._observer = Observer(config)
         self._supervisor = Supervisor(self._current, self._observer, lease, self._take_started)
         self._live = LiveConfig(
@@ -83,16 +83,16 @@ class LocalServer:
         self._settings = SettingsWatch(self._observer, self._files, self._supervisor.reload)
         self._disks = disks.Disks()
         self._primary: Upstream | None = None
-        """The primary, as of the last request about slots."""
+        """The primary, as of the last `keep_slots` call."""
         self.wants_restart: Callable[[str], None] = lambda why: None
-        """Called with a reason when the running standby has to be started again."""
+        """Called with the reason when the running standby needs a restart."""
         self.slots = MemberSlots(self._observer, self._files)
         self._thread = ThreadPoolExecutor(1, "files")
         self._password_tried_at = float("-inf")
 
     async def _files(self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-        """Do `work` on files in the one thread for it. So an effect that was cancelled cannot write
-        after the effect that replaced it."""
+        """Run `work` in the single file thread, so that a cancelled effect cannot write after the
+        effect that replaced it."""
         loop = asyncio.get_running_loop()
         return await loop.run_in_executor(self._thread, partial(work, *args, **kwargs))
 
@@ -105,11 +105,11 @@ class LocalServer:
         return self.config
 
     def _take_started(self, config: ServerConfig) -> None:
-        """Use the configuration with which the server was started, or is about to be."""
+        """Switch to the configuration that the server was, or is about to be, started with."""
         self.config = self._observer.config = config
         self.on_address(config.still_at)
 
-    # --- looking -------------------------------------------------------------------------------
+    # --- monitoring ----------------------------------------------------------------------------
 
     async def observe(self) -> Postgres:
         supervisor, watchdog = self._supervisor, self._supervisor.watchdog
@@ -147,8 +147,7 @@ class LocalServer:
         return replace(seen, problems=(*present, *past), fault=fault)
 
     def _origin(self) -> Upstream | None:
-        """The primary of a standby, even of a cascading one; in a standby cluster, the server that
-        it streams from."""
+        """Return the primary, even for a cascading standby; in a standby cluster, the upstream."""
         source = self._live.role.upstream
         return source if source is None or self.config.followed else self._primary or source
 
@@ -169,11 +168,11 @@ class LocalServer:
     ) -> None:
         guard = await self._supervisor.connect()
         if (postmaster := await self._supervisor.stop_unguarded(guard)) is not None:
-            # That server may have written, or been promoted: the core has to look and decide again.
+            # That server may have written or been promoted: the core must observe and decide again.
             raise Unavailable(
                 "postgres",
-                f"somebody had started it by hand (process {postmaster}); it was shut down, since "
-                "only `pgregent restart` keeps it under its guard",
+                f"shut down a server that was started manually (process {postmaster}) "
+                "outside the guard; use `pgregent restart` instead of pg_ctl",
             )
         if not standby:
             await self._supervisor.watchdog.require(guard, self.config.watchdog)
@@ -198,14 +197,14 @@ class LocalServer:
             guard, config, mark, deadline, standby=standby, keep_waiting=self._assist_start
         )
         if raised:
-            # The server runs with its primary's higher values. With its own ones in the file,
-            # PostgreSQL shows that these wait for a restart.
+            # The server runs with its primary's higher values. Write the configured ones back, so
+            # that PostgreSQL reports them as pending_restart.
             await self._files(conf_files.write_static, self.config)
             self._live.changed_at = time.time()
             await guard.signal("HUP")
 
     def _assist_start(self) -> bool:
-        """Start the tasks that a starting server may need. Return False if waiting is useless."""
+        """Run the tasks that a starting server may need. Return False to stop waiting for it."""
         diverged = diverged_at(Postgres(divergence=self._side_work.divergence))
         if self._observer.unopened is not None or diverged:
             return False
@@ -243,15 +242,13 @@ class LocalServer:
         return guard.pid if guard else None, self._observer.postmaster
 
     def version(self) -> int | None:
-        """The version of the server that answered last, as a number (150004); None if none has."""
+        """Return the last seen server_version_num (150004), or None."""
         return self._observer.version
 
-    # --- other parameters ----------------------------------------------------------------------
+    # --- configuration -------------------------------------------------------------------------
 
     async def reconfigure(self, config: ServerConfig) -> None:
-        """Use `config` from now on, except for what a running agent cannot change. A running server
-        reloads its files, even if it refuses its agent. Parameters that PostgreSQL reads only at a
-        start wait for the next start. Raises Refused, Unavailable."""
+        """Adopt the reloadable parts of `config`, and reload. Raises Refused, Unavailable."""
         self.config = self._observer.config = self.config.changed_to(config)
         if self._observer.postmaster is not None:
             await self._live.apply()
@@ -267,8 +264,7 @@ class LocalServer:
                 await self._files(self._live.rewrite_password)
 
     async def pending_restart(self) -> Mapping[str, tuple[str, str]]:
-        """The parameters that wait for a restart of the server: name to the value in force and the
-        value in the configuration files. Raises Unavailable."""
+        """Return (running value, value in the files) for each parameter that needs a restart."""
         return await self._live.pending_restart()
 
     # --- a running standby ---------------------------------------------------------------------
@@ -294,7 +290,7 @@ class LocalServer:
         await self._supervisor.reload()
 
     async def follow(self, label: str, names: str, upstream: Upstream) -> None:
-        # Before a server without an upstream was started, its WAL was looked at.
+        # A server without an upstream had its WAL checked before it was started.
         checked = self._wal.checked or self._observer.unopened is not None
         if not checked and not await self._wal.streams_from(self.config, upstream):
             await self._reconfigure("", names, None)
@@ -316,7 +312,7 @@ class LocalServer:
         return Sealed(round_, position, max(archived, newest_history(self.config.data_dir)))
 
     async def catch_up(self, round_: int, names: str, source: Upstream, until: int) -> Sealed:
-        """See the port. The source is a standby and keeps no slot for this member."""
+        """Stream from `source`, a standby that keeps no slot for this member, then seal."""
         self._wal.expect_more()
         await self._files(
             conf_files.write_role, self.config, CATCH_UP_NAME, names, source, slot=False
@@ -331,9 +327,9 @@ class LocalServer:
         return Sealed(round_, end, newest_history(self.config.data_dir))
 
     async def read_wal(self, number: int, start: int, end: int) -> tuple[int, bytes]:
-        """The timeline of a segment of this stopped server, and a part of it. Raises Refused."""
+        """Return a segment's timeline and a byte range of it, while stopped. Raises Refused."""
         if self._observer.postmaster is not None:
-            raise Refused("its PostgreSQL runs: stream from it")
+            raise Refused("cannot send WAL files while PostgreSQL is running; stream instead")
         return await asyncio.to_thread(
             catch_up_from_peer.read, self.config.data_dir, number, start, end
         )
@@ -342,7 +338,7 @@ class LocalServer:
         async with self._observer.connection() as conn:
             end = await self._observer.log_end(conn)
         if end is None:
-            raise Unavailable("postgres", "it still reads its WAL")
+            raise Unavailable("postgres", "cannot add WAL: recovery is still reading local WAL")
         self._wal.expect_more()
         fetch = partial(self.fetch_wal, source.api_url)
         await catch_up_from_peer.complete(self.config, self._files, fetch, end.lsn, until)
@@ -361,7 +357,7 @@ class LocalServer:
         await self._supervisor.watchdog.require(await self._supervisor.connect(), config.watchdog)
         newest, self._supervisor.is_standby = newest_history(config.data_dir), False
         if newest >= term:
-            raise Refused(f"a history file of timeline {newest} exists: term {term} is taken")
+            raise Refused(f"cannot promote to timeline {term}: timeline {newest} already exists")
         await self._files(promotion.fill_history_below, config, term)
         has_consumers = await self._files(logical.are_in_use, config)
         if has_consumers:
@@ -405,7 +401,7 @@ class LocalServer:
                     return
             if time.monotonic() > until:
                 shown = status.synchronous_standby_names
-                raise Refused(f"synchronous_standby_names is {shown!r}, not {names!r}")
+                raise Refused(f"synchronous_standby_names is still {shown!r}, expected {names!r}")
             await asyncio.sleep(POLL)
 
     async def admit(self) -> None:
@@ -422,7 +418,7 @@ class LocalServer:
 
     def followed(self) -> Upstream:
         if (found := self.config.followed) is None:
-            raise Unavailable("postgres", "the dynamic configuration has no standby_cluster")
+            raise Unavailable("postgres", "the dynamic configuration has no standby_cluster key")
         any_host = self._side_work.no_primary
         return Upstream(FOLLOWED, found.host, found.port, slot=found.slot, any_host=any_host)
 
@@ -449,7 +445,7 @@ class LocalServer:
             self.wants_restart(why)
 
     def _publisher(self, upstream: Upstream) -> Upstream:
-        """The primary that has the logical slots: for a standby cluster, the other cluster's."""
+        """Return the primary with the logical slots; a standby cluster uses the upstream's."""
         return upstream if self.config.followed is None else self.followed()
 
     # --- data directories ----------------------------------------------------------------------

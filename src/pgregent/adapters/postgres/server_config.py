@@ -1,4 +1,4 @@
-"""Where a member's files are, and with which parameters its server is started."""
+"""The paths, roles and parameters of a member's server."""
 
 import hashlib
 import os
@@ -41,12 +41,12 @@ CLUSTER_PARAMETERS: Mapping[str, Value] = {
     "fsync": "on",
     "synchronous_commit": "on",
 }
-"""Defaults of parameters that only pgregent's configuration sets, and no file of PostgreSQL's: they
-have to be the same on all members, or decide whether an acknowledged commit can be lost."""
+"""Defaults of parameters that only pgregent's configuration may set, not PostgreSQL's files: they
+must match on all members, or decide whether an acknowledged commit can be lost."""
 
 DECODING_PARAMETERS: Mapping[str, Value] = {"wal_level": "logical", "hot_standby_feedback": "on"}
-"""What logical slots need, whatever else is configured. By its feedback, a standby keeps its
-primary from removing rows of the catalogs that the standby's copies of the slots need."""
+"""Forced when there are logical slots. The feedback stops the primary from removing catalog rows
+that a standby's copies of the slots need."""
 
 DEFAULT_PARAMETERS: Mapping[str, Value] = {
     "wal_keep_size": "128MB",
@@ -69,15 +69,15 @@ REMOTE_HBA = (
 DEFAULT_HBA = ("local all all scram-sha-256", *REMOTE_HBA)
 
 ARCHIVE_SLOT = "pgregent_archive"
-"""The physical slot by which a member keeps the WAL that is not archived yet."""
+"""The physical slot that retains WAL until it is archived."""
 
 _REACHED_AT = {"": "127.0.0.1", "*": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}
-"""The address at which the agent reaches a server that listens on every address."""
+"""The address to connect to for each wildcard listen address."""
 
 
 @dataclass(frozen=True, slots=True)
 class DecodingSlot:
-    """A logical replication slot: the database whose changes it tells, and its output plugin."""
+    """A logical replication slot's database and output plugin."""
 
     database: str
     plugin: str
@@ -85,8 +85,7 @@ class DecodingSlot:
 
 @dataclass(frozen=True, slots=True)
 class Followed:
-    """The server that a standby cluster follows: its hosts ("": there is only an archive) and ports
-    as libpq reads them, and the slot that it keeps for this cluster."""
+    """A standby cluster's upstream: libpq host and port lists (no host: archive only), and slot."""
 
     host: str
     port: str
@@ -95,7 +94,7 @@ class Followed:
 
 @dataclass(frozen=True, slots=True)
 class ServerConfig:
-    """A member's server. PostgreSQL listens at `listen_host` and `port` from its next start on."""
+    """A member's server. Changes of `listen_host` and `port` apply at the next start."""
 
     name: str
     data_dir: Path
@@ -109,19 +108,18 @@ class ServerConfig:
     user: str | None
     parameters: Mapping[str, str] = field(default_factory=dict[str, str])
     pg_hba: tuple[str, ...] = ()
-    """The lines of pg_hba.conf; (): the file is the operator's."""
+    """The lines of pg_hba.conf; empty if the operator manages the file."""
     pg_ident: tuple[str, ...] = ()
     initdb_hba: tuple[str, ...] = ()
-    """initdb's lines, if a new cluster's pg_hba.conf begins with them."""
+    """initdb's lines, if a new cluster's pg_hba.conf starts with them."""
     bootstrap_hba: tuple[str, ...] = ()
     config_dir: Path | None = None
     custom_conf: bytes | None = None
-    """The content of a file that takes the place of postgresql.base.conf."""
+    """The content of the file `custom_conf_path`, which replaces postgresql.base.conf."""
     custom_conf_path: Path | None = None
-    """Where that file is."""
     initdb: tuple[str, ...] = ()
     restoration: Restoration | None = None
-    """What creates a new cluster from a backup; None: initdb creates an empty one."""
+    """How to bootstrap the cluster from a backup; None means initdb."""
     post_bootstrap: tuple[str, ...] = ()
     use_slots: bool = True
     plain_slots: bool = True
@@ -133,7 +131,7 @@ class ServerConfig:
     ignored_slots: frozenset[str] = frozenset()
     """Physical slots that pgregent does not drop when no member needs them; "*": all."""
     ignore_entries: tuple[Mapping[str, str], ...] = ()
-    """The entries of `ignore_slots`: logical slots that match one do not follow the primary."""
+    """The entries of `ignore_slots`. Matching logical slots are not copied to standbys."""
     slot_ttl: float = 1800.0
     """Seconds after which a standby drops an idle slot that belongs to no member."""
     rewind: Credentials | None = None
@@ -144,27 +142,26 @@ class ServerConfig:
     scope: str = ""
     """The cluster's name, for the commands of `replica_methods`."""
     replica_methods: tuple[ReplicaMethod, ...] = ()
-    """What may clone this member, in order; (): pg_basebackup."""
+    """The methods for cloning this member, in order; empty means pg_basebackup."""
     restore_command: str = ""
-    """Gets a file from the WAL archive. The agent runs it, not PostgreSQL."""
+    """Fetches a file from the WAL archive. The agent runs it, not PostgreSQL."""
     stop_timeout: float = 30.0
-    """Seconds for which a clean stop may make no progress before the server is killed."""
+    """Seconds without progress after which a fast shutdown is killed."""
     stop_limit: float = 0.0
-    """Seconds that it may take in all; 0: any time."""
+    """Total seconds that a fast shutdown may take; 0 means no limit."""
     start_timeout: float = 300.0
-    """Seconds in which a server has to answer after its start."""
+    """Seconds without progress after which a start has failed."""
     watchdog: Path | None = None
     """The device that resets the machine if the guard hangs while this server is the primary."""
     nostream: bool = False
-    """Whether WAL comes from the archive alone."""
+    """True if WAL comes only from the archive."""
     followed: Followed | None = None
-    """What this member's standby cluster follows; None: it is in no standby cluster."""
+    """The upstream cluster; None unless this member is in a standby cluster."""
     still_at: Server | None = None
-    """Where the running server listens, if it was started with another address or port."""
+    """The running server's address, if it differs from the configured one."""
 
     def changed_to(self, new: "ServerConfig") -> "ServerConfig":
-        """This configuration with those values of `new` that a running server and its agent can
-        take."""
+        """Return a copy with the values of `new` that can change without a restart."""
         return replace(
             self,
             superuser=self.superuser.renewed(new.superuser),
@@ -192,7 +189,7 @@ class ServerConfig:
         )
 
     def slot_of(self, member: str) -> str:
-        """The name of the physical slot through which a member streams."""
+        """Return the name of the physical slot through which a member streams."""
         plain = plain_slot(member)
         if self.plain_slots or plain[:50] == member:
             return plain
@@ -200,20 +197,18 @@ class ServerConfig:
 
     @property
     def permanent_slots(self) -> frozenset[str]:
-        """The operator's physical slots that this member keeps. Nobody would read from a member's
-        own slot on that member."""
+        """The configured physical slots, except this member's own, which nobody would read here."""
         return self.physical_slots - {self.slot_of(self.name)}
 
     @property
     def decodes(self) -> bool:
-        """Whether the configuration asks for wal_level = logical."""
+        """True if the configuration needs wal_level = logical."""
         return (
             bool(self.decoding_slots) or self.parameters.get("wal_level", "").lower() == "logical"
         )
 
     def as_started(self) -> "ServerConfig":
-        """This configuration with the config_dir, address and port that the running server was
-        started with. The agent's own may have changed since. Raises OSError."""
+        """Return a copy with the running server's config_dir, address and port. Raises OSError."""
         options = (self.data_dir / "postmaster.opts").read_text()
         named = re.search(rf'"--config_file=([^"]*)/{POSTGRESQL_CONF}"', options)
         folder = Path(named[1]) if named else self.data_dir
@@ -225,12 +220,12 @@ class ServerConfig:
 
     @property
     def rewinder(self) -> Credentials:
-        """The role as which pg_rewind logs in."""
+        """The role that pg_rewind connects as."""
         return self.rewind or self.superuser
 
     @property
     def visitor(self) -> Credentials:
-        """The role as which the agent logs in to other members' servers."""
+        """The role that the agent uses on other members' servers."""
         return self.superuser if self.superuser.proves_itself else self.rewinder
 
     @property
@@ -242,12 +237,12 @@ class ServerConfig:
 
     @property
     def major(self) -> int:
-        """The major version of the PostgreSQL that the data directory is for. Raises OSError."""
+        """The PostgreSQL major version of the data directory. Raises OSError."""
         return int((self.data_dir / "PG_VERSION").read_text())
 
     @property
     def state_dir(self) -> Path:
-        """Beside the data directory, on the same file system: it survives a new container."""
+        """The agent's directory. It is next to the data directory, to outlive a container."""
         return self.data_dir.with_name(self.data_dir.name + ".pgregent")
 
     @property
@@ -272,8 +267,8 @@ class ServerConfig:
 
     @property
     def local(self) -> Server:
-        """Where the agent reaches its own server. Even with `use_unix_socket` this may be TCP: the
-        running server may have been started without a socket."""
+        """The address that the agent connects to. Even with `use_unix_socket` this is TCP if the
+        running server was started without the socket."""
         at = self.still_at or Server(self._first_host, self.port)
         if self.use_unix_socket and (self.socket_dir / f".s.PGSQL.{at.port}").exists():
             return Server(str(self.socket_dir), at.port)
@@ -281,7 +276,7 @@ class ServerConfig:
 
     @property
     def tcp_host(self) -> str:
-        """The address at which the agent connects to its server: the first that it listens on."""
+        """The first listen address, in a form that the agent can connect to."""
         return _REACHED_AT.get(self._first_host, self._first_host)
 
     @property
@@ -290,27 +285,23 @@ class ServerConfig:
 
     @property
     def socket_dir(self) -> Path:
-        """The directory of the agent's own socket, and of any socket that the configuration puts
-        into the data directory."""
+        """Holds the agent's socket, and any socket configured inside the data directory."""
         return self.state_dir / "socket"
 
     @property
     def own_sockets(self) -> str:
-        """`socket_dir` relative to the data directory, in which PostgreSQL runs: the path of a
-        socket has to be short."""
+        """`socket_dir` relative to the data directory, because socket paths must be short."""
         return os.path.relpath(os.path.realpath(self.socket_dir), os.path.realpath(self.data_dir))
 
     @property
     def socket_directories(self) -> str:
-        """unix_socket_directories without any in the data directory: pg_rewind would try to copy
-        the socket of its source from there, and fail."""
+        """unix_socket_directories outside the data directory, where sockets break pg_rewind."""
         given = self.outside_data_dir(self.parameters.get("unix_socket_directories", ""))
         own = [self.own_sockets] if self.use_unix_socket else []
         return ", ".join(dict.fromkeys([*given.split(", "), *own] if given else own))
 
     def outside_data_dir(self, given: str) -> str:
-        """These directories for sockets, with `socket_dir` in place of those in the data
-        directory."""
+        """Replace the socket directories that are inside the data directory with `socket_dir`."""
         directories = (d.strip() for d in given.split(",") if d.strip())
         return ", ".join(dict.fromkeys(map(self._outside, directories)))
 
@@ -324,7 +315,7 @@ class ServerConfig:
 
     @property
     def places(self) -> tuple[str, ...]:
-        """The server's arguments that say where its files are. They win over any file's setting."""
+        """The postgres arguments that locate its files. They override the configuration files."""
         found = {
             "config_file": self.conf_file,
             "data_directory": self.data_dir,
@@ -335,7 +326,7 @@ class ServerConfig:
         return ("-D", str(self.data_dir.absolute()), *settings)
 
     def all_parameters(self, cluster_name: str) -> dict[str, Value]:
-        """The static parameters in postgresql.conf, which win over custom_conf or the original."""
+        """Return the parameters for postgresql.conf; they override custom_conf or the base file."""
         return {
             **CLUSTER_PARAMETERS,
             **self.parameters,
@@ -347,13 +338,12 @@ class ServerConfig:
 
 
 def plain_slot(member: str) -> str:
-    """The name that Patroni gives to a member's slot."""
+    """Return the name that Patroni gives to a member's slot."""
     return re.sub("[^a-z0-9]", "_", member.lower())
 
 
 def needed_by_standbys(control: ControlData) -> dict[str, int]:
-    """The parameters that must not be lower on a standby than on its primary, with the primary's
-    values at the time when it wrote the WAL that this standby has replayed."""
+    """Return the primary's values, as last replayed, that a standby must at least match."""
     return {
         "max_connections": control.max_connections,
         "max_worker_processes": control.max_worker_processes,
@@ -364,8 +354,7 @@ def needed_by_standbys(control: ControlData) -> dict[str, int]:
 
 
 def cluster_wide(control: ControlData) -> dict[str, Value]:
-    """The parameters that have to be the same on all members, where the server that wrote `control`
-    had more than pgregent's defaults."""
+    """Return the cluster-wide parameters in `control` that exceed pgregent's defaults."""
     found: dict[str, Value] = {
         name: value
         for name, value in needed_by_standbys(control).items()
@@ -379,9 +368,8 @@ def cluster_wide(control: ControlData) -> dict[str, Value]:
 
 
 def raise_to_primarys(parameters: dict[str, Value], control: ControlData) -> bool:
-    """Raise the parameters in which a standby would be below its primary: PostgreSQL does not start
-    such a standby. A lower value takes effect here after it has on the primary. Returns whether any
-    was raised."""
+    """Raise parameters that are below the primary's, or PostgreSQL would not start the standby. So
+    a lower value applies only after it has on the primary. Return True if any was raised."""
     raised = False
     for name, least in needed_by_standbys(control).items():
         given = str(parameters.get(name, 0))

@@ -1,8 +1,8 @@
-"""Connects to PostgreSQL and runs statements. After its timeout, a call abandons its query.
+"""Connects to PostgreSQL and runs statements. A call that times out abandons its query.
 
 The query is not cancelled: psycopg's cancellation waits for a server that may be frozen, and
-cancelling a commit that waits for its standbys would make it visible without them. Instead, the
-client side of the socket is shut down, and the connection cannot be used any more.
+cancelling a commit that waits for synchronous standbys would make it visible without them. Instead,
+the client shuts down its socket, which makes the connection unusable.
 """
 
 import asyncio
@@ -26,8 +26,7 @@ APPLICATION_NAME = "pgregent"
 PREFIX = "pgregent"
 
 MAINTENANCE_DATABASE, SPARE_DATABASE = "postgres", "template1"
-"""The database for sessions that need no particular one, and its substitute if that one lets nobody
-in."""
+"""The default database, and the fallback if the first does not accept connections."""
 
 _OPTIONS: Mapping[str, str] = {
     # The agent is a superuser: with another search_path it could call a function that a user made.
@@ -43,10 +42,9 @@ _OPTIONS: Mapping[str, str] = {
     "idle_in_transaction_session_timeout": "0",
     "extra_float_digits": "1",
 }
-"""Settings of each session of pgregent, whatever the server, the database or the role has as
-defaults."""
+"""Settings of every pgregent session. They override server, database and role defaults."""
 _SUPERUSERS: Mapping[str, str] = {
-    # Users' triggers do not run in these sessions, nor does a login trigger that lets nobody in.
+    # Users' triggers do not run in these sessions, nor does a login trigger that rejects logins.
     "session_replication_role": "replica",
     # An agent's queries, several each second, would fill the server's log.
     "log_statement": "none",
@@ -59,9 +57,9 @@ _SUPERUSERS: Mapping[str, str] = {
     "auto_explain.log_min_duration": "-1",
     "pgaudit.log": "none",
 }
-"""Settings of each session that only a superuser may set."""
+"""Further settings, which only a superuser may change."""
 _SPACE = "\\ "
-"""How a blank is written within a value of libpq's `options`."""
+"""An escaped space within a value of libpq's `options`."""
 _HANG_UP_S = 0.5
 # psycopg counts them as operational, but trying again will not help.
 _REFUSALS = (
@@ -77,7 +75,7 @@ Connection = psycopg.AsyncConnection[DictRow]
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """Where a server listens; `host` is a name, an address or the folder of a Unix socket."""
+    """A server's address. `host` is a name, an IP address or a Unix socket directory."""
 
     host: str
     port: int | str
@@ -87,36 +85,35 @@ class Server:
 
     @property
     def options(self) -> Mapping[str, str]:
-        """What libpq needs to know to find the primary among several hosts."""
+        """The libpq options that select the primary among several hosts."""
         return {"target_session_attrs": "read-write"} if "," in self.host else {}
 
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """A role, its password, which repr() leaves out, and further options of libpq (no secrets)."""
+    """A role, its password (hidden from repr), and further libpq options without secrets."""
 
     user: str
     password: str = field(repr=False)
     options: Mapping[str, str] = field(default_factory=dict[str, str])
     earlier: str = field(default="", repr=False)
-    """The password before `password`. While a password is being changed, the role in the database
-    may have either: the agent's file and ALTER ROLE do not change at the same moment."""
+    """The previous password. During a password change the role may have either one, because the
+    agent's file and ALTER ROLE do not take effect together."""
 
     @property
     def proves_itself(self) -> bool:
-        """Whether the role can log in where a password or a certificate is asked for."""
+        """True if the role has a password or a client certificate."""
         return bool(self.password) or "sslcert" in self.options
 
     def renewed(self, new: "Credentials") -> "Credentials":
-        """`new`, with this password as the earlier one; unchanged if `new` is another role, which a
-        running agent cannot take."""
+        """Return `new`, remembering the old password. Ignore a new role: that needs a restart."""
         if new.user != self.user:
             return self
         earlier = self.earlier if new.password == self.password else self.password
         return replace(new, earlier=earlier)
 
     def swapped(self) -> "Credentials":
-        """The same with the two passwords exchanged."""
+        """Return a copy with the two passwords exchanged."""
         return replace(self, password=self.earlier, earlier=self.password)
 
 
@@ -130,8 +127,8 @@ async def connect(
     settings: Mapping[str, str] | None = None,
     superuser: bool = False,
 ) -> Connection:
-    """Open a fresh connection within `timeout` seconds. `superuser`: the role is known to be one,
-    and its statements are kept out of the server's log. Raises Unavailable("postgres")."""
+    """Open a connection within `timeout` seconds. With `superuser`, the role must be one, and its
+    statements stay out of the server log. Raises Unavailable."""
     options = {**_OPTIONS, **(_SUPERUSERS if superuser else {}), **(settings or {})}
     parameters: dict[str, Any] = {
         "gssencmode": "disable",
@@ -150,9 +147,11 @@ async def connect(
     try:
         return await with_timeout(_log_in(credentials, databases, parameters), timeout, None)
     except psycopg.Error as error:
-        raise Unavailable("postgres", f"cannot connect to {server}: {error_text(error)}") from None
+        raise Unavailable(
+            "postgres", f"could not connect to {server}: {error_text(error)}"
+        ) from None
     except TimeoutError:
-        reason = f"cannot connect to {server}: no answer within {timeout:g} s"
+        reason = f"could not connect to {server}: no response within {timeout:g} s"
         raise Unavailable("postgres", reason) from None
 
 
@@ -160,7 +159,7 @@ async def connect(
 async def session(
     server: Server, credentials: Credentials, *, timeout: float, **options: Any
 ) -> AsyncGenerator[Connection]:
-    """A connection that is closed when the block ends. The arguments are those of `connect`."""
+    """Like `connect`, but close the connection when the block ends."""
     conn = await connect(server, credentials, timeout=timeout, **options)
     try:
         yield conn
@@ -171,8 +170,7 @@ async def session(
 async def _log_in(
     credentials: Credentials, databases: Sequence[str], parameters: Mapping[str, Any]
 ) -> Connection:
-    """Log in to the first of the databases that lets the role in, with whichever of its passwords
-    the server accepts."""
+    """Try each database with each password, and return the first connection that succeeds."""
     parameters = {**parameters, **await _addresses(parameters)}
     passwords = dict.fromkeys((credentials.password, credentials.earlier or credentials.password))
     refusals: list[psycopg.OperationalError] = []
@@ -195,20 +193,19 @@ async def _log_in(
 
 
 async def _addresses(parameters: Mapping[str, Any]) -> dict[str, str]:
-    """The parameters that spare psycopg a look-up of the host. Raises OperationalError."""
+    """Resolve the host, so that psycopg does not have to. Raises OperationalError."""
     host = str(parameters["host"])
     if not host or host.startswith(("/", "@")) or "," in host or "hostaddr" in parameters:
         return {}
     try:
         found = await dns.addresses(host)
     except OSError as error:
-        raise psycopg.OperationalError(f"failed to resolve host {host!r}: {error}") from None
+        raise psycopg.OperationalError(f"could not resolve host {host!r}: {error}") from None
     return {"host": ",".join([host] * len(found)), "hostaddr": ",".join(found)}
 
 
 async def _without_transaction_timeout(conn: Connection) -> None:
-    """Switch transaction_timeout off. It cannot be among the session's options: servers before
-    PostgreSQL 17 do not know it and would refuse the session."""
+    """Disable transaction_timeout. Before PostgreSQL 17 it would fail as a connection option."""
     if conn.info.server_version >= 170000:
         try:
             await conn.execute("SET transaction_timeout = 0")
@@ -224,11 +221,8 @@ async def close(conn: Connection) -> None:
 
 
 def hang_up(conn: Connection) -> None:
-    """End the connection, whatever it is waiting for: the task that uses it gets an error.
-
-    That task has to close the connection. If this closed the socket, the event loop would keep a
-    descriptor that soon is another file's.
-    """
+    """Shut down the socket, so that the task using the connection gets an error and closes it.
+    Closing it here would leave the event loop with a descriptor that is soon reused."""
     with (
         contextlib.suppress(OSError, psycopg.Error),
         socket.socket(fileno=os.dup(conn.fileno())) as s,
@@ -237,7 +231,7 @@ def hang_up(conn: Connection) -> None:
 
 
 async def with_timeout(work: Coroutine[Any, Any, T], timeout: float, conn: Connection | None) -> T:
-    """The result of `work`, or TimeoutError at once after `timeout` seconds."""
+    """Return the result of `work`, or raise TimeoutError promptly after `timeout` seconds."""
     task = asyncio.ensure_future(work)
     finished = False
     try:
@@ -256,7 +250,7 @@ async def with_timeout(work: Coroutine[Any, Any, T], timeout: float, conn: Conne
 
 
 def _discard(task: "asyncio.Task[Any]") -> None:
-    # A connection that came too late is closed; errors of abandoned work concern nobody.
+    # Close a connection that arrived too late, and ignore errors of abandoned work.
     if task.cancelled() or task.exception() is not None:
         return
     result = task.result()
@@ -283,12 +277,12 @@ async def fetch(
     try:
         return await with_timeout(work(), timeout, conn)
     except TimeoutError:
-        raise Unavailable("postgres", f"no answer within {timeout:g} s") from None
+        raise Unavailable("postgres", f"query timed out after {timeout:g} s") from None
     except _REFUSALS as error:
-        raise Refused(f"PostgreSQL refused: {error_text(error)}") from error
+        raise Refused(f"PostgreSQL rejected the query: {error_text(error)}") from error
     except (psycopg.OperationalError, errors.InterfaceError) as error:
         raise Unavailable("postgres", error_text(error)) from None
     except (errors.InternalError_, errors.SyntaxErrorOrAccessRuleViolation) as error:
-        raise Bug(f"PostgreSQL rejects a query of pgregent's: {error_text(error)}") from error
+        raise Bug(f"pgregent sent an invalid query: {error_text(error)}") from error
     except psycopg.Error as error:
-        raise Refused(f"PostgreSQL refused: {error_text(error)}") from error
+        raise Refused(f"PostgreSQL rejected the query: {error_text(error)}") from error

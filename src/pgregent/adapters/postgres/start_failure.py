@@ -1,9 +1,7 @@
-"""Finds out why a server did not start, repairs what is safe, and tells whether a new copy of the
-data would help.
+"""Diagnoses a failed start, makes safe repairs, and decides whether recloning could help.
 
-That is so only if recovery failed, or the control file is unreadable, and nothing around the data
-explains it. Ports, files, disks and settings are looked at directly, since the log may be in any
-language.
+It can only if recovery failed or the control file is unreadable, and no external cause is found.
+Ports, files, disks and settings are checked directly, since the server log may be in any language.
 """
 
 import asyncio
@@ -23,24 +21,24 @@ from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.core.errors import Refused, Unavailable
 
 _ITS_OWN = re.compile(r"PG_VERSION|postgresql\.auto\.conf|base|global|pg_[a-z_]+")
-"""The names in the data directory that PostgreSQL reads whatever its settings are."""
+"""The entries of the data directory that PostgreSQL reads regardless of its settings."""
 _SOCKET_LOCK = re.compile(r"/[^\s\"«»“”]*\.s\.PGSQL\.\d+\.lock")
 _CHILD_ENDED = re.compile(r"^(?!.*(?:HINT|postmaster \(PID)).*\(PID:? ?\d+\)", re.MULTILINE)
-"""How the postmaster names a child that failed, in nearly all translations."""
+"""Matches the postmaster's message about a failed child, in nearly all translations."""
 _NOT_THE_DATA = re.compile(
     r'"/|pg_tblspc|required WAL directory|parameter|locale|librar|could not restore file'
     r"|out of memory|Cannot allocate|No space left|Disk quota|Read-only file system"
     r"|Permission denied|not permitted|Too many open files"
 )
-"""Signs of a cause that a copy would meet again. PostgreSQL names its data by relative paths."""
+"""Matches causes that recloning would not fix. PostgreSQL names its data by relative paths."""
 STALE_AFTER = 1.0
-"""Seconds after which a lock file without a pid is not one that a server is just writing."""
+"""Seconds after which an empty lock file is stale, and not still being written."""
 
 log = logging.getLogger("pgregent")
 
 
 async def examine(config: ServerConfig, said: Said) -> tuple[str, bool]:
-    """Why a start has failed, empty if that is unknown; and whether the data may be at fault."""
+    """Return why the start failed (empty if unknown), and whether the data may be at fault."""
     fatal = said.last_fatal
     if await _repair(config, said):
         return fatal, False
@@ -52,7 +50,7 @@ async def examine(config: ServerConfig, said: Said) -> tuple[str, bool]:
 
 
 def blames_the_data(said: Said) -> bool:
-    """Whether the log of a server that has ended leaves its data as a possible cause."""
+    """True if, judging by the server log, the data may have caused the exit."""
     fatal = said.last_fatal
     return not fatal or (bool(_CHILD_ENDED.search(said.text)) and not _NOT_THE_DATA.search(fatal))
 
@@ -68,7 +66,7 @@ def _has_control_file(config: ServerConfig) -> bool:
 
 
 async def _repair(config: ServerConfig, said: Said) -> bool:
-    """Remove what a power cut or a reboot has left in the way; returns whether there was any."""
+    """Clean up after a power failure or a reboot. Return True if anything was repaired."""
     locks = [config.data_dir / "postmaster.pid", *map(Path, _SOCKET_LOCK.findall(said.text))]
     repaired = any([await asyncio.to_thread(_remove_if_blank, lock) for lock in locks])
     if config.major < dry_run.KNOWS_ITS_MEMORY:
@@ -79,7 +77,7 @@ async def _repair(config: ServerConfig, said: Said) -> bool:
             directory.mkdir(mode=0o750)
             if config.owner is not None:
                 os.chown(directory, config.owner.uid, config.owner.gid, follow_symlinks=False)
-            log.warning("created the missing %s %s", name, directory)
+            log.warning("created missing %s %s", name, directory)
             return True
     return repaired
 
@@ -95,7 +93,7 @@ def _remove_if_blank(lock: Path) -> bool:
 
 
 async def find(config: ServerConfig) -> str:
-    """What is wrong with the server's surroundings or settings; empty if nothing is found."""
+    """Return a problem with the server's environment or settings; empty if none is found."""
     try:
         found = await asyncio.to_thread(_around, config)
     except OSError:
@@ -110,8 +108,7 @@ def _around(config: ServerConfig) -> str:
 
 
 def _port(config: ServerConfig) -> str:
-    """Why the server cannot listen on its port; empty if it can on one address, which is enough for
-    PostgreSQL to start."""
+    """Return why the port cannot be bound; empty if one address works, which PostgreSQL accepts."""
     refused = ""
     for host in config.listen_host.split(","):
         name = None if host.strip() in ("*", "") else host.strip()
@@ -126,20 +123,19 @@ def _port(config: ServerConfig) -> str:
                     tried.bind(address)
                     tried.listen(1)
                 except OSError as error:
-                    refused = f"it cannot listen on {address[0]}:{config.port}: {error.strerror}"
+                    refused = f"could not listen on {address[0]}:{config.port}: {error.strerror}"
                 else:
                     return ""
     return refused
 
 
 def _owner(config: ServerConfig) -> str:
-    """What is wrong with the owner or mode of the data directory. PostgreSQL refuses a directory
-    that others may enter, and needs to read its own files. The owner of a link does not matter, nor
-    do other files in the directory."""
+    """Return a problem with the data directory's owner or mode. PostgreSQL must own its files, and
+    rejects a directory that others can enter. Links and unrelated files do not matter."""
     data, uid = config.data_dir, os.geteuid() if config.owner is None else config.owner.uid
     its_own = (path for path in data.iterdir() if _ITS_OWN.fullmatch(path.name))
     for path in (data, *its_own, *(data / "global").iterdir()):
         if (found := path.stat().st_uid) != uid:
-            return f"{path} belongs to user {found}, and PostgreSQL runs as {uid}: change the owner"
+            return f"{path} is owned by uid {found}, but PostgreSQL runs as {uid}; change the owner"
     mode = data.stat().st_mode & 0o777
-    return f"{data} has mode {mode:04o}: expected 0700 or 0750" if mode & 0o027 else ""
+    return f"{data} has mode {mode:04o}; change it to 0700 or 0750" if mode & 0o027 else ""

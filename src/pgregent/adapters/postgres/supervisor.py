@@ -27,10 +27,9 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import OnExit
 
 REFUSED_TO_START = 1
-"""The exit code of a postmaster that gave up its start, or whose startup process did."""
+"""The postmaster's exit code if it, or the startup process, aborted the start."""
 OOM_ADJUST = {"PG_OOM_ADJUST_FILE": "/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE": "0"}
-"""These have PostgreSQL's child processes give up the protection from the OOM killer that agent,
-guard and postmaster may have."""
+"""Makes the postmaster's children drop any OOM killer protection that they inherit."""
 
 
 class Supervisor:
@@ -52,16 +51,16 @@ class Supervisor:
         self.watchdog = Watchdog(lease)
         self.closing = False
         self.is_standby = False
-        """Whether this agent has started the server as a standby, and not begun to promote it."""
+        """True if this agent started the server as a standby and has not begun to promote it."""
         self._starts = False
-        """Whether a server is being started and has not answered yet."""
+        """True while a server is starting and has not responded yet."""
         self._log_mark = server_log.Mark()
         self._telling: asyncio.Task[None] | None = None
         self._guard: Guard | None = None
         self._start = 0
         self._ended: int | None = None
-        """The guard's number of the last server that ended. The agent may learn of the end before
-        it handles an earlier reply of the guard, which shows the server as running."""
+        """The guard's start number of the last server that exited. The exit event can be handled
+        before an earlier reply that shows the server as running."""
         self._stopping = False
         self._connecting = asyncio.Lock()
 
@@ -90,7 +89,7 @@ class Supervisor:
         return guard
 
     def _note_postmaster(self, guard: Guard, pid: int | None) -> None:
-        """Give the observer this postmaster, unless the postmaster or the guard has ended."""
+        """Pass the pid to the observer, unless the postmaster or the guard has exited."""
         ended = self._ended == self._start or guard.closed.is_set()
         self._observer.postmaster = None if ended else pid
 
@@ -105,31 +104,30 @@ class Supervisor:
                 self._observer.gone()
                 if not self._stopping:
                     how = f"signal {ended.signal}" if ended.signal else f"exit code {ended.code}"
-                    why = f"its postmaster ended ({ended.cause or how})"
+                    why = f"the postmaster exited ({ended.cause or how})"
                     if self._starts and ended.code == REFUSED_TO_START:
                         self._telling = asyncio.create_task(self._tell_failed_start(why))
                     elif self.is_standby and ended.code == REFUSED_TO_START:
-                        # Replay may fail just after the start. A primary's end must not wait.
+                        # Replay may fail just after the start. Report a primary's exit at once.
                         said = server_log.since(self._config(), self._log_mark)
                         why = f"{why}: {said.last_fatal}" if said.last_fatal else why
                         self.on_exit(why, data_at_fault=start_failure.blames_the_data(said))
                     else:
                         self.on_exit(why)
             case DeadlinePassed():
-                self.on_exit("its authority ran out: the guard stopped it")
+                self.on_exit("the lease expired, so the guard killed PostgreSQL")
             case GuardLost(reason):
                 if not self.closing:
                     self._observer.gone()
-                    self.on_exit(f"its guard is gone ({reason})")
+                    self.on_exit(f"lost the connection to the guard ({reason})")
             case Emptied():
                 pass
 
     async def _tell_failed_start(self, why: str) -> None:
-        """Report a failed start. Find out first whether the data is at fault: a new copy of it does
-        not help against a wrong setting or a full disk."""
+        """Report a failed start, and whether the data is at fault, so that recloning would help."""
         said = await asyncio.to_thread(server_log.since, self._config(), self._log_mark)
         found, data_at_fault = await start_failure.examine(self._config(), said)
-        why = f"PostgreSQL does not start: {found}" if found else why
+        why = f"could not start PostgreSQL: {found}" if found else why
         self.on_exit(why, data_at_fault=data_at_fault)
 
     async def start(
@@ -143,7 +141,7 @@ class Supervisor:
         keep_waiting: Callable[[], bool],
     ) -> None:
         """Start the postmaster and wait until it responds, or `keep_waiting` returns False."""
-        # `unopened` reads the title of the startup process.
+        # monitor.end_of_wal reads the title of the startup process.
         argv = [str(config.bin_dir / "postgres"), *config.places, "--update_process_title=on"]
         env = {**inherited(config.owner), **OOM_ADJUST, "PGDATA": str(config.data_dir)}
         self._log_mark, self.is_standby, self._starts = log_mark, standby, True
@@ -171,12 +169,12 @@ class Supervisor:
             if self._observer.postmaster != started.pid:
                 if self._telling is not None:
                     await self._telling
-                # `on_exit` has told the core of the end; the core's decision cancels this start.
+                # `on_exit` has reported the exit to the core, which cancels this start.
                 await asyncio.sleep(5.0)
-                raise Unavailable("postgres", f"it ended while it started: see {config.log_file}")
+                raise Unavailable("postgres", f"exited during startup; see {config.log_file}")
             if now() - max(began, await self._observer.recovered_at()) > config.start_timeout:
                 limit = f"{config.start_timeout:.0f} s"
-                raise Unavailable("postgres", f"not started in {limit} without progress")
+                raise Unavailable("postgres", f"startup made no progress for {limit}")
             if not keep_waiting():
                 break
             await asyncio.sleep(0.02)
@@ -184,8 +182,7 @@ class Supervisor:
             remember_pid_file(config.data_dir, config.state_dir, started.pid)
 
     async def stop_unguarded(self, guard: Guard | None = None) -> int | None:
-        """Shut down a server that was started by hand, since it may be using the files that are
-        about to change; returns the pid of its postmaster, None if there was none."""
+        """Shut down a manually started server before its files change. Return its pid, or None."""
         if (await (guard or await self.connect()).status()).descendants:
             return None
         return await unmanaged.end_beside_guard(self._config())
@@ -204,7 +201,7 @@ class Supervisor:
         self._observer.gone()
 
     async def _consumers(self) -> frozenset[int]:
-        """The pids of the logical walsenders, as far as the server tells them at once."""
+        """Return the pids of the logical walsenders, if the server responds quickly."""
         if slot_files.logical(self._config().data_dir):
             with contextlib.suppress(Refused, Unavailable, TimeoutError):
                 async with asyncio.timeout(CONSUMER_TIMEOUT), self._observer.connection() as conn:

@@ -1,4 +1,4 @@
-"""Watches the disks of a member's server: whether they complete writes, and have room."""
+"""Checks that the server's disks complete writes and have free space."""
 
 import errno
 import os
@@ -14,16 +14,16 @@ from pgregent.core.errors import Refused
 from pgregent.core.types import Fault, Postgres
 
 ROOM_BYTES = 32 << 20
-"""The free space that a start or a promotion needs at least: each writes a new WAL segment."""
-_NO_ANSWER = "no answer"
+"""The minimum free space for a start or a promotion, each of which writes a new WAL segment."""
+_NO_ANSWER = "no response"
 QUIET_FOR = 0.4
 WRITE_EVERY = 1.0
-"""Seconds. A trial write is made once the WAL has stood still for QUIET_FOR, and repeated after
-WRITE_EVERY. WAL that moves shows by itself that the disk works, however slowly."""
+"""A test write is made once WAL has not advanced for WAL_IDLE_AFTER seconds, and then every
+WRITE_EVERY seconds. Advancing WAL already shows that the disk works, however slowly."""
 
 
 def full(data_dir: Path, *others: Path) -> str:
-    """Which of these directories lacks room, and the remedy; empty if none does."""
+    """Return a message about the first directory whose disk is full; empty if there is none."""
     room = ROOM_BYTES
     with suppress(Refused):
         room = max(room, segment_size(data_dir) + ROOM_BYTES // 2)
@@ -33,7 +33,7 @@ def full(data_dir: Path, *others: Path) -> str:
         except OSError:
             continue
         if found.f_blocks and found.f_bavail * found.f_frsize < room:
-            return f"the disk of {os.path.realpath(place)} is full: free some space"
+            return f"the disk of {os.path.realpath(place)} is full; free some space"
     return ""
 
 
@@ -46,7 +46,7 @@ class Disks:
         self._end, self._moved_at, self._tried_at = 0, 0.0, 0.0
 
     def fault(self, config: ServerConfig, seen: Postgres) -> Fault | None:
-        """Take in an observation of the running server; returns what is wrong with its disks."""
+        """Process an observation of the running server, and return any fault of its disks."""
         now, end = time.monotonic(), seen.position.lsn if seen.position else 0
         if end != self._end:
             self._end, self._moved_at = end, now
@@ -61,25 +61,24 @@ class Disks:
                 writer.begin(now)
         for writer in self._writers:
             if (seconds := now - max(writer.waits_since, self._moved_at)) > 0:
-                text = f"the disk of {writer.place} completes no writes ({writer.error})"
+                text = f"the disk of {writer.place} does not complete writes ({writer.error})"
                 return Fault(text, seconds, of_disk=True)
         return None
 
     def close(self) -> None:
-        """Let go of the disks: the server has ended."""
+        """Stop the test writes, because the server has exited."""
         writers, self._writers = self._writers, []
         for writer in writers:
             writer.end()
 
 
 class _Writer:
-    """Overwrites and syncs a file without a name. Only its thread touches the disk, since even
-    closing the file can wait for ever."""
+    """Writes and syncs an unnamed file. Only its thread touches the disk: even close can hang."""
 
     def __init__(self, place: Path) -> None:
         self.place = place
         self.waits_since = float("inf")
-        """When the first write was asked for that has not succeeded."""
+        """When the oldest unfinished write was requested."""
         self.error = _NO_ANSWER
         self._asked, self._ended = threading.Event(), False
         threading.Thread(target=self._run, name="disk", daemon=True).start()
@@ -100,7 +99,7 @@ class _Writer:
                 if self._ended:
                     return
                 try:
-                    # Backups and pg_rewind leave out files with this prefix, where it gets a name.
+                    # If the file does get a name, backups and pg_rewind skip this prefix.
                     file = file or stack.enter_context(
                         tempfile.TemporaryFile(buffering=0, prefix="pgsql_tmp", dir=self.place)
                     )

@@ -1,9 +1,8 @@
-"""Observes the local server over a connection that is kept open, or by its files if none runs.
+"""Observes the local server over a persistent connection, or from its files if it is stopped.
 
-A server counts as alive while it answers on the kept connection and its postmaster runs. A fresh
-connection every 5 s shows that clients get in; it is opened at once if something makes that
-doubtful. A refusal is an answer, too. While processes wait for a CPU, a late answer does not count
-as silence.
+A server is alive while it responds on that connection and its postmaster runs. A login check every
+5 s, or sooner if in doubt, shows that it accepts connections. A rejected login counts as a
+response. While the CPUs are overloaded, a late response does not count as a failure.
 """
 
 import asyncio
@@ -30,66 +29,62 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import Fault, PgState, Position, Postgres, Walsender
 
 LOGIN_EVERY = 5.0
-"""Seconds between fresh connections while nothing is doubtful. Each costs three lines in the
-server's log if log_connections is on."""
+"""Seconds between routine login checks. With log_connections, each logs three lines."""
 ANSWER_TIMEOUT = 1.0
 BUSY_LIMIT = 30.0
-"""Seconds without an answer after which a server counts as silent, however busy its machine is."""
+"""Seconds after which a server counts as unresponsive, however busy its machine is."""
 COMPARE_EVERY = 1.0
-"""Seconds between looks whether a paused replay waits for higher settings."""
+"""Seconds between checks whether replay has paused for insufficient parameter settings."""
 LOOKS_WITHIN = 0.1
-"""Seconds within which recovery that waits for WAL surely looks into pg_wal: several times
-wal_retrieve_retry_interval."""
+"""Seconds within which waiting recovery rechecks pg_wal: several wal_retrieve_retry_intervals."""
 SILENT_AFTER = 4.0
-"""Seconds without an answer after which the state of a server is unknown. Until then its agent
-reports what it saw last and how old that is: by that age the other members begin an election before
-the agent itself gives the server up."""
+"""Seconds without a response after which the server's state is unknown. Until then the agent
+reports its last observation and its age, so the other members can start an election earlier."""
 RAN_AS_PRIMARY = ("in production", "shutting down", "shut down")
-"""The states in pg_controldata of a server that ran as primary. A copy of a running primary has one
-of them, too, but it also has a backup_label."""
+"""The pg_controldata states of a primary. A base backup has one too, but also a backup_label."""
 _SYSTEM_ERROR = re.compile(rb"E.*?\0C(?:58|XX)...\0M([^\0]*)", re.DOTALL)
-"""An error message of the SQLSTATE classes "system error" and "internal error", with its text."""
+"""Matches an error of SQLSTATE class 58 (system) or XX (internal), and captures its text."""
 
 
 def now() -> float:
-    """Seconds on CLOCK_BOOTTIME, which goes on while the machine is suspended."""
+    """Return CLOCK_BOOTTIME in seconds, which keeps running while the machine is suspended."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 class Observer:
-    """Keeps one connection for looking. `postmaster` is the guard's child, None when none runs."""
+    """Owns the monitoring connection. `postmaster` is the pid of the guard's child, or None."""
 
     def __init__(self, config: ServerConfig) -> None:
         self.config = config
         self.postmaster: int | None = None
         self.version: int | None = None
-        """The version of the server that answered last, as a number: 150004."""
+        """The last seen server_version_num, such as 150004."""
         self.refusal = ""
-        """Why the server refuses its agent a fresh connection; empty where it does not."""
+        """Why the server rejects the agent's login; empty if it does not."""
         self.loaded_at = 0.0
-        """When the server last read its configuration, in seconds since 1970."""
+        """The Unix time of the server's last configuration reload."""
         self._fails: tuple[str, float] | None = None
         """The system error with which every new session fails, and since when."""
         self._has_answered = False
         self._recovery: Progress | None = None
         self.flushed = 0
-        """How far the newest primary that ran here was last seen to have flushed its log."""
+        """The last seen flush LSN of the most recent primary on this member."""
         self.unopened: Position | None = None
-        """Where the log ends of a standby that has read all of it and still lets nobody in. None if
-        that is unknown, or the server receives more WAL."""
+        """The end of WAL of a standby that has read all of it but does not accept connections. None
+        if that is unknown, or if the server is receiving more WAL."""
         self.sent = 0
-        """How far the log of the primary that this standby streams from was last heard to go."""
+        """The upstream primary's end of WAL, as last reported to this standby."""
         self.fed = 0
-        """Up to where WAL from an archive has come into pg_wal, or is about to: bytes."""
+        """The LSN up to which archived WAL has been, or is about to be, restored to pg_wal."""
         self.restored = ""
-        """The last segment that has come from there, and was whole."""
+        """The last complete segment that was restored from the archive."""
         self.fed_at = float("-inf")
         self._conn: sql.Connection | None = None
         self._in_use: sql.Connection | None = None
         self._user: asyncio.Task[Any] | None = None
-        """The task that uses, or was the last to use, the kept connection."""
+        """The task that uses, or last used, the monitoring connection."""
         self._outgrown = False
-        """Whether replay has paused because the standby has lower settings than its primary."""
+        """True if replay has paused because the standby has lower settings than its primary."""
         self._compared_at = float("-inf")
         self._lock = asyncio.Lock()
         self._seen: Postgres | None = None
@@ -99,15 +94,15 @@ class Observer:
         self._flushed: int = 0
         self._whole_lsn = 0
         self._silent_to_new = False
-        """Whether the last fresh connection got no answer."""
+        """True if the last login check got no response."""
         self._login: asyncio.Task[bool] | None = None
         self._replayed_at = float("-inf")
-        """When a promotion that waits for replay, on the kept connection, last saw it go on."""
+        """When a promotion, which occupies the monitoring connection, last made progress."""
         self._late: tuple[float, asyncio.Task[Postgres | None]] | None = None
-        """When a query that has no answer yet was sent, and the task that waits for the answer."""
+        """When a still unanswered query was sent, and the task that waits for it."""
 
     def gone(self) -> None:
-        """Note that the server has ended."""
+        """Record that the server has exited."""
         self.postmaster, self.refusal, self.unopened, self.restored = None, "", None, ""
         self._answered_at, self._silent_to_new, self.fed = 0.0, False, 0
         self._fails, self._has_answered, self._recovery = None, False, None
@@ -115,11 +110,11 @@ class Observer:
         self._drop()
 
     def is_starting(self) -> bool:
-        """Whether the server lets no clients in yet."""
+        """True if the server does not accept connections yet."""
         return not self._has_answered and self._state() == "starting"
 
     async def recovered_at(self) -> float:
-        """When the start of a server that lets no clients in yet last made progress."""
+        """Return when the starting server last made progress."""
         recovery = self._recovery = self._recovery or Progress(self.postmaster, of_start=True)
         idle = await recovery.idle_for()
         return now() - idle
@@ -129,14 +124,14 @@ class Observer:
 
     @property
     def session_fault(self) -> Fault | None:
-        """Why no client gets in, as far as the last fresh connection has shown."""
+        """The error that all new sessions fail with, according to the last login check."""
         if self._fails is None:
             return None
         error, since = self._fails
         return Fault(f"every new session fails ({error})", now() - since, of_disk=False)
 
     def forget(self) -> None:
-        """Drop what was seen of the server: it has changed, for instance by a promotion."""
+        """Discard the last observation, because the server has changed (by a promotion, say)."""
         self._seen = None
         if self._late is not None:
             self._late[1].cancel()
@@ -158,8 +153,8 @@ class Observer:
         self._drop()
 
     async def answers(self, within: float = BUSY_LIMIT) -> bool:
-        """Whether the server answers a fresh connection in time, if only with a refusal. The new
-        connection is kept if there was none to keep."""
+        """Try to log in. Return True if the server responds in time, even with a rejection. The new
+        connection becomes the monitoring connection if there is none."""
         if self.is_starting():
             return False
         self._knocked_at = asked_at = now()
@@ -170,7 +165,7 @@ class Observer:
         except Unavailable as error:
             refuses = await self._refuses()
             if self._knocked_at != asked_at:
-                return refuses  # A later connection has already shown how the server is now.
+                return refuses  # A later login check has already updated the state.
             self.refusal = error.reason if refuses else ""
             self._silent_to_new = not refuses
         else:
@@ -184,13 +179,12 @@ class Observer:
             return False
         self._has_answered = True
         if self._conn is None or not self._answered_at:
-            # Once there is a kept connection, only its answers show that queries are answered.
+            # Once there is a monitoring connection, only its responses show that queries work.
             self._answered_at = max(self._answered_at, asked_at)
         return True
 
     async def _refuses(self) -> bool:
-        """Whether a server that does not let its agent in refuses that login only, and does serve
-        others."""
+        """After a failed login, return True if the server rejects only that login, not all."""
         server, user = self.config.local, self.config.superuser.user
         try:
             word = await first_word(server, user, timeout=ANSWER_TIMEOUT)
@@ -203,7 +197,7 @@ class Observer:
 
     @contextlib.asynccontextmanager
     async def connection(self) -> AsyncGenerator[sql.Connection]:
-        """The connection, for one use at a time. Raises Unavailable."""
+        """Lend out the monitoring connection, to one task at a time. Raises Unavailable."""
         async with self._lock:
             self._user = asyncio.current_task()
             if self._conn is None or self._conn.broken:
@@ -212,7 +206,7 @@ class Observer:
                     await self.answers()
             conn = self._in_use = self._conn
             if conn is None or conn.broken:
-                raise Unavailable("postgres", self.refusal or "it does not answer")
+                raise Unavailable("postgres", self.refusal or "the server does not respond")
             try:
                 yield conn
             except (Unavailable, asyncio.CancelledError):
@@ -227,7 +221,7 @@ class Observer:
                     await sql.close(conn)
 
     async def look(self) -> Postgres:
-        """The server as it is now. Never raises."""
+        """Return the server's current state. Never raises."""
         if self.postmaster is None:
             try:
                 return await asyncio.to_thread(self._from_disk)
@@ -246,13 +240,13 @@ class Observer:
         return replace(seen, answered_at=self._answered_at, refusal=self.refusal)
 
     def _knock(self) -> None:
-        """Begin a fresh connection, if one is due."""
+        """Start a login check, if one is due."""
         if self._conn is None or not has_ended(self._login):
             return
         flush_hangs = now() - self._flushed_at >= ANSWER_TIMEOUT
         state = self._state()
         if state == "stopping" and self._silent_to_new:
-            self._drop()  # Somebody has ordered a smart shutdown, which waits for all sessions.
+            self._drop()  # A smart shutdown is in progress, and waits for all sessions.
             return
         doubtful = self._silent_to_new or self._fails or (self._flushed > 0 and flush_hangs)
         doubtful = doubtful or state != "ready"
@@ -260,7 +254,7 @@ class Observer:
             self._login = asyncio.create_task(self.answers())
 
     def _hangs(self) -> bool:
-        """Whether new clients get no answer."""
+        """True if new clients get no response."""
         if self.postmaster is not None and not liveness.stopped(self.postmaster):
             self._ran_at = now()
         waits = not has_ended(self._login) and not self._is_busy()
@@ -268,14 +262,13 @@ class Observer:
         return late or self._silent_to_new or now() - self._ran_at >= ANSWER_TIMEOUT
 
     def _is_busy(self) -> bool:
-        """Whether processes wait for a CPU, or did within the last second."""
+        """True if processes have waited for a CPU within the last second."""
         if liveness.machine_is_busy():
             self._busy_at = now()
         return now() - self._busy_at < ANSWER_TIMEOUT
 
     async def _facts(self) -> Postgres | None:
-        """What the server says of itself, or what it said last if it had no chance to answer yet;
-        None if it does not answer."""
+        """Return the status: the previous one if the query is merely delayed, None if it hangs."""
         since, asked = self._late or (now(), asyncio.create_task(self._ask()))
         self._late = None
         try:
@@ -299,14 +292,13 @@ class Observer:
         return self._seen
 
     def replay_goes_on(self, status: status_queries.PgStatus) -> None:
-        """Note that replay, for which a promotion waits, goes on: the other members have to see the
-        progress, or they would promote another member."""
+        """Record replay progress before a promotion, or the others would elect another member."""
         self._replayed_at = self._answered_at = now()
         if self._seen is not None:
             self._seen = replace(self._seen, replay_lsn=status.replay_lsn)
 
     def promotion_goes_on(self) -> None:
-        """Note that the end of recovery goes on, which the other members have to see, too."""
+        """Record progress in the end of recovery, which the other members must also see."""
         self._replayed_at = self._answered_at = now()
         if self._seen is not None:
             self._seen = replace(self._seen, promotion_steps=self._seen.promotion_steps + 1)
@@ -317,15 +309,15 @@ class Observer:
             try:
                 status, end = await self._status()
             except Unavailable:
-                # Somebody may have ended the kept session: try once more on a new one.
+                # Somebody may have terminated the session: try once more on a new one.
                 status, end = await self._status()
         except (Refused, Unavailable):
-            # The server lives and refuses its agent: what was seen last is all that is known.
+            # If the server is alive but rejects the agent, only the last observation is known.
             return self._seen if self.refusal else None
         self.version, self.loaded_at = status.version, status.loaded_at
         self._note_flush(status)
         self._seen = self._standby(status, end) if status.in_recovery else self._primary(status)
-        # An answer on the kept connection does not show that new clients get in. So the answer
+        # A response on this connection does not show that new clients can connect. So it
         # counts only from a moment at which the postmaster, too, was seen to run.
         if not self._silent_to_new:
             self._answered_at = max(self._answered_at, min(self._ran_before, asked_at))
@@ -344,7 +336,7 @@ class Observer:
         return status, end
 
     def _note_flush(self, status: status_queries.PgStatus) -> None:
-        """Note since when WAL has been waiting for a flush: the disk may not answer any more."""
+        """Record since when WAL has been waiting for a flush: the disk may be hanging."""
         pending = status.insert_lsn > status.flush_lsn
         if not pending or status.flush_lsn != self._flushed:
             self._flushed, self._flushed_at = status.flush_lsn if pending else 0, now()
@@ -352,8 +344,8 @@ class Observer:
     async def _compare_settings(
         self, conn: sql.Connection, status: status_queries.PgStatus
     ) -> None:
-        """Note whether the standby's settings are below its primary's, for which PostgreSQL pauses
-        replay. The standby's control file has the primary's new settings by then."""
+        """Record whether replay has paused because the standby's settings are below the primary's.
+        By then the control file has the primary's new values."""
         if not status.replay_paused:
             self._outgrown = False
         elif not self._outgrown and now() - self._compared_at >= COMPARE_EVERY:
@@ -373,7 +365,7 @@ class Observer:
             clean=control.shut_down,
             was_primary=control.state in RAN_AS_PRIMARY
             and not (config.data_dir / "backup_label").exists(),
-            # The log of a standby that was shut down does not end with the last checkpoint.
+            # The WAL of a standby that was shut down does not end with the last checkpoint.
             checkpoint_lsn=control.checkpoint_lsn if control.state == "shut down" else 0,
             system_id=str(control.system_identifier),
             newest_history=newest_history(config.data_dir),
@@ -419,12 +411,11 @@ class Observer:
         *,
         most: int = 200,
     ) -> Position | None:
-        """Where the last complete record of a standby's log ends, once recovery is known to have
-        read all of the log. If replay is more than `most` records behind, the beginning of another
-        record may count as well.
+        """Return the end of a standby's last complete WAL record; None while that is unknown.
 
-        What was received since the start is past all local WAL, because recovery asks for
-        streaming only after it has read that.
+        If replay is more than `max_records` behind, the result may include a partial record. WAL
+        received since the start is past all local WAL, because recovery streams only after reading
+        that.
         """
         if status is None:
             status = await status_queries.observe(conn)

@@ -1,4 +1,4 @@
-"""Asks a server for its first message to a client, which shows without a login that it is alive."""
+"""Checks that a server is alive, without logging in, by reading its first protocol message."""
 
 import asyncio
 
@@ -15,12 +15,12 @@ _REPLY_BYTES = 4096
 
 
 async def probe(server: sql.Server, superuser: sql.Credentials) -> Answer:
-    """What the server answers within 200 ms. Every answer shows that it is alive, except the error
-    that it is starting up, recovering or shutting down, which counts as a refusal."""
+    """Probe the server for up to 200 ms. Any response shows that it is alive, except the error that
+    it is starting up, recovering or shutting down, which counts as a refusal."""
     # An election may wait for the answer. Agents look up the members' names in advance.
     if not server.host.startswith("/"):
         try:
-            # The last address of a name that is gone may be another host's by now.
+            # The cached address of a removed name may belong to another host by now.
             await dns.addresses(server.host, first_s=LOOK_UP_S, strict=True)
         except OSError:
             return Answer.SILENT
@@ -32,13 +32,13 @@ async def probe(server: sql.Server, superuser: sql.Credentials) -> Answer:
 
 
 def cannot_connect_now(word: bytes) -> bool:
-    """Whether a server that answers `word` is starting up, recovering or shutting down."""
+    """True if this first message means starting up, recovering or shutting down."""
     return word.startswith(b"E") and _CANNOT_CONNECT_NOW in word
 
 
 async def first_word(server: sql.Server, user: str, *, timeout: float) -> bytes:
-    """The server's first message to a client of this role: how to log in, or an error. Raises
-    TimeoutError; ConnectionError if the server's kernel refuses the connection; other OSErrors."""
+    """Send a startup packet and return the reply: an authentication request or an error. Raises
+    TimeoutError, ConnectionError if the connection is refused, or another OSError."""
     async with asyncio.timeout(timeout):
         if server.host.startswith("/"):
             path = f"{server.host}/.s.PGSQL.{server.port}"
@@ -48,7 +48,7 @@ async def first_word(server: sql.Server, user: str, *, timeout: float) -> bytes:
         try:
             writer.write(_startup(user))
             if not (word := await reader.read(_REPLY_BYTES)):
-                raise ConnectionResetError("it closed the connection without an answer")
+                raise ConnectionResetError("the server closed the connection without a response")
             return word
         finally:
             writer.close()

@@ -1,8 +1,5 @@
-"""Watches the settings that pgregent's promises rest on, while the server runs.
-
-Changes of the agent's own parameters, by ALTER SYSTEM or in postgresql.conf, are undone. What users
-may choose, and what the agent cannot correct, is reported.
-"""
+"""Monitors the settings that commit safety depends on. Changes to the agent's own parameters, by
+ALTER SYSTEM or in postgresql.conf, are reverted. Other unsafe settings are reported."""
 
 import asyncio
 import contextlib
@@ -23,7 +20,7 @@ from pgregent.core.types import DURABILITY_REDUCED, MEMBER_UNFIT, PgState, Postg
 
 CHECK_EVERY = 5.0
 CHECK_AFTER = 1.0
-"""Seconds from a reload to the queries, which must not delay an election."""
+"""Seconds between a reload and the check, so that the queries do not delay an election."""
 MOST_NAMED = 5
 
 _WEAK: LiteralString = """
@@ -47,7 +44,7 @@ log = logging.getLogger("pgregent")
 
 
 class SettingsWatch:
-    """`reload` has the server read its files again."""
+    """Checks the settings after each reload, and periodically. `reload` reloads the server."""
 
     def __init__(
         self, observer: Observer, files: Files, reload: Callable[[], Awaitable[None]]
@@ -59,12 +56,12 @@ class SettingsWatch:
         self.problems: tuple[Problem, ...] = ()
 
     def begin(self, seen: Postgres, names: str) -> None:
-        """Begin what is due. `names`: the synchronous_standby_names that the agent has written."""
+        """Start the tasks that are due. `names` is the synchronous_standby_names last written."""
         if seen.state not in (PgState.PRIMARY, PgState.STANDBY):
             self.end()
             return
         reloaded = self._observer.loaded_at != self._loaded_at
-        # Other names are the core's matter: it applies its rule again, which undoes ALTER SYSTEM.
+        # The core handles changed synchronous_standby_names: it reapplies them, undoing the change.
         renamed = seen.state is PgState.PRIMARY and seen.names != names
         if reloaded and has_ended(self._undoing):
             self._loaded_at, self._checked_at = self._observer.loaded_at, float("-inf")
@@ -74,7 +71,7 @@ class SettingsWatch:
             self._checking = asyncio.create_task(self._check(synchronous=bool(seen.names)))
 
     def end(self) -> None:
-        """End all work: the server has ended, or its agent does."""
+        """Cancel all tasks, because the server or the agent stops."""
         cancel(self._undoing, self._checking)
         self._undoing = self._checking = None
         self._loaded_at, self.problems = 0.0, ()
@@ -83,7 +80,7 @@ class SettingsWatch:
         config = self._observer.config
         try:
             if edited := await asyncio.to_thread(_was_edited, config):
-                log.warning("the agent's settings in postgresql.conf were changed; rewriting it")
+                log.warning("reverting manual changes to pgregent's settings in postgresql.conf")
                 await self._files(conf_files.write_static, self._observer.config)
             altered = await asyncio.to_thread(in_auto_conf, config.data_dir)
             if altered and not leave_names:
@@ -107,11 +104,11 @@ class SettingsWatch:
 
 
 def _rejects(error: str) -> str:
-    return f"PostgreSQL ignores every reload, so no failover can work: correct {error}"
+    return f"PostgreSQL cannot reload its configuration, which blocks failover; correct {error}"
 
 
 def _was_edited(config: ServerConfig) -> bool:
-    """Whether somebody has changed one of these settings in the agent's postgresql.conf."""
+    """True if a safety or role parameter was edited in the agent's postgresql.conf."""
     text = (config.conf_dir / conf_format.POSTGRESQL_CONF).read_text(errors="replace")
     found = {name.lower(): value for name, value in _LINE.findall(text)}
     ours = config.all_parameters(config.name)
@@ -122,5 +119,5 @@ def _was_edited(config: ServerConfig) -> bool:
 def _not_waiting(whose: list[str]) -> list[Problem]:
     more = f" and {len(whose) - MOST_NAMED} more" if len(whose) > MOST_NAMED else ""
     named = ", ".join(whose[:MOST_NAMED]) + more
-    text = f"commits of {named} wait for no standby: RESET their synchronous_commit"
+    text = f"commits of {named} do not wait for a standby; RESET their synchronous_commit"
     return [Problem(DURABILITY_REDUCED, text)] if whose else []

@@ -1,4 +1,4 @@
-"""Reads what a server that has just ended wrote into its logs."""
+"""Reads the log files of a server that has just exited."""
 
 import contextlib
 import csv
@@ -14,13 +14,13 @@ TAIL_BYTES = 1 << 18
 LONGEST = 300
 _SEVERE = re.compile(r"\b(?:FATAL|PANIC)\s?: +(?:[0-9A-Z]{5}: )?(.*)")
 _OF_SESSIONS = re.compile(r"the database system is|terminating |could not (connect|receive|start)")
-"""Messages of sessions and of the walreceiver, which do not end a server."""
+"""FATAL messages of sessions and of the walreceiver, which do not stop the server."""
 _CSV_SEVERITY, _CSV_MESSAGE = 11, 13
 
 
 @dataclass(frozen=True, slots=True)
 class Said:
-    """The end of the logs of one run of a server, in any language."""
+    """The tail of the server log of one run, in any language."""
 
     text: str
 
@@ -33,14 +33,14 @@ class Said:
 
 @dataclass(frozen=True, slots=True)
 class Mark:
-    """Where the logs stood before a start: the size and time of the server's standard error."""
+    """The size of the server's stderr file, and the Unix time, just before a start."""
 
     size: int = 0
     at: float = float("inf")
 
 
 def mark(config: ServerConfig, now: float) -> Mark:
-    """`now` is in seconds since 1970."""
+    """Return the current position in the server log. `now` is the Unix time."""
     try:
         return Mark(config.log_file.stat().st_size, now)
     except OSError:
@@ -48,7 +48,7 @@ def mark(config: ServerConfig, now: float) -> Mark:
 
 
 def since(config: ServerConfig, start: Mark) -> Said:
-    """What the server has logged since then, also through logging_collector."""
+    """Return what the server has logged since `start`, also through logging_collector."""
     text = _tail(config.log_file, start.size)
     with contextlib.suppress(OSError, IndexError):
         current = config.data_dir / "current_logfiles"
@@ -70,7 +70,7 @@ def _tail(path: Path, start: int) -> str:
 
 
 def _fatal(line: str) -> str:
-    """The message in a line of stderr, csvlog or jsonlog, if it is that severe."""
+    """Return the message of a FATAL or PANIC line of stderr, csvlog or jsonlog; else empty."""
     with contextlib.suppress(ValueError, KeyError, IndexError, csv.Error):
         if line.startswith("{"):
             entry = json.loads(line)

@@ -1,7 +1,4 @@
-"""Wakes the archiver, and ends that of a server that shuts down.
-
-PostgreSQL's shutdown waits for the archiver, and the archiver for archive_command, without a limit.
-"""
+"""Wakes the archiver, or stops it during a shutdown, which would wait for it without limit."""
 
 import contextlib
 import os
@@ -14,17 +11,16 @@ from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.core.errors import Refused, Unavailable
 
 COMMAND_PATIENCE_S = 1.0
-"""Seconds that an archive_command may run before it is ended. One that works mostly takes less, and
-`cp` leaves a truncated file if it is ended."""
+"""Seconds before archive_command is terminated. Most take less; `cp` would leave a partial file."""
 TICKS = os.sysconf("SC_CLK_TCK")
 
 
 def end(config: ServerConfig, postmaster: int) -> None:
-    """End the archiver if the shutdown checkpoint is written; else do nothing.
+    """Stop the archiver if the shutdown checkpoint has been written.
 
-    After SIGTERM the archiver begins no other command (without it, PostgreSQL's pgarch.c tries a
-    failing one three times), and exits once a signal has ended the command that runs. The segment
-    stays marked as not archived."""
+    After SIGTERM it starts no further command (otherwise pgarch.c tries a failing one three times),
+    and exits once a signal ends the running command. The segment stays marked as not archived.
+    """
     with contextlib.suppress(Refused, Unavailable, OSError):
         if not controldata(config.bin_dir, config.data_dir).shut_down:
             return
@@ -36,7 +32,7 @@ def end(config: ServerConfig, postmaster: int) -> None:
 
 
 def wake(postmaster: int) -> None:
-    """Have the archiver look for files that wait: SIGUSR1 sets its latch."""
+    """Make the archiver check for .ready files: SIGUSR1 sets its latch."""
     with contextlib.suppress(OSError):
         for archiver in _archivers(postmaster):
             os.kill(archiver, signal.SIGUSR1)

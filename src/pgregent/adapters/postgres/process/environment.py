@@ -1,5 +1,4 @@
-"""The environment of PostgreSQL and of the operator's commands: variables, working directory, and
-what their user may do."""
+"""The variables, working directory and permissions of PostgreSQL and the operator's commands."""
 
 import os
 import pwd
@@ -12,12 +11,11 @@ _OWN_PREFIXES = ("PGREGENT_", "PATRONI_")
 _NOT_FOR_SCRIPTS = re.compile(r"PGREGENT_.*|PATRONI_.*_PASSWORD(_FILE)?")
 """The agent has removed its other secrets when it started."""
 _OF_SYSTEMD = frozenset({"NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"})
-"""With these, PostgreSQL would tell systemd that the agent's service is ready, or stops."""
+"""With these, PostgreSQL would notify systemd on behalf of the agent's service."""
 
 
 def inherited(owner: Owner | None) -> dict[str, str]:
-    """The environment of a server that runs as `owner`. As in Patroni, PG_MALLOC_ARENA_MAX is its
-    MALLOC_ARENA_MAX."""
+    """Return the server's environment. As in Patroni, PG_MALLOC_ARENA_MAX sets MALLOC_ARENA_MAX."""
     kept = {
         name: text for name, text in of_scripts(owner).items() if not name.startswith(_OWN_PREFIXES)
     }
@@ -27,13 +25,12 @@ def inherited(owner: Owner | None) -> dict[str, str]:
 
 
 def of_callbacks() -> dict[str, str]:
-    """The agent's environment, by which a callback may run `pgregent` itself."""
+    """Return a callback's environment: the agent's, so that it can run `pgregent`."""
     return {name: value for name, value in os.environ.items() if name not in _OF_SYSTEMD}
 
 
 def of_scripts(owner: Owner | None) -> dict[str, str]:
-    """The agent's environment without its own variables, for a script that runs as `owner`. Backup
-    tools are often configured by variables."""
+    """Return the agent's environment minus its own variables; backup tools often need the rest."""
     kept = {
         name: value
         for name, value in of_callbacks().items()
@@ -43,8 +40,7 @@ def of_scripts(owner: Owner | None) -> dict[str, str]:
 
 
 def of_user(owner: Owner | None) -> dict[str, str]:
-    """The variables that describe the user. libpq looks for certificates in HOME, and fails if it
-    may not look there."""
+    """Return HOME, USER and LOGNAME. libpq seeks certificates in HOME, and fails without access."""
     try:
         user = pwd.getpwuid(os.geteuid() if owner is None else owner.uid)
     except KeyError:
@@ -53,7 +49,7 @@ def of_user(owner: Owner | None) -> dict[str, str]:
 
 
 def working_directory(owner: Owner | None) -> Path:
-    """Where the operator's commands run: where the agent does, if `owner` can get there."""
+    """Return the directory for the operator's commands: the agent's, if `owner` can enter it."""
     try:
         here = Path.cwd()
         if all(_may(directory, owner, os.X_OK) for directory in (here, *here.parents)):
@@ -64,7 +60,7 @@ def working_directory(owner: Owner | None) -> Path:
 
 
 def may_write(directory: Path, owner: Owner | None) -> bool:
-    """Whether a process of `owner` can create files in the directory. Raises OSError."""
+    """True if a process of `owner` can create files in the directory. Raises OSError."""
     return _may(directory, owner, os.W_OK | os.X_OK)
 
 

@@ -52,7 +52,7 @@ libc = ctypes.CDLL(None, use_errno=True)
 
 
 class Problem(Exception):
-    """A request that is refused; the text is the answer."""
+    """A rejected request. The text is sent to the client."""
 
 
 def boottime() -> float:
@@ -76,7 +76,7 @@ def children_by_task(pid: int) -> list[int]:
 
 
 def children_by_stat(pid: int) -> list[int]:
-    """The children of `pid`, also on kernels without CONFIG_PROC_CHILDREN."""
+    """Return the children of `pid`, also on kernels without CONFIG_PROC_CHILDREN."""
     found: list[int] = []
     for name in os.listdir("/proc"):
         if not name.isdigit():
@@ -138,7 +138,7 @@ class Connection:
         self.closed = False
 
     def receive(self) -> list[bytes]:
-        """Whole lines that have arrived; sets `closed` at the end or on a line too long."""
+        """Return the complete lines received. Set `closed` on EOF or an overlong line."""
         try:
             data = self.sock.recv(65536)
         except BlockingIOError:
@@ -180,7 +180,7 @@ def parse(line: bytes) -> dict[str, Any]:
 def field_text(message: dict[str, Any], name: str) -> str:
     value = message.get(name)
     if not isinstance(value, str) or not value or "\0" in value:
-        raise Problem(f"{name}: found {value!r}, expected a text")
+        raise Problem(f"{name}: found {value!r}, expected a string")
     return value
 
 
@@ -199,7 +199,7 @@ def field_texts(message: dict[str, Any], name: str) -> list[str]:
     values: Any = message.get(name)
     kind: Any = values.__class__
     if kind is not list or not values or not all(map(is_text, values)):
-        raise Problem(f"{name}: found {kind.__name__}, expected a list of texts")
+        raise Problem(f"{name}: found {kind.__name__}, expected a list of strings")
     return values
 
 
@@ -207,7 +207,7 @@ def field_environment(message: dict[str, Any]) -> dict[str, str]:
     values: Any = message.get("env")
     kind: Any = values.__class__
     if kind is not dict or not all(map(is_text, values.values())):
-        raise Problem("env: expected an object of texts")  # its content may be secret
+        raise Problem("env: expected an object of strings")  # its content may be secret
     return values
 
 
@@ -227,7 +227,7 @@ class Account:
 
 
 class Launch:
-    """What to run; the fields of the command `start`."""
+    """The fields of the `start` command."""
 
     def __init__(self, message: dict[str, Any]) -> None:
         self.argv = field_texts(message, "argv")
@@ -237,7 +237,7 @@ class Launch:
 
 
 def become(launch: Launch, account: Account | None, guard_pid: int, problems: int) -> NoReturn:
-    """In the forked child: become the postmaster, or write into the pipe `problems` why not."""
+    """In the forked child, exec the postmaster, or write the reason for failure to the pipe."""
     step = "signals"
     try:
         signal.set_wakeup_fd(-1)
@@ -249,7 +249,7 @@ def become(launch: Launch, account: Account | None, guard_pid: int, problems: in
         if account is not None:
             account.assume()
         step = "parent"
-        # If the guard dies, nobody keeps the deadline: the kernel then orders an immediate
+        # If the guard dies, nothing enforces the deadline: the kernel then orders an immediate
         # shutdown. SIGKILL would leave busy sessions to commit later. A change of the user would
         # clear this setting, so it comes after that.
         prctl(PR_SET_PDEATHSIG, signal.SIGQUIT)
@@ -279,7 +279,7 @@ class Watchdog:
         try:
             set_to = fcntl.ioctl(self.fd, WDIOC_SETTIMEOUT, struct.pack("i", timeout_s))
             if struct.unpack("i", set_to)[0] > timeout_s:
-                raise Problem(f"{device} cannot wait for {timeout_s} s only")
+                raise Problem(f"{device} does not support a timeout as short as {timeout_s} s")
         except BaseException:
             self.close()
             raise
@@ -289,7 +289,7 @@ class Watchdog:
             os.write(self.fd, letter)
 
     def close(self) -> None:
-        self.feed(b"V")  # Only after this letter, closing the device ends the countdown.
+        self.feed(b"V")  # The "magic close": only after it does closing disarm the device.
         os.close(self.fd)
 
 
@@ -358,7 +358,7 @@ class Guard:
         return None
 
     def enforce(self) -> None:
-        """Do whatever is due. This runs before every command."""
+        """Enforce the deadline and the timeouts. This runs before every command."""
         now = boottime()
         if self.watchdog is not None and (self.deadline is None or now < self.deadline):
             # After the deadline, the machine is reset unless all processes are gone in time.
@@ -410,7 +410,7 @@ class Guard:
         self.selector.register(reader, selectors.EVENT_READ, self.on_exec)
 
     def on_exec(self) -> None:
-        """Answer `start` once the child has become the postmaster, or could not."""
+        """Answer `start` once the child's exec has succeeded or failed."""
         assert self.problems is not None
         try:
             problem = os.read(self.problems, 4096).decode()
@@ -486,7 +486,7 @@ class Guard:
 
     def signal_postmaster(self, number: int) -> None:
         if self.postmaster is None:
-            raise Problem("no postmaster runs")
+            raise Problem("no postmaster is running")
         os.kill(self.postmaster, number)
 
     # Clients
@@ -544,7 +544,7 @@ class Guard:
             raise Problem("the first line must give version and min_version")
         connection.greeted = oldest <= VERSION and newest >= MIN_VERSION
         if not connection.greeted:
-            mine = f"this guard speaks {MIN_VERSION} to {VERSION}"
+            mine = f"this guard supports {MIN_VERSION} to {VERSION}"
             connection.send({"error": f"found protocol versions {oldest} to {newest}, {mine}"})
             connection.closed = True
 
@@ -596,7 +596,7 @@ class Guard:
                 connection.send(answer)
             case "quit":
                 if not self.empty:
-                    raise Problem("a server still runs; stop it first")
+                    raise Problem("a server is still running; stop it first")
                 connection.send(answer)
                 self.quitting = True
             case command:
@@ -617,8 +617,8 @@ class Guard:
 
     def command_start(self, message: dict[str, Any]) -> None:
         if not self.empty:
-            what = f"postmaster {self.postmaster}" if self.postmaster else "what it left behind"
-            raise Problem(f"{what} still runs; stop it first")
+            what = f"postmaster {self.postmaster}" if self.postmaster else "a child process"
+            raise Problem(f"{what} is still running; stop it first")
         if self.quit_when_empty or self.quitting:
             raise Problem("the guard is about to quit")
         launch = Launch(message)
@@ -633,11 +633,11 @@ class Guard:
         start = message.get("start")
         if self.empty or self.killing or start != self.start:
             running = None if self.empty or self.killing else self.start
-            raise Problem(f"start: found {start!r}, the server that runs is {running!r}")
+            raise Problem(f"start: found {start!r}, but the running server is {running!r}")
         self.keep_deadline(self.deadline_of(message))
 
     def keep_deadline(self, deadline: float | None) -> None:
-        """The watchdog device, if there is one, runs as long as there is a deadline."""
+        """Set the deadline. The watchdog device, if any, is armed as long as there is one."""
         if deadline is not None and self.device is not None and self.watchdog is None:
             self.watchdog = Watchdog(*self.device)
         elif deadline is None and self.watchdog is not None:

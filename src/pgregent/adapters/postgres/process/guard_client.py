@@ -37,8 +37,8 @@ StopMode = Literal["smart", "fast", "immediate"]
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """How a postmaster ended: exit code or signal; `cause` says why the guard ended it, if it did
-    ("deadline", "kill", "stop fast", "stop timeout")."""
+    """A postmaster's exit code or signal. If the guard stopped it, `cause` is "deadline", "kill",
+    "stop fast" or "stop timeout"."""
 
     start: int
     code: int | None
@@ -48,14 +48,14 @@ class Ended:
 
 @dataclass(frozen=True, slots=True)
 class Exited:
-    """The postmaster has ended; the guard is killing the processes that it left behind."""
+    """The postmaster has exited, and the guard is killing its remaining processes."""
 
     ended: Ended
 
 
 @dataclass(frozen=True, slots=True)
 class Emptied:
-    """No process is left of the server with this `start`: it is stopped."""
+    """No process is left of the server with this start number."""
 
     start: int
 
@@ -93,7 +93,7 @@ class GuardStatus:
 
 @dataclass(frozen=True, slots=True)
 class Started:
-    """`start` names this server in deadline()."""
+    """A started server. `start` is its start number, which deadline() needs."""
 
     start: int
     pid: int
@@ -117,9 +117,7 @@ def _event(message: Mapping[str, Any]) -> GuardEvent | None:
 
 class Guard:
     """A connection to a running guard. `on_event` runs in the event loop and must not block.
-
-    `closed` is set when the connection has ended, after GuardLost (never after close()).
-    """
+    `closed` is set after GuardLost, but never by close()."""
 
     def __init__(
         self,
@@ -143,7 +141,7 @@ class Guard:
         on_event: Callable[[GuardEvent], None] = lambda event: None,
         timeout_s: float = CALL_TIMEOUT_S,
     ) -> "Guard":
-        """Connect to the guard of `state_dir`; none is started."""
+        """Connect to the running guard of `state_dir`."""
         try:
             directory = os.open(state_dir, os.O_PATH | os.O_DIRECTORY)
             try:  # by way of /proc, because a socket path longer than 107 bytes is not possible
@@ -161,7 +159,7 @@ class Guard:
                 await guard._greet()
         except (OSError, TimeoutError, ValueError, KeyError, TypeError) as error:
             writer.close()
-            reason = str(error) or f"no greeting within {timeout_s:g} s; is it stopped?"
+            reason = str(error) or f"no response within {timeout_s:g} s; is the guard suspended?"
             raise Unavailable("guard", f"{state_dir}/guard.sock: {reason}") from error
         except BaseException:
             writer.close()
@@ -179,11 +177,11 @@ class Guard:
         on_event: Callable[[GuardEvent], None] = lambda event: None,
         timeout_s: float = 30.0,
     ) -> "Guard":
-        """Connect to the guard of `state_dir`, which must exist; without one, first empty the data
-        directory of every process, then start one that outlives this process.
+        """Connect to the guard of the existing `state_dir`. If there is none, kill all processes
+        that use the data directory, then spawn a guard that outlives this process.
 
-        `user` runs PostgreSQL (root only). Raises Unavailable, also when a guard holds the lock
-        but does not answer within `timeout_s`: only SIGKILL to it ends that.
+        `user` runs PostgreSQL (root only). Raises Unavailable, also if a guard holds the lock but
+        does not respond within `timeout_s`; such a guard must be killed with SIGKILL.
         """
         give_up = time.monotonic() + timeout_s
         process: subprocess.Popen[bytes] | None = None
@@ -198,18 +196,18 @@ class Guard:
                 raise Unavailable("guard", _death(state_dir, process.returncode))
             if process is None and (lock := _take_lock(state_dir)) is not None:
                 # The guard inherits the lock, so no other guard can start a server here once the
-                # directory is empty.
+                # old processes are gone.
                 try:
                     await empty_data_directory(data_dir)
                     process = _spawn(state_dir, data_dir, user, lock)
                 finally:
                     os.close(lock)
             if time.monotonic() >= give_up:
-                raise Unavailable("guard", f"{_holder(state_dir)} does not answer: {problem}")
+                raise Unavailable("guard", f"{_holder(state_dir)} does not respond: {problem}")
             await asyncio.sleep(RETRY_S)
 
     async def status(self) -> GuardStatus:
-        """What runs, and how the last server ended."""
+        """Return what is running, and how the last server exited."""
         answer = await self._ask("status", {})
         last = answer["last"]
         return GuardStatus(
@@ -243,41 +241,37 @@ class Guard:
         return Started(answer["start"], answer["pid"])
 
     async def stop(self, mode: StopMode, timeout_s: float) -> Ended | None:
-        """Shut down in `mode`; after `timeout_s` (0 to 86400) kill. Once no process is left, this
-        returns how the last server ended, None if this guard never had one."""
+        """Shut down in `mode`, and kill after `timeout_s` (0 to 86400). Once no process is left,
+        return how the last server exited, or None if this guard never started one."""
         return await self._stopped("stop", {"mode": mode, "timeout_s": timeout_s}, timeout_s)
 
     async def kill(self) -> Ended | None:
-        """Kill every process of the server now. Once none is left, returns what stop() does."""
+        """Kill every process of the server now, and return like stop()."""
         return await self._stopped("kill", {}, 0.0)
 
     async def signal(self, name: Literal["HUP", "USR1"]) -> None:
-        """Send the postmaster a signal (HUP: reload, USR1: look for promote.signal)."""
+        """Signal the postmaster (HUP: reload, USR1: check for the promote signal file)."""
         await self._ask("signal", {"name": name})
 
     async def deadline(self, start: int, boottime: float | None) -> None:
-        """Have the guard kill the server at `boottime` (seconds on CLOCK_BOOTTIME; None: never).
-
-        Raises Unavailable unless the server of `start` still runs: neither a deadline that has
-        passed nor that of another server may be extended.
-        """
+        """Make the guard kill the server at `boottime` (None: never). Raises Unavailable unless
+        server `start` is running: an expired or foreign deadline must not be extended."""
         await self._ask("deadline", {"start": start, "deadline": boottime})
 
     async def watch(self, device: Path, timeout_s: int) -> None:
-        """Have the guard keep this watchdog device from resetting the machine while the server has
-        a deadline. From then on, a deadline is refused if the device cannot be used. Raises
-        Unavailable if it cannot be used now."""
+        """Make the guard feed this watchdog device while the server has a deadline, and reject
+        deadlines if it cannot. Raises Unavailable if the device is unusable now."""
         await self._ask("watchdog", {"device": str(device), "timeout_s": timeout_s})
 
     async def quit(self) -> None:
-        """End the guard, and wait until its process is gone; only when nothing runs."""
+        """Make the guard exit, and wait for that. No server may be running."""
         await self._ask("quit", {})
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(QUIT_TIMEOUT_S):
                 await self.closed.wait()
 
     async def close(self) -> None:
-        """End this connection; guard and server go on."""
+        """Disconnect. The guard and the server keep running."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait([self._task])
@@ -288,11 +282,11 @@ class Guard:
         self._writer.write(json.dumps(hello).encode() + b"\n")
         theirs = json.loads(await self._reader.readline() or b"null")
         if theirs is None:
-            raise ValueError("it closed the connection")
+            raise ValueError("the guard closed the connection")
         newest, oldest = theirs["version"], theirs["min_version"]
         if oldest > VERSION or newest < MIN_VERSION:
             raise Refused(
-                f"the guard (pid {theirs['pid']}) speaks protocol versions {oldest} to {newest}, "
+                f"the guard (pid {theirs['pid']}) supports protocol versions {oldest} to {newest}, "
                 f"this pgregent {MIN_VERSION} to {VERSION}: stop the server with the pgregent that "
                 "started it"
             )
@@ -334,7 +328,7 @@ class Guard:
             if answer.cancelled():
                 raise Unavailable("guard", f"{command}: the guard died")
             if not answer.done():
-                raise Unavailable("guard", f"{command}: no answer within {wait_s:g} s")
+                raise Unavailable("guard", f"{command}: no response within {wait_s:g} s")
         finally:
             self._answers.pop(number, None)
         message = answer.result()
@@ -364,7 +358,7 @@ def _take_lock(state_dir: Path) -> int | None:
 
 
 def guard_runs(state_dir: Path) -> bool:
-    """Whether a guard of `state_dir` lives, or is being started."""
+    """True if a guard of `state_dir` is running or starting."""
     try:
         lock = os.open(state_dir / "guard.lock", os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
     except OSError:
@@ -387,8 +381,8 @@ def _holder(state_dir: Path) -> str:
 def _death(state_dir: Path, code: int) -> str:
     with contextlib.suppress(OSError):
         lines = (state_dir / "guard.log").read_text(errors="replace").splitlines()
-        return f"ended at once with exit code {code}: {lines[-1] if lines else 'no message'}"
-    return f"ended at once with exit code {code}"
+        return f"exited at startup with exit code {code}: {lines[-1] if lines else 'no message'}"
+    return f"exited at startup with exit code {code}"
 
 
 _spawned: "list[subprocess.Popen[bytes]]" = []
@@ -421,6 +415,6 @@ def _spawn(
         finally:
             os.close(log)
     except OSError as error:
-        raise Unavailable("guard", f"cannot be started: {error}") from error
+        raise Unavailable("guard", f"could not start the guard: {error}") from error
     _spawned.append(process)
     return process

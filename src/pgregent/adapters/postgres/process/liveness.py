@@ -7,11 +7,11 @@ from pgregent.adapters.postgres.postmaster import process_stat
 
 
 def stopped(pid: int) -> bool:
-    """Whether the process is suspended (by SIGSTOP or a debugger) or gone."""
+    """True if the process is suspended (by SIGSTOP or a debugger) or gone."""
     return (process := process_stat(pid)) is None or process.state in "TtZX"
 
 
 def machine_is_busy() -> bool:
-    """Whether processes wait for a CPU: more want to run than there are CPUs."""
+    """True if there are more runnable processes than CPUs."""
     running = Path("/proc/loadavg").read_text().split()[3].partition("/")[0]
     return int(running) > (os.cpu_count() or 1)

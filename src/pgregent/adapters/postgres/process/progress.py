@@ -1,5 +1,5 @@
-"""Tells whether a server's start, promotion, checkpoint or shutdown goes on. On a large database
-each can take long, so the agent's time limits count from the last progress."""
+"""Detects progress of a start, promotion, checkpoint or shutdown. Each can take long on a large
+database, so the agent's timeouts count from the last progress."""
 
 import asyncio
 import contextlib
@@ -22,8 +22,7 @@ T = TypeVar("T")
 
 
 class Progress:
-    """Watches the processes of one postmaster. `of_start`: recovery that waits for WAL keeps
-    reading its last segment, which is no progress."""
+    """Watches a postmaster's children. With `of_start`, rereading a segment is not progress."""
 
     def __init__(
         self, postmaster: int | None, *, of_start: bool = False, titles: re.Pattern[bytes] = _WRITES
@@ -33,7 +32,7 @@ class Progress:
         self._looked_at = self._moved_at = time.monotonic()
 
     async def idle_for(self) -> float:
-        """Seconds since the last progress."""
+        """Return the seconds since the last progress."""
         if self._postmaster is not None and time.monotonic() - self._looked_at >= LOOK_EVERY:
             self._looked_at = time.monotonic()
             mark = await asyncio.to_thread(self._look, self._postmaster)
@@ -55,8 +54,8 @@ class Progress:
 
 
 def _work_of(pid: int) -> tuple[str, ...]:
-    """Counters that grow while a process reads, writes, or is woken within a long sync. They stand
-    still while it sleeps, polls, is stopped, or waits for a disk that hangs."""
+    """Return counters that grow while a process reads, writes, or wakes within a long sync, but not
+    while it sleeps, polls, is stopped, or waits for a hanging disk."""
     status = Path(f"/proc/{pid}/status").read_text(errors="replace").splitlines()
     at_disk = any(line.startswith("State:\tD") for line in status)
     found = [line for line in status if at_disk and "ctxt_switches" in line]
@@ -72,8 +71,8 @@ async def while_it_goes_on(
     patience: float,
     on_recovery: Callable[[], None] | None = None,
 ) -> T:
-    """The result of `work`. Raises TimeoutError after `patience` seconds without progress. With
-    `on_recovery`, only the startup process counts, and that is called when it has progressed."""
+    """Return the result of `work`. Raise TimeoutError after `timeout` seconds without progress.
+    With `on_recovery`, only the startup process counts, and its progress triggers that callback."""
     task = asyncio.ensure_future(work)
     progress = Progress(postmaster, titles=_WRITES if on_recovery is None else _STARTUP)
     try:

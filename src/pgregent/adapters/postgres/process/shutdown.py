@@ -14,11 +14,11 @@ from pgregent.adapters.postgres.process.progress import while_it_goes_on
 from pgregent.adapters.postgres.server_config import ServerConfig
 
 ARCHIVER_PATIENCE = 0.2
-"""Seconds that a fast shutdown may take before its archiver is looked at, and between looks."""
+"""Seconds between attempts to stop the archiver during a fast shutdown."""
 CONSUMER_TIMEOUT = 1.0
-"""Seconds that a fast shutdown waits for logical consumers. They go on at the next primary."""
+"""Seconds that a fast shutdown waits for logical consumers. They resume on the next primary."""
 NO_LIMIT = 86400.0
-"""The longest time that a guard accepts, in seconds."""
+"""The longest timeout that a guard accepts, in seconds."""
 
 log = logging.getLogger("pgregent")
 
@@ -26,14 +26,13 @@ log = logging.getLogger("pgregent")
 async def stop_fast(
     guard: Guard, config: ServerConfig, postmaster: int | None, consumers: frozenset[int]
 ) -> None:
-    """Shut the server down, without waiting for an archive_command that fails or hangs, or long for
-    the logical walsenders `consumers`. Kill it only if it makes no progress, or at the operator's
-    limit. Raises Unavailable."""
+    """Do a fast shutdown without waiting long for archive_command or the logical walsenders. Kill
+    the server only if it makes no progress, or at `stop_limit`. Raises Unavailable."""
     try:
         stopping = _stop(guard, config, postmaster, consumers)
         await while_it_goes_on(stopping, postmaster, config.stop_timeout)
     except TimeoutError:
-        log.error("the shutdown has made no progress for %g s; killing it", config.stop_timeout)
+        log.error("shutdown made no progress for %g s; killing PostgreSQL", config.stop_timeout)
         await guard.kill()
 
 
@@ -54,7 +53,7 @@ async def _stop(
 
 
 def _terminate(pids: frozenset[int], postmaster: int) -> None:
-    """SIGTERM to those of `pids` that still are the postmaster's children."""
+    """Send SIGTERM to those of `pids` that are still the postmaster's children."""
     if pids:
         with contextlib.suppress(OSError):
             for pid in pids.intersection(children_titled(postmaster, b"postgres: ")):

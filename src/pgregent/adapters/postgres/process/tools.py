@@ -1,8 +1,5 @@
-"""Runs PostgreSQL's own programs: initdb, pg_basebackup, pg_rewind and postgres itself.
-
-Programs run as the unprivileged user when pgregent runs as root, are bounded in time, and get
-secrets through files only.
-"""
+"""Runs initdb, pg_basebackup, pg_rewind and postgres itself: as the unprivileged user if pgregent
+is root, with timeouts, and with secrets passed only in files."""
 
 import asyncio
 import os
@@ -29,22 +26,21 @@ from pgregent.core.errors import Refused, Unavailable
 
 _PROGRESS = re.compile(r"\d+/\d+ kB ")
 _LAST_RECORD = re.compile(r"error in WAL record at ([0-9A-F]+/[0-9A-F]+): ")
-"""pg_waldump's last words: the last valid record, and then what is wrong behind it."""
+"""Matches pg_waldump's final error, which names the last valid record."""
 OnLine = Callable[[str], object]
 _LINES_KEPT = 12
 LONGEST_S = 7 * 86400.0
-"""Seconds that a program may take whose work grows with the database."""
+"""The timeout for programs whose work grows with the database, in seconds."""
 SILENT_S = 3600.0
-"""Seconds without a line of progress. Waiting for a checkpoint, a crash recovery within pg_rewind
-and the last sync of a copy are all silent."""
+"""Seconds allowed without output. Checkpoints, crash recovery and the final sync print nothing."""
 _KILL_WAIT_S = 5.0
 _LOOK_EVERY_MS = 50
 _PIPE_BYTES = 1 << 20
-"""More than a pipe holds, so that one read empties it."""
+"""More than a pipe's capacity, so that one read drains it."""
 
 
 class CommandFailed(Refused):
-    """The operator's command has ended with the exit code `code`."""
+    """The operator's command failed with exit code `code`."""
 
     def __init__(self, text: str, code: int) -> None:
         super().__init__(text)
@@ -53,14 +49,12 @@ class CommandFailed(Refused):
 
 @dataclass(frozen=True, slots=True)
 class NotRequired:
-    """pg_rewind found nothing to undo. WAL of a timeline that was received but not replayed is now
-    set aside."""
+    """No rewind was needed. WAL of a timeline received but not replayed has been set aside."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rewound:
-    """The data directory can follow the source now. It has the source's configuration files, which
-    have to be written again for this member."""
+    """The data directory was rewound. It has the source's configuration files: rewrite them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,12 +87,10 @@ async def initdb(
     owner: Owner | None = None,
     timeout: float = 120.0,
 ) -> None:
-    """Create a database cluster: UTF8, C.UTF-8, checksums, unless `options` say otherwise. Who may
-    log in is written later.
+    """Create a cluster with UTF8, C.UTF-8 and checksums, unless `options` override them.
 
-    `pwfile` (0600, readable by `owner`) holds the superuser's password, if it has one. Raises
-    Refused, Unavailable("postgres") when it was killed after `timeout` seconds; `data_dir` is then
-    partial.
+    pg_hba.conf is written later. `pwfile` (0600, readable by `owner`) holds the superuser's
+    password. Raises Refused, or Unavailable after `timeout` seconds, leaving a partial `data_dir`.
     """
     argv = [
         str(bin_dir / "initdb"),
@@ -130,11 +122,10 @@ async def basebackup(
     idle_timeout: float = SILENT_S,
     on_line: OnLine | None = None,
 ) -> None:
-    """Clone `source` into `target` (absent or empty) with the WAL that it needs. `options` win
-    over what is set here.
+    """Clone `source`, with its WAL, into the absent or empty `target`. `options` take precedence.
 
-    Killed after `timeout` seconds, or `idle_timeout` without a line of progress. Raises Refused
-    (disk full, no permission), else Unavailable("postgres"); `target` is then to be removed.
+    Killed after `timeout` seconds, or `idle_timeout` without output. Raises Refused (disk full, no
+    permission) or Unavailable; the caller must then remove `target`.
     """
     argv = [
         str(bin_dir / "pg_basebackup"),
@@ -168,12 +159,11 @@ async def rewind(
     timeout: float = LONGEST_S,
     idle_timeout: float = SILENT_S,
 ) -> RewindOutcome:
-    """Make the stopped `data_dir` a copy of `source` from their last common point on.
+    """Run pg_rewind on the stopped `data_dir`. Returns Failed instead of raising.
 
-    Run CHECKPOINT on the source first, or pg_rewind may wrongly find that no rewind is required.
-    `config_file` is the path of postgresql.conf if that is not in `data_dir`; this needs PostgreSQL
-    15. If pg_rewind fails, this returns Failed and does not raise. It also fails for a standby that
-    has replayed WAL of the source's timeline, and so needs no rewind.
+    Run CHECKPOINT on the source first, or pg_rewind may wrongly find no rewind required.
+    `config_file` locates a postgresql.conf outside `data_dir`, and needs PostgreSQL 15. This also
+    fails for a standby that has replayed WAL of the source's timeline, and so needs no rewind.
     """
     argv = [
         str(bin_dir / "pg_rewind"),
@@ -187,7 +177,7 @@ async def rewind(
         if (data_dir / "standby.signal").exists() and not control.shut_down:
             # Recovery in single-user mode would append to a timeline that is not this server's.
             return Failed(
-                f"a standby that was not shut down cleanly cannot rewind ({control.state})"
+                f"cannot rewind a standby that was not shut down cleanly ({control.state})"
             )
         unfinished = control.shut_down and control.min_recovery_end_timeline > control.timeline
         if unfinished:
@@ -202,14 +192,16 @@ async def rewind(
     if unfinished:
         # If this server started, it would look for its next record where the source wrote another.
         timeline = control.min_recovery_end_timeline
-        return Failed(f"records of its own were appended to timeline {timeline} of its source")
+        return Failed(
+            f"pg_rewind did not undo local WAL records on the source's timeline {timeline}"
+        )
     return _keep_what_was_replayed(data_dir, control)
 
 
 def _keep_what_was_replayed(data_dir: Path, control: ControlData) -> NotRequired | Failed:
-    """Set aside the segments of timelines that were not replayed. A walreceiver begins a timeline
-    with a whole new segment. If it was stopped before it came to the point that recovery has
-    reached, that segment has a hole there, and recovery would prefer it to the complete one."""
+    """Set aside the segments of timelines that were not replayed. A walreceiver starts a timeline
+    with a new segment. If it stopped before the replay position, that segment has a hole there, and
+    recovery would prefer it to the complete one."""
     if control.state == "shut down in recovery":
         try:
             set_aside_above(data_dir, max(control.timeline, control.min_recovery_end_timeline))
@@ -226,11 +218,11 @@ async def finish_recovery(
     owner: Owner | None = None,
     timeout: float = LONGEST_S,
 ) -> None:
-    """End the recovery of a stopped standby on the timeline that it has reached, in single-user
-    mode. Call this only before a rewind, which has to undo the records that this appends.
+    """End a stopped standby's recovery on its current timeline, in single-user mode.
 
-    pg_rewind before 16 takes the timeline of the last checkpoint for the target's, and then looks
-    for the last common checkpoint where there is none. Raises Refused, Unavailable("postgres").
+    Call this only before a rewind, which must undo the records that this appends. pg_rewind before
+    16 takes the last checkpoint's timeline as the target's, and then searches for the last common
+    checkpoint in the wrong place. Raises Refused, Unavailable.
     """
     set_standby_signal(data_dir, False, owner)
     argv = [
@@ -247,8 +239,7 @@ async def finish_recovery(
 async def has_backup_end(
     bin_dir: Path, data_dir: Path, timeline: int, start: int, owner: Owner | None
 ) -> bool:
-    """Whether the WAL in `data_dir` is whole from `start`, where a backup of a primary was begun,
-    to that backup's end. Raises Refused, Unavailable("postgres")."""
+    """True if WAL is complete from a primary's backup start to its end. Raises Unavailable."""
     record, found = re.compile(r"desc: BACKUP_END (\w+/\w+)"), set[int]()
 
     def hear(line: str) -> None:
@@ -263,28 +254,27 @@ async def has_backup_end(
 async def last_record(
     bin_dir: Path, folder: Path, start: int, last: int, size: int, *, timeout: float = LONGEST_S
 ) -> int:
-    """Where the last valid record of a log begins. pg_waldump checks each record from `start`,
-    where one begins, in the segments of timeline 1 in `folder`, up to number `last`, which have
-    `size` bytes each. It runs as this process's user. Raises Refused, Unavailable("postgres")."""
+    """Return the LSN of the last valid WAL record. pg_waldump, run as the current user, checks
+    every record from `start` through segment number `last` of timeline 1 in `folder`. `size` is the
+    segment size. Raises Refused, Unavailable."""
     segments = (segment_name(1, start // size, size), segment_name(1, last, size))
     options = ("--quiet", f"--path={folder.absolute()}", f"--start={format_lsn(start)}")
     argv = [str(bin_dir / "pg_waldump"), *options, *segments]
     ended = await _run(argv, owner=None, timeout=timeout)
     found = _LAST_RECORD.search(ended.last_words)
     if found is None:
-        raise Unavailable("postgres", f"pg_waldump finds no end of the log: {ended.last_words}")
+        raise Unavailable("postgres", f"pg_waldump did not find the end of WAL: {ended.last_words}")
     return parse_lsn(found[1])
 
 
 def places(data_dir: Path) -> dict[str, str]:
-    """The environment that tells a command which data directory is meant. pgBackRest would else
-    take the one that its own file names."""
+    """Return variables that name the data directory, overriding pgBackRest's own configuration."""
     return dict.fromkeys(("PGDATA", "PGBACKREST_PG1_PATH"), str(data_dir.absolute()))
 
 
 def in_data_dir(data_dir: Path, command: str, given: Mapping[str, str]) -> list[str]:
-    """The words that run an archive_command or restore_command as PostgreSQL does: by a shell, in
-    the data directory. `given` says what stands for %p and the like."""
+    """Return the argv that runs an archive_command or restore_command as PostgreSQL does: in a
+    shell, in the data directory. `placeholders` has the values for %p and the like."""
     found = re.sub("%(.)", lambda one: {"%": "%", **given}.get(one[1], one[0]), command)
     return ["/bin/sh", "-c", f"cd {shlex.quote(str(data_dir.absolute()))} && {{ {found}\n}}"]
 
@@ -298,15 +288,14 @@ async def run_command(
     timeout: float = 3600.0,
 ) -> None:
     """Run the operator's command in the agent's working directory, with `env` added to the
-    inherited environment; an empty value removes a variable. Raises Refused if it cannot be run or
-    fails, Unavailable if it takes too long. The last lines of a command that fails, which may
-    contain a secret, are only in the file `last_words` (0600)."""
+    environment (an empty value removes a variable). Raises Refused on failure, Unavailable on
+    timeout. A failed command's output may contain secrets, so it goes only to a file (0600)."""
     given = {**of_scripts(owner), **env}
     whole = {name: value for name, value in given.items() if value or name not in env}
     ended = await _run(argv, owner=owner, timeout=timeout, env=whole, cwd=working_directory(owner))
     if ended.code != 0:
         write_file(last_words, "".join(f"{line}\n" for line in ended.lines))
-        text = f"{argv[0]} ended with code {ended.code}; what it said is in {last_words}"
+        text = f"{argv[0]} failed with exit code {ended.code}; its output is in {last_words}"
         raise CommandFailed(text, ended.code)
 
 
@@ -319,9 +308,8 @@ async def run_postgres(
     env: Mapping[str, str] | None = None,
     statements: str = "",
 ) -> tuple[int, tuple[str, ...]]:
-    """Run `postgres` until it ends by itself; returns its exit code and its last lines. It reads
-    `statements` from its standard input. Raises Refused, and Unavailable("postgres") if it had to
-    be killed after `timeout` seconds."""
+    """Run `postgres` with `statements` as input, and return its exit code and last lines. Raises
+    Refused, or Unavailable if it was killed after `timeout` seconds."""
     argv = [str(bin_dir / "postgres"), *arguments]
     whole = {**inherited(owner), "LC_ALL": "C", **(env or {})}
     ended = await _run(argv, owner=owner, timeout=timeout, env=whole, read=statements.encode())
@@ -340,7 +328,7 @@ def _hint(ended: _Ended) -> str:
     if "No space left on device" in words or "Disk quota exceeded" in words:
         return "; the disk is full: free some space and try again"
     if "Permission denied" in words or "Operation not permitted" in words:
-        return "; check the owner and the mode of these folders"
+        return "; check the owner and permissions of these directories"
     return ""
 
 
@@ -387,8 +375,7 @@ async def _run(
 
 
 def _until_it_ends(process: subprocess.Popen[bytes], on_line: OnLine) -> int:
-    """Pass on the lines of the process; returns its exit code. A child that it leaves running is
-    not waited for, and may go on writing."""
+    """Forward the process's output and return its exit code, without waiting for its children."""
     output, rest = process.stdout, b""
     assert output is not None
     readable = select.poll()

@@ -14,7 +14,7 @@ TIMEOUT = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """A server and its archiver. LSNs in bytes; 0 where they do not apply."""
+    """The state of a server and its archiver. LSNs are in bytes, or 0 if not applicable."""
 
     system_id: int
     mode: str
@@ -23,16 +23,16 @@ class Status:
     timeline: int
     """0 on a standby."""
     lsn: int
-    """How far WAL is flushed on a primary, and replayed on a standby."""
+    """The flush LSN on a primary, the replay LSN on a standby."""
     receive_lsn: int
     archived_count: int
     last_archived: str
     archived_lately: bool
-    """Whether a file was archived in the last minute."""
+    """True if a file was archived in the last minute."""
     failing_on: str
     """The file of the archiver's last attempt, if that failed."""
     slot_lsn: int | None
-    """Where ARCHIVE_SLOT is; 0 if it is lost, None if there is none."""
+    """The restart_lsn of ARCHIVE_SLOT; 0 if the slot is lost, None if it does not exist."""
     free_slots: int
     segment_size: int
 
@@ -69,7 +69,7 @@ FROM pg_ls_dir('pg_wal/archive_status', true, false) name WHERE name ~ '^[0-9A-F
 
 
 async def status(conn: sql.Connection) -> Status:
-    """Look at the agent's own server. Raises Refused, Unavailable."""
+    """Query the local server's archiving state. Raises Refused, Unavailable."""
     (row,) = await sql.fetch(conn, _STATUS, (ARCHIVE_SLOT,), timeout=TIMEOUT)
     return Status(
         system_id=int(row["system_id"]),
@@ -89,9 +89,8 @@ async def status(conn: sql.Connection) -> Status:
 
 
 async def watermark(conn: sql.Connection) -> int:
-    """The number of the oldest segment that another server may not have archived; 0 if it is a
-    standby that does not know. Needs no more privileges than pg_rewind. Raises Refused,
-    Unavailable."""
+    """Return the number of the oldest segment that the server may not have archived; 0 if it is a
+    standby that does not know. pg_rewind's privileges suffice. Raises Refused, Unavailable."""
     # In this order: a segment is marked .ready before the position or the slot has passed it.
     (row,) = await sql.fetch(conn, _UPSTREAM, (ARCHIVE_SLOT,), timeout=TIMEOUT)
     size: int = row["segment_size"]
@@ -104,15 +103,13 @@ async def watermark(conn: sql.Connection) -> int:
 
 
 async def switch_segment(conn: sql.Connection, segment_size: int) -> None:
-    """Give the archiver of a primary a new segment, even if nothing was written since the last.
-    Waits for no standby. Raises Refused, Unavailable."""
+    """Force a WAL switch, even if idle. Does not wait for standbys. Raises Refused, Unavailable."""
     query = "SELECT pg_create_restore_point('pgregent'), pg_switch_wal()"
     await sql.fetch(conn, query, timeout=TIMEOUT + extra_time(segment_size))
 
 
 async def standbys_archive_command(conn: sql.Connection, *, timeout: float = 5.0) -> str | None:
-    """The archive_command of a standby with archive_mode = on, which PostgreSQL does not run there.
-    None if there is no command, or the server is not such a standby. Raises Unavailable."""
+    """Return the archive_command that a standby with archive_mode = on does not run, or None."""
     rows = await sql.fetch(
         conn,
         "SELECT current_setting('archive_command') AS command"

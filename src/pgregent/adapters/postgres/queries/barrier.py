@@ -17,11 +17,11 @@ BARRIER_NAME = "pgregent barrier"
 async def barrier(
     server: sql.Server, credentials: sql.Credentials, *, names: str, timeout: float
 ) -> int:
-    """Commit a message under `synchronous_standby_names` = `names`, and wait for the standbys.
+    """Commit a message under synchronous_standby_names = `names`; return its LSN once confirmed.
 
-    This uses a new connection, whose session has the configuration that the postmaster read last.
-    It first ends the sessions of earlier calls that still wait. Raises Unavailable("postgres") when
-    the outcome is unknown: connection lost, or the wait for the standbys was cut short (a WARNING).
+    A new connection has the configuration that the postmaster read last. Earlier barriers that
+    still wait are terminated first. Raises Unavailable if other names are in force (nothing is
+    written), or if the outcome is unknown: timeout, lost connection, or cancelled wait (a WARNING).
     """
     loop = asyncio.get_running_loop()
     deadline = loop.time() + timeout
@@ -47,11 +47,13 @@ async def barrier(
             # The message stays in the WAL, and standbys may still confirm it.
             raise Unavailable("postgres", "no standby has acknowledged the barrier") from None
         except psycopg.Error as error:
-            raise Unavailable("postgres", f"barrier: {sql.error_text(error)}") from None
+            raise Unavailable(
+                "postgres", f"could not commit the barrier: {sql.error_text(error)}"
+            ) from None
     if warnings:
         raise Unavailable("postgres", f"barrier not acknowledged: {warnings[0]}")
     if row["lsn"] is None:
-        raise Unavailable("postgres", f"a new session works under {row['names']!r}")
+        raise Unavailable("postgres", f"synchronous_standby_names is still {row['names']!r}")
     return parse_lsn(row["lsn"])
 
 

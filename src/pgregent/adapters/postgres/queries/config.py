@@ -1,4 +1,4 @@
-"""Reloads a server's configuration, and asks which settings are in force."""
+"""Reloads a server's configuration, and queries the settings in force."""
 
 import asyncio
 import json
@@ -12,22 +12,19 @@ _POLL_S = 0.005
 
 
 async def reload(conn: Connection, *, timeout: float = 1.0) -> None:
-    """Ask the postmaster to read its configuration again; returns before anybody has done so."""
+    """Request a reload, without waiting for it."""
     await fetch(conn, "SELECT pg_reload_conf()", timeout=timeout)
 
 
 async def loaded_at(conn: Connection, *, timeout: float = 1.0) -> float:
-    """When the postmaster last read its configuration, pg_hba.conf with it (seconds since 1970);
-    as of the start of a connection."""
+    """Return the Unix time of the last reload, including pg_hba.conf, as this session sees it."""
     query: LiteralString = "SELECT extract(epoch FROM pg_conf_load_time())::float8 AS at"
     return float((await fetch(conn, query, timeout=timeout))[0]["at"])
 
 
 async def pending_restart(conn: Connection, *, timeout: float = 2.0) -> dict[str, tuple[str, str]]:
-    """The parameters that wait for a restart, each with its value in force and its value in the
-    configuration files ("" if they no longer name it). Left out are parameters that were given and
-    taken back without a restart: PostgreSQL goes on marking them, though their default is in
-    force."""
+    """Return (running value, value in the files or "") for each parameter that needs a restart.
+    Skip parameters that were added and removed again, which PostgreSQL keeps flagging."""
     query: LiteralString = (
         "SELECT s.name, current_setting(s.name) AS old, coalesce((SELECT f.setting FROM "
         "pg_file_settings f WHERE lower(f.name) = lower(s.name) ORDER BY f.seqno DESC LIMIT 1), "
@@ -40,7 +37,7 @@ async def pending_restart(conn: Connection, *, timeout: float = 2.0) -> dict[str
 
 
 async def has_less(conn: Connection, needed: Mapping[str, int], *, timeout: float = 1.0) -> bool:
-    """Whether one of these parameters is lower on the server than `needed` says."""
+    """True if any of these parameters is lower on the server than in `needed`."""
     query: LiteralString = (
         "SELECT coalesce(bool_or(current_setting(n.key)::int < n.value::int), false) AS less "
         "FROM json_each_text(%s::json) n"
@@ -51,13 +48,12 @@ async def has_less(conn: Connection, needed: Mapping[str, int], *, timeout: floa
 async def walsenders_have_reloaded(
     conn: Connection, *, patience: float = 0.5, timeout: float = 5.0
 ) -> None:
-    """Return once every member's walsender has read the configuration that `conn` began with.
+    """Wait until every member's walsender has read the configuration that `conn` started with.
 
-    A walsender that sends WAL written since then has read it, or does so before it handles another
-    reply of its standby. One that sends none within `patience` seconds is ended, and its standby
-    connects again: that walsender could still release commits by older synchronous_standby_names,
-    which ask for fewer standbys. Raises Unavailable("postgres") if one is still there after
-    `timeout` seconds.
+    A walsender that sends newer WAL has read it, or does so before it handles the next reply. One
+    that sends none within `terminate_after` seconds is terminated, and its standby reconnects: it
+    could still release commits under an older, weaker synchronous_standby_names. Raises Unavailable
+    if one remains after `timeout` seconds.
     """
     loop = asyncio.get_running_loop()
     deadline, until = loop.time() + timeout, loop.time() + patience
@@ -68,9 +64,9 @@ async def walsenders_have_reloaded(
         sent = {r["pid"]: r["sent"] for r in await fetch(conn, _STREAMING, timeout=1.0)}
         stale = {pid: at for pid, at in stale.items() if sent.get(pid) == at}
         if stale and loop.time() >= deadline:
-            raise Unavailable("postgres", f"walsenders {sorted(stale)} have not seen the reload")
+            raise Unavailable("postgres", f"walsenders {sorted(stale)} did not reload in time")
         if stale and loop.time() >= until:
-            # Repeatedly: a walsender that cannot send does not end by the first SIGTERM.
+            # Repeat it: a walsender that cannot send survives the first SIGTERM.
             await fetch(conn, _TERMINATE, (list(stale),), timeout=1.0)
             until = loop.time() + patience
         await asyncio.sleep(_POLL_S)

@@ -1,4 +1,4 @@
-"""Promotes a standby, and makes the checkpoint that pg_rewind needs afterwards."""
+"""Promotes a standby, and runs the checkpoint that pg_rewind needs afterwards."""
 
 import asyncio
 from dataclasses import dataclass
@@ -18,10 +18,8 @@ class Promoted:
 
 
 async def terminate_sessions_blocking_replay(conn: Connection, *, timeout: float = 1.0) -> int:
-    """On a standby, end the client sessions that are not idle; returns how many. May be repeated.
-
-    Raises Refused on a primary (its waiting commits would become visible), Unavailable.
-    """
+    """Terminate a standby's non-idle client sessions, and return their number. Raises Unavailable,
+    or Refused on a primary, where waiting commits would become visible."""
     rows = await fetch(
         conn,
         """
@@ -36,15 +34,13 @@ async def terminate_sessions_blocking_replay(conn: Connection, *, timeout: float
         timeout=timeout,
     )
     if not rows[0]["standby"]:
-        raise Refused("this server is a primary: its sessions are not ended")
+        raise Refused("cannot terminate sessions: this server is a primary")
     return int(rows[0]["ended"])
 
 
 async def promote(conn: Connection, *, timeout: float) -> Promoted:
-    """Request promotion and wait for up to `timeout` seconds.
-
-    Raises Refused (a primary already, nothing requested), Unavailable: it may have been requested.
-    """
+    """Request promotion and wait for up to `timeout` seconds. Raises Refused on a primary. After
+    TimeoutError or Unavailable, the promotion may still complete; it cannot be cancelled."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + timeout
     await fetch(conn, "SELECT pg_promote(wait => false)", timeout=timeout)
@@ -64,5 +60,5 @@ SELECT CASE WHEN NOT pg_is_in_recovery()
 
 
 async def checkpoint(conn: Connection, *, timeout: float) -> None:
-    """CHECKPOINT; returns when it is done. Raises Unavailable after `timeout` seconds."""
+    """Run CHECKPOINT. Raises Unavailable after `timeout` seconds."""
     await fetch(conn, "CHECKPOINT", timeout=timeout)

@@ -10,12 +10,10 @@ from pgregent.adapters.postgres.sql import Connection, Credentials, fetch
 async def ensure_role(
     conn: Connection, credentials: Credentials, *, replication: bool = False, timeout: float = 5.0
 ) -> None:
-    """Create the role; or give an existing one this password and the attributes that it lacks. Its
-    other attributes stay, since the role of an adopted cluster may need them, and so does its
-    password if `credentials` has none.
+    """Create the role, or update its password (if given) and add missing attributes.
 
-    The server sees a SCRAM verifier only. Waits for synchronous standbys like any commit.
-    Raises Refused, Unavailable.
+    Other attributes stay: an adopted cluster may need them. The server sees only a SCRAM verifier.
+    Waits for synchronous standbys like any commit. Raises Refused, Unavailable.
     """
     verifier = conn.pgconn.encrypt_password(
         credentials.password.encode(), credentials.user.encode(), b"scram-sha-256"
@@ -48,10 +46,9 @@ _AS_BEFORE: LiteralString = (
 
 
 async def grant_rewind(conn: Connection, user: str, *, timeout: float = 5.0) -> None:
-    """Let the role run pg_rewind against this server, through the database of `conn`. If the
-    superuser, whose connection this is, has no password, other members' agents log in as this role:
-    it may then also make checkpoints and look at the WAL. Waits for synchronous standbys like any
-    commit. Raises Refused, Unavailable."""
+    """Allow the role to run pg_rewind through this database. If the superuser has no password,
+    other agents connect as this role, so also allow checkpoints and WAL monitoring. Waits for
+    synchronous standbys like any commit. Raises Refused, Unavailable."""
     for function in _REWIND_READS:
         statement = sql.SQL("GRANT EXECUTE ON FUNCTION pg_catalog.{} TO {}").format(
             sql.SQL(function), sql.Identifier(user)
@@ -79,10 +76,7 @@ _REWIND_READS: tuple[LiteralString, ...] = (
 async def ensure_database(
     conn: Connection, name: str, owner: str, *, timeout: float = 60.0
 ) -> None:
-    """Create the database `name` of role `owner`; one that exists stays as it is.
-
-    Raises Refused, Unavailable.
-    """
+    """Create the database, owned by `owner`, unless it exists. Raises Refused, Unavailable."""
     query = "SELECT 1 AS one FROM pg_database WHERE datname = %s"
     if not await fetch(conn, query, (name,), timeout=timeout):
         statement = sql.SQL("CREATE DATABASE {} OWNER {}").format(

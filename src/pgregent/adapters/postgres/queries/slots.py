@@ -1,4 +1,4 @@
-"""Queries about replication slots, and the functions that change them."""
+"""Queries and changes replication slots. Every query can raise Refused or Unavailable."""
 
 from dataclasses import dataclass
 
@@ -11,20 +11,20 @@ from pgregent.adapters.postgres.wal.segment_files import extra_time
 from pgregent.adapters.postgres.wal.segments import format_lsn
 
 LEAST_SKIPPED, MOST_SKIPPED = 32 << 20, 1 << 30
-"""Bytes in the segments that a new primary ends early. It may always end two."""
+"""Bounds, in bytes, on the WAL that a new primary skips. Two segments are always allowed."""
 _DROP = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = %s"
 
 
 @dataclass(frozen=True, slots=True)
 class Slot:
-    """A physical replication slot. `restart_lsn` 0: none reserved, or lost (see `wal_status`)."""
+    """A physical slot. `restart_lsn` is 0 if no WAL is reserved or the slot is lost."""
 
     name: str
     active: bool
     restart_lsn: int
     wal_status: str
     has_xmin: bool = False
-    """Whether it holds back VACUUM, by the feedback of the standby that used it last."""
+    """True if feedback from its last standby holds back VACUUM."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class DecodingSlot:
 
 
 async def slots(conn: sql.Connection, *, timeout: float = 1.0) -> tuple[Slot, ...]:
-    """The permanent physical slots. Raises Unavailable."""
+    """Return the permanent physical slots."""
     rows = await sql.fetch(
         conn,
         "SELECT slot_name, active, restart_lsn, wal_status,"
@@ -64,7 +64,7 @@ async def slots(conn: sql.Connection, *, timeout: float = 1.0) -> tuple[Slot, ..
 
 
 async def positions(conn: sql.Connection, *, timeout: float = 1.0) -> dict[str, int]:
-    """How far the reader of each permanent slot has come. Raises Unavailable."""
+    """Return the LSN that the consumer of each permanent slot has reached."""
     rows = await sql.fetch(
         conn,
         "SELECT slot_name, coalesce(confirmed_flush_lsn, restart_lsn) AS lsn"
@@ -75,8 +75,7 @@ async def positions(conn: sql.Connection, *, timeout: float = 1.0) -> dict[str, 
 
 
 async def slot_users(conn: sql.Connection, *, timeout: float = 1.0) -> dict[str, str]:
-    """The permanent physical slots in use, each with the application_name of its standby. Raises
-    Unavailable."""
+    """Return the standby's application_name for each permanent physical slot in use."""
     rows = await sql.fetch(
         conn,
         "SELECT s.slot_name, r.application_name FROM pg_replication_slots s"
@@ -88,10 +87,7 @@ async def slot_users(conn: sql.Connection, *, timeout: float = 1.0) -> dict[str,
 
 
 async def create_slot(conn: sql.Connection, name: str, *, timeout: float = 1.0) -> None:
-    """Create the physical slot `name`, WAL reserved at once; one that exists stays as it is.
-
-    Raises Refused (not a slot name, max_replication_slots reached), Unavailable.
-    """
+    """Create a physical slot that reserves WAL immediately, unless it exists."""
     await sql.fetch(
         conn,
         "SELECT pg_create_physical_replication_slot(%s::name, true) WHERE NOT EXISTS"
@@ -102,13 +98,12 @@ async def create_slot(conn: sql.Connection, name: str, *, timeout: float = 1.0) 
 
 
 async def drop_slot(conn: sql.Connection, name: str, *, timeout: float = 1.0) -> None:
-    """Drop the slot `name`; absent is fine. Raises Refused when it is in use, Unavailable."""
+    """Drop the slot if it exists. Raises Refused if it is in use."""
     await sql.fetch(conn, _DROP, (name,), timeout=timeout)
 
 
 async def drop_idle(conn: sql.Connection, name: str, *, timeout: float = 1.0) -> bool:
-    """Drop the slot `name` unless it is in use. Returns whether there is none. Raises
-    Unavailable."""
+    """Drop the slot unless it is in use. Return True if it is gone."""
     query = "SELECT active FROM pg_replication_slots WHERE slot_name = %s"
     rows = await sql.fetch(conn, query, (name,), timeout=timeout)
     if rows and rows[0]["active"]:
@@ -118,7 +113,7 @@ async def drop_idle(conn: sql.Connection, name: str, *, timeout: float = 1.0) ->
 
 
 async def decoding_slots(conn: sql.Connection, *, timeout: float = 1.0) -> dict[str, DecodingSlot]:
-    """The permanent logical slots by name. Raises Unavailable."""
+    """Return the permanent logical slots by name."""
     rows = await sql.fetch(
         conn,
         # Not all versions have all columns.
@@ -146,20 +141,19 @@ async def decoding_slots(conn: sql.Connection, *, timeout: float = 1.0) -> dict[
 
 
 async def decodes(conn: sql.Connection, *, timeout: float = 1.0) -> bool:
-    """Whether this is a primary that writes what logical slots need into its WAL. Raises
-    Unavailable."""
+    """True if the server is a primary with wal_level = logical."""
     query = "SELECT NOT pg_is_in_recovery() AND current_setting('wal_level') = 'logical' AS decodes"
     return bool((await sql.fetch(conn, query, timeout=timeout))[0]["decodes"])
 
 
 async def consumers(conn: sql.Connection, *, timeout: float = 1.0) -> frozenset[int]:
-    """The pids of the processes that read from logical slots. Raises Unavailable."""
+    """Return the pids of the processes that read from logical slots."""
     query = "SELECT active_pid FROM pg_replication_slots WHERE slot_type = 'logical' AND active"
     return frozenset(row["active_pid"] for row in await sql.fetch(conn, query, timeout=timeout))
 
 
 async def disconnect_consumer(conn: sql.Connection, name: str, *, timeout: float = 5.0) -> None:
-    """End the walsender that uses the slot `name`, and wait for that. Raises Unavailable."""
+    """Terminate the walsender that uses the slot, and wait for it to exit."""
     query = SQL(
         "SELECT pg_terminate_backend(active_pid, 2000) FROM pg_replication_slots s"
         " JOIN pg_stat_replication r ON r.pid = s.active_pid WHERE slot_name = {}"
@@ -168,8 +162,7 @@ async def disconnect_consumer(conn: sql.Connection, name: str, *, timeout: float
 
 
 async def set_failover(conn: sql.Connection, name: str, *, timeout: float = 2.0) -> None:
-    """Set the flag `failover` of an idle slot, on a replication connection to its database. Raises
-    Refused, Unavailable."""
+    """Set an idle slot's `failover` flag. Needs a replication connection to its database."""
     command = SQL("ALTER_REPLICATION_SLOT {} (FAILOVER true)").format(Identifier(name))
     await sql.fetch(conn, command, timeout=timeout)
 
@@ -177,8 +170,7 @@ async def set_failover(conn: sql.Connection, name: str, *, timeout: float = 2.0)
 async def create_decoding_slot(
     conn: sql.Connection, name: str, plugin: str, *, timeout: float = 10.0
 ) -> None:
-    """Create a logical slot in the database of `conn`. Waits for transactions that write now to
-    end. Raises Refused, Unavailable."""
+    """Create a logical slot in the current database. Waits for running write transactions."""
     has_failover = conn.info.server_version // 10000 >= FAILOVER_SINCE
     options = ", false, false, true" if has_failover else ""
     query = f"SELECT pg_create_logical_replication_slot(%s::name, %s::name{options})"
@@ -186,28 +178,26 @@ async def create_decoding_slot(
 
 
 async def advance(conn: sql.Connection, name: str, lsn: int, *, timeout: float = 30.0) -> None:
-    """Move a slot forward to `lsn`, or to the end of what a standby has replayed. A logical slot is
-    moved through its own database. Raises Refused, Unavailable."""
+    """Advance a slot to `lsn`, at most to the replay LSN. Use a logical slot's own database."""
     query = "SELECT pg_replication_slot_advance(%s::name, %s::pg_lsn)"
     await sql.fetch(conn, query, (name, format_lsn(lsn)), timeout=timeout)
 
 
 async def advance_copy(conn: sql.Connection, name: str, lsn: int, *, timeout: float = 60.0) -> None:
-    """As `advance`, but not once this server is promoted: then the slot is its consumer's."""
+    """Like `advance`, but do nothing after promotion: the slot then belongs to its consumer."""
     query = "SELECT pg_replication_slot_advance(%s::name, %s::pg_lsn) WHERE pg_is_in_recovery()"
     await sql.fetch(conn, query, (name, format_lsn(lsn)), timeout=timeout)
 
 
 async def drop_copy(conn: sql.Connection, name: str, *, timeout: float = 1.0) -> None:
-    """As `drop_slot`, but not once this server is promoted."""
+    """Like `drop_slot`, but do nothing after promotion."""
     await sql.fetch(conn, _DROP + " AND pg_is_in_recovery()", (name,), timeout=timeout)
 
 
 async def move_idle(conn: sql.Connection, slot: Slot, lsn: int) -> None:
-    """Advance an idle physical slot whose consumer has come to `lsn` at another server. Only a new
-    slot gives up the xmin of that consumer's last feedback. A new one keeps WAL from the last
-    checkpoint on, so the slot is replaced once the consumer is past that. Raises Refused,
-    Unavailable."""
+    """Advance an idle physical slot whose consumer has reached `lsn` on another server. Only
+    recreating the slot clears the consumer's xmin. A new slot keeps WAL from the last checkpoint,
+    so recreate it only once the consumer is past that."""
     if not 0 < slot.restart_lsn < lsn:
         return
     if slot.has_xmin:
@@ -220,9 +210,8 @@ async def move_idle(conn: sql.Connection, slot: Slot, lsn: int) -> None:
 
 
 async def hold(conn: sql.Connection, name: str, *, timeout: float = 5.0) -> int | None:
-    """Keep the WAL and the catalogs' rows that the logical slot `name` needs now, until this
-    session, which is in the slot's database, ends. Returns the LSN from which on WAL is kept; None
-    if there is no such slot. Raises Refused if max_replication_slots is reached, Unavailable."""
+    """Retain the WAL and catalog rows that a logical slot needs, until this session ends. Connect
+    to the slot's database. Return the first retained LSN, or None if there is no such slot."""
     await sql.fetch(
         conn,
         "SELECT pg_copy_logical_replication_slot(slot_name,"
@@ -237,16 +226,15 @@ async def hold(conn: sql.Connection, name: str, *, timeout: float = 5.0) -> int 
 
 
 async def read_state(conn: sql.Connection, name: str, *, timeout: float = 5.0) -> bytes:
-    """The file in which PostgreSQL keeps the slot. Raises Refused, Unavailable."""
+    """Return the content of the slot's state file."""
     query = "SELECT pg_read_binary_file(%s, 0, 1000000, false) AS state"
     rows = await sql.fetch(conn, query, (f"pg_replslot/{name}/state",), timeout=timeout)
     return bytes(rows[0]["state"])
 
 
 async def read_snapshot(conn: sql.Connection, lsn: int, *, timeout: float = 5.0) -> bytes | None:
-    """The snapshot of the transactions that were running at `lsn`, where the primary keeps one.
-    Without it, decoding from there leaves out the commits of those transactions. Raises Refused,
-    Unavailable."""
+    """Return the snapshot of the transactions running at `lsn`, if the primary has one. Without it,
+    decoding from there omits the commits of those transactions."""
     query = "SELECT pg_read_binary_file(%s, 0, 100000000, true) AS snapshot"
     path = f"pg_logical/snapshots/{snapshot_name(lsn)}"
     found = (await sql.fetch(conn, query, (path,), timeout=timeout))[0]["snapshot"]
@@ -254,21 +242,19 @@ async def read_snapshot(conn: sql.Connection, lsn: int, *, timeout: float = 5.0)
 
 
 def snapshot_name(lsn: int) -> str:
-    """The file's name in pg_logical/snapshots."""
+    """Return the file's name in pg_logical/snapshots."""
     return f"{lsn >> 32:X}-{lsn & 0xFFFFFFFF:X}.snap"
 
 
 async def protects_catalogs(conn: sql.Connection, name: str, *, timeout: float = 5.0) -> bool:
-    """Whether the standby that uses the physical slot `name` has told this server which rows of the
-    catalogs its own logical slots need. Raises Unavailable."""
+    """True if the standby on this physical slot has reported its logical slots' catalog_xmin."""
     query = "SELECT catalog_xmin IS NOT NULL AS told FROM pg_replication_slots WHERE slot_name = %s"
     rows = await sql.fetch(conn, query, (name,), timeout=timeout)
     return bool(rows and rows[0]["told"])
 
 
 async def feedback_interval(conn: sql.Connection, *, timeout: float = 5.0) -> float:
-    """A standby's wal_receiver_status_interval in seconds; 0 if it does not stream. Raises
-    Unavailable."""
+    """Return a standby's wal_receiver_status_interval in seconds; 0 if it is not streaming."""
     query = (
         "SELECT setting FROM pg_settings, pg_stat_wal_receiver"
         " WHERE name = 'wal_receiver_status_interval' AND status = 'streaming'"
@@ -281,15 +267,13 @@ _TURN = int.from_bytes(b"pgregent")
 
 
 async def take_turn(conn: sql.Connection, *, timeout: float = 5.0) -> bool:
-    """Whether no other standby restarts now to copy slots. None does until this session ends.
-    Raises Unavailable."""
+    """Try to take the session lock that lets one standby at a time restart to copy slots."""
     query = "SELECT pg_try_advisory_lock(%s) AS got"
     return bool((await sql.fetch(conn, query, (_TURN,), timeout=timeout))[0]["got"])
 
 
 async def skip_wal(conn: sql.Connection, beyond: int, *, timeout: float = 5.0) -> int:
-    """Leave WAL segments empty until the next record comes after `beyond`, within LEAST_SKIPPED
-    and MOST_SKIPPED. Returns where WAL goes on. Raises Refused, Unavailable."""
+    """Switch segments until WAL is past `beyond`, within the bounds above. Return the new LSN."""
     reached, size = 0, (await observe(conn, timeout=timeout)).wal_segment_size
     for ended in range(size, max(MOST_SKIPPED, 2 * size) + 1, size):
         # PostgreSQL switches only if something was written since the last switch.

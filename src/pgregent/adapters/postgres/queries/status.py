@@ -19,7 +19,7 @@ class Walreceiver:
     sender_port: int
     received_timeline: int
     sender_end: int
-    """Where the sender's log ended when it last said so."""
+    """The sender's end of WAL, as last reported."""
     slot: str
 
 
@@ -38,10 +38,10 @@ class Walsender:
 
 @dataclass(frozen=True, slots=True)
 class PgStatus:
-    """One look at a server. LSNs in bytes; 0 where they do not apply to a primary or a standby.
+    """One observation of a server. LSNs are in bytes, or 0 if they do not apply to its role.
 
-    `timeline` of a standby is a lower bound (a vote needs `wal.wal_timeline_at`). `receive_lsn` is
-    0 until the server has streamed something since its start.
+    A standby's `timeline` is a lower bound; a vote needs `timelines.wal_timeline_at`. `receive_lsn`
+    is 0 until the server has streamed something since its start.
     """
 
     version: int
@@ -60,7 +60,7 @@ class PgStatus:
     replayed_at: float
     wal_segment_size: int
     loaded_at: float = 0.0
-    """See the function of this name."""
+    """The Unix time of the last configuration reload."""
 
 
 _OBSERVE: LiteralString = """
@@ -95,8 +95,7 @@ FROM (SELECT pg_is_in_recovery() AS in_recovery OFFSET 0) r
 
 
 async def observe(conn: Connection, *, timeout: float = 1.0) -> PgStatus:
-    """Look at the server, in one round trip. Raises Unavailable("postgres"); the connection is
-    unusable after a timeout."""
+    """Query the status. Raises Unavailable; the connection is unusable after a timeout."""
     try:
         rows = await fetch(conn, _OBSERVE, timeout=timeout)
     except Refused:
@@ -157,20 +156,15 @@ def _walsender(row: Mapping[str, Any]) -> Walsender:
 
 
 async def walreceiver_gone(conn: Connection, *, timeout: float = 1.0) -> bool:
-    """Whether no walreceiver runs, not even one that is still connecting. Raises Unavailable.
-
-    Recovery may still start one with the primary_conninfo that it read last: see `sealing`.
-    """
+    """True if no walreceiver runs, not even a connecting one. Recovery may still start one with the
+    primary_conninfo that it read last: see standby.seal. Raises Unavailable."""
     query = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walreceiver'"
     return not await fetch(conn, query, timeout=timeout)
 
 
 async def startup_waits_for_wal(conn: Connection, *, timeout: float = 1.0) -> bool:
-    """On a standby: whether recovery has read all local WAL and waits for more. Raises Unavailable.
-
-    In any other wait (a conflict with a reader, a pause, the disk) it may have local WAL left to
-    read.
-    """
+    """True if recovery has read all local WAL and waits for more. In any other wait (a recovery
+    conflict, a pause, the disk), local WAL may be left. Raises Unavailable."""
     query = (
         "SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"
         " AND wait_event IN ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream')"
@@ -188,7 +182,7 @@ class Tablespace:
 
 
 async def tablespaces(conn: Connection, *, timeout: float = 5.0) -> tuple[Tablespace, ...]:
-    """The tablespaces whose locations are outside of the data directory. Raises Unavailable."""
+    """Return the tablespaces located outside the data directory. Raises Unavailable."""
     rows = await fetch(
         conn,
         "SELECT oid::int8, spcname, pg_tablespace_location(oid) AS location FROM pg_tablespace"
@@ -199,6 +193,6 @@ async def tablespaces(conn: Connection, *, timeout: float = 5.0) -> tuple[Tables
 
 
 async def sees_file(conn: Connection, path: str, *, timeout: float = 5.0) -> bool:
-    """Whether the server's machine has the file `path`. Raises Unavailable."""
+    """True if `path` exists on the server's host. Raises Unavailable."""
     query = "SELECT (pg_stat_file(%s, true)).size IS NOT NULL AS seen"
     return bool((await fetch(conn, query, (path,), timeout=timeout))[0]["seen"])
