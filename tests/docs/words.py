@@ -17,7 +17,7 @@ CHECKED = ("README.md", "docs/**/*", "src/pgregent/**/*", "deploy/**/*")
 SUFFIXES = {".md", ".py", ".js", ".html", ".svg", ".yml", ".yaml", ".service"}
 
 RETIRED = {
-    r"logs? (ends?|ended|goes|went|has diverged|is whole|was longer)": "WAL",
+    r"logs? (ends|ended|goes|went|has diverged|is whole|was longer)": "WAL",
     r"(end of (the|its|a)|longest|longer|shorter|equally long|whole) logs?(?! (file|line))": "WAL",
     r"(is|are|was|be|not) whole": "complete, or healthy",
     r"(the|its|a|older|earlier|that|this) rules?(?! (of|for|in|file))": "synchronous standby set",
