@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from bench import failover, idle, soak, throughput, two_members
-from bench.tables import machine
+from bench.tables import describe_machine
 from tests.cluster import servers
 
 PARTS = ("failover", "two_members", "throughput", "idle", "soak")
@@ -26,7 +26,7 @@ def main() -> None:
     if unknown:
         parser.error(f"unknown parts {', '.join(sorted(unknown))}: choose from {', '.join(PARTS)}")
     command = " ".join(["python -m bench", *sys.argv[1:]])
-    emit(f"# Benchmarks\n\nMade by `{command}` on: {machine(options.bin_dir)}.\n")
+    emit(f"# Benchmarks\n\nMade by `{command}` on: {describe_machine(options.bin_dir)}.\n")
     bin_dir, rounds = options.bin_dir, options.rounds
     if "failover" in wanted:
         faults = {fault.name for fault in failover.FAULTS}

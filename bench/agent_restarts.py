@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench.tables import explained, markdown, say
+from bench.tables import markdown, print_progress, show_logs_on_failure
 from tests.cluster import servers
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import HeldSession
@@ -30,7 +30,7 @@ class Round:
     load: float
     elections: int
     failover: bool
-    cut: int
+    sessions_lost: int
 
 
 def running_processes(seconds: float = 1.0) -> float:
@@ -50,7 +50,7 @@ def _spin() -> None:
 
 
 @contextmanager
-def busy(load: float) -> Generator[float]:
+def add_cpu_load(load: float) -> Generator[float]:
     """Start busy processes until the machine has this load, and yield the measured load."""
     missing = max(0, round(load - running_processes()))
     spinning = [multiprocessing.Process(target=_spin, daemon=True) for _ in range(missing)]
@@ -69,28 +69,28 @@ def restart(cluster: Cluster, load: float) -> Round:
     primary = cluster.wait_healthy(timeout=TIMEOUT_S)
     mark = cluster.events.mark()
     with HeldSession(cluster.dsn) as entry, HeldSession(cluster.direct(primary)) as direct:
-        with busy(load) as loaded:
+        with add_cpu_load(load) as loaded:
             began = time.monotonic()
             done = cluster.cli("agent-restart", primary, timeout=TIMEOUT_S)
             took = time.monotonic() - began
         if done.code:
-            say(done.message)
+            print_progress(done.message)
         cluster.wait_healthy(timeout=TIMEOUT_S)
-        cut = [entry.intact(), direct.intact()].count(False)
+        sessions_lost = [entry.intact(), direct.intact()].count(False)
     elections = len(cluster.events.named("election", mark, member=primary))
     failover = cluster.primary() != primary or bool(cluster.events.named("primary", mark))
-    if elections or failover or cut:
-        say("\n".join(str(event) for event in cluster.events.since(mark)))
-    return Round(took, loaded, elections, failover, cut)
+    if elections or failover or sessions_lost:
+        print_progress("\n".join(str(event) for event in cluster.events.since(mark)))
+    return Round(took, loaded, elections, failover, sessions_lost)
 
 
 def run(bin_dir: Path, rounds: int, load: float) -> list[Round]:
     """Restart the primary's agent `rounds` times."""
     found: list[Round] = []
-    with Cluster(bin_dir) as cluster, explained(cluster):
+    with Cluster(bin_dir) as cluster, show_logs_on_failure(cluster):
         for number in range(1, rounds + 1):
             found.append(restart(cluster, load))
-            say(f"{number}: {found[-1]}")
+            print_progress(f"{number}: {found[-1]}")
     return found
 
 
@@ -102,7 +102,7 @@ def report(rounds: list[Round]) -> str:
         f"{statistics.mean(r.load for r in rounds):.0f}",
         str(sum(r.elections for r in rounds)),
         str(sum(r.failover for r in rounds)),
-        str(sum(r.cut for r in rounds)),
+        str(sum(r.sessions_lost for r in rounds)),
         f"{statistics.median(seconds):.1f}",
         f"{max(seconds):.1f}",
     ]

@@ -8,7 +8,7 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-from bench.tables import Figures, markdown, say
+from bench.tables import Figures, markdown, print_progress
 from tests.compose import engine, faults, figures
 from tests.compose.test_two_nodes import COMPOSE, mounts_of_the_seed
 from tests.suites.needs import why_unmet
@@ -38,7 +38,9 @@ def run(rounds: int) -> dict[str, list[float]]:
                     first = (number * len(FAULTS) + kind) * 100
                     faults.fail_over(engine.NODES, first, fault)
                     found[fault.__name__].append(figures.noted[-1][1])
-                    say(f"round {number + 1}, {fault.__name__}: {found[fault.__name__][-1]:.0f} ms")
+                    print_progress(
+                        f"round {number + 1}, {fault.__name__}: {found[fault.__name__][-1]:.0f} ms"
+                    )
     return found
 
 

@@ -13,8 +13,8 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Generic
 
-from bench.floor import Floor, Handover
-from bench.tables import Figures, explained, markdown, say
+from bench.floor import FailoverTimes, Floor
+from bench.tables import Figures, markdown, print_progress, show_logs_on_failure
 from pgregent.adapters.faults import frozen, kill_at_once
 from pgregent.drill.verdict import LOST
 from tests.cluster import servers
@@ -23,8 +23,8 @@ from tests.cluster.faults import TERM, HeldSession, kill_node, kill_postgres, so
 from tests.cluster.processes import send
 from tests.cluster.trial import C, Trial, Trials
 
-_FREEZE = 20.0
-AFTER = 100
+_FREEZE_S = 20.0
+COMMITS_AFTER_FAULT = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,24 +53,24 @@ class Round:
     beside_ms: dict[str, float] = field(default_factory=dict[str, float])
 
 
-def _a(trial: Trial) -> float:
+def _kill_primary_postgres(trial: Trial) -> float:
     fault = kill_postgres(trial.cluster, trial.primary)
-    trial.wait_writes(fault, AFTER)
+    trial.wait_writes(fault, COMMITS_AFTER_FAULT)
     return fault
 
 
-def _b(trial: Trial) -> float:
+def _kill_primary_node(trial: Trial) -> float:
     fault = kill_node(trial.cluster, trial.primary)
-    trial.wait_writes(fault, AFTER)
+    trial.wait_writes(fault, COMMITS_AFTER_FAULT)
     return fault
 
 
-def _c(trial: Trial) -> float:
+def _kill_primary_agent(trial: Trial) -> float:
     agent = some(trial.cluster.node(trial.primary).agent, "agent")
     with HeldSession(trial.cluster.dsn) as session:
         fault = kill_at_once([agent])
         wait_new_agent(trial.cluster, trial.primary, agent)
-        trial.wait_writes(time.monotonic(), AFTER)
+        trial.wait_writes(time.monotonic(), COMMITS_AFTER_FAULT)
         if not session.intact():
             raise AssertionError("a session was lost")
     return fault
@@ -78,61 +78,61 @@ def _c(trial: Trial) -> float:
 
 def freeze(trial: Trial[C], member: str) -> float:
     with frozen(trial.cluster.all_processes_of(member)) as fault:
-        trial.wait_writes(fault, AFTER)
-        time.sleep(max(0.0, fault + _FREEZE - time.monotonic()))
+        trial.wait_writes(fault, COMMITS_AFTER_FAULT)
+        time.sleep(max(0.0, fault + _FREEZE_S - time.monotonic()))
     return fault
 
 
-def _d(trial: Trial) -> float:
+def _freeze_primary(trial: Trial) -> float:
     return freeze(trial, trial.primary)
 
 
-def _asked_to_leave(trial: Trial, member: str) -> float:
+def _stop_agent(trial: Trial, member: str) -> float:
     agent = some(trial.cluster.node(member).agent, "agent")
     fault = time.monotonic()
     send([agent], TERM)
     trial.cluster.wait_gone({agent})
-    trial.wait_writes(time.monotonic(), AFTER)
+    trial.wait_writes(time.monotonic(), COMMITS_AFTER_FAULT)
     return fault
 
 
-def _e(trial: Trial) -> float:
-    return _asked_to_leave(trial, trial.primary)
+def _stop_primary_agent(trial: Trial) -> float:
+    return _stop_agent(trial, trial.primary)
 
 
-def _f_killed(trial: Trial) -> float:
+def _kill_standby_node(trial: Trial) -> float:
     fault = kill_node(trial.cluster, trial.standbys[0])
-    trial.wait_writes(fault, 4 * AFTER)
+    trial.wait_writes(fault, 4 * COMMITS_AFTER_FAULT)
     return fault
 
 
-def _f_frozen(trial: Trial) -> float:
+def _freeze_standby(trial: Trial) -> float:
     return freeze(trial, trial.standbys[0])
 
 
-def _f_asked(trial: Trial) -> float:
-    return _asked_to_leave(trial, trial.standbys[0])
+def _stop_standby_agent(trial: Trial) -> float:
+    return _stop_agent(trial, trial.standbys[0])
 
 
-def nothing(trial: Trial[C]) -> float:
+def wait_without_fault(trial: Trial[C]) -> float:
     moment = time.monotonic()
-    trial.wait_writes(moment, 4 * AFTER)
+    trial.wait_writes(moment, 4 * COMMITS_AFTER_FAULT)
     return moment
 
 
 NOISE = "none"
 FAULTS = (
-    Fault(NOISE, "no fault: the noise of this machine", nothing),
-    Fault("a", "a: PostgreSQL of the primary killed", _a),
-    Fault("b", "b: the primary's whole node killed", _b),
-    Fault("c", "c: the primary's agent killed", _c),
-    Fault("d", "d: the primary's whole node frozen for 20 s", _d),
-    Fault("e", "e: the primary's agent stopped", _e),
-    Fault("f", "f: a standby's node killed", _f_killed),
-    Fault("f", "f: a standby's node frozen for 20 s", _f_frozen),
-    Fault("f2", "two nodes: the standby's node killed", _f_killed, 2),
-    Fault("f2", "two nodes: the standby frozen for 20 s", _f_frozen, 2),
-    Fault("f2", "two nodes: the standby's agent stopped", _f_asked, 2),
+    Fault(NOISE, "no fault: the noise of this machine", wait_without_fault),
+    Fault("a", "a: PostgreSQL of the primary killed", _kill_primary_postgres),
+    Fault("b", "b: the primary's whole node killed", _kill_primary_node),
+    Fault("c", "c: the primary's agent killed", _kill_primary_agent),
+    Fault("d", "d: the primary's whole node frozen for 20 s", _freeze_primary),
+    Fault("e", "e: the primary's agent stopped", _stop_primary_agent),
+    Fault("f", "f: a standby's node killed", _kill_standby_node),
+    Fault("f", "f: a standby's node frozen for 20 s", _freeze_standby),
+    Fault("f2", "two nodes: the standby's node killed", _kill_standby_node, 2),
+    Fault("f2", "two nodes: the standby frozen for 20 s", _freeze_standby, 2),
+    Fault("f2", "two nodes: the standby's agent stopped", _stop_standby_agent, 2),
 )
 
 
@@ -142,15 +142,15 @@ def measure(trials: Trials[C], fault: Fault[C]) -> Round:
         moment = fault.inject(trial)
         found = trial.outage(moment)
         entries = trial.cluster.other_entries()
-        beside = {name: trial.outage(moment, name).gap * 1000 for name in entries}
+        other_entries_ms = {name: trial.outage(moment, name).gap * 1000 for name in entries}
         trial.cluster.wait_healthy(timeout=120)
     for violation in trial.violations:
-        say(violation)
+        print_progress(violation)
     lost = {text.partition(": ")[2] for text in trial.violations if LOST in text}
     acked = sum(attempt.outcome == "ok" for attempt in trial.history)
     cut = len(trial.not_acknowledged())
     times = (found.gap * 1000, found.resumed_after * 1000)
-    return Round(fault.title, *times, acked, len(lost), cut, beside)
+    return Round(fault.title, *times, acked, len(lost), cut, other_entries_ms)
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,7 +158,7 @@ class Result:
     """All rounds of a run, and the lower bound (`floor`) measured between them."""
 
     rounds: list[Round]
-    floor: list[Handover]
+    floor: list[FailoverTimes]
 
 
 def run(bin_dir: Path, rounds: int, wanted: set[str]) -> Result:
@@ -168,15 +168,17 @@ def run(bin_dir: Path, rounds: int, wanted: set[str]) -> Result:
     for nodes in sorted({fault.nodes for fault in faults}, reverse=True):
         with ExitStack() as stack:
             cluster = stack.enter_context(Cluster(bin_dir, nodes))
-            stack.enter_context(explained(cluster))
+            stack.enter_context(show_logs_on_failure(cluster))
             trials = Trials(cluster, strict=False)
             floor = stack.enter_context(Floor(bin_dir))
             for number in range(1, rounds + 1):
-                found.floor.append(floor.round())
-                say(f"{number}/{rounds} lower bound: {found.floor[-1].total:.0f} ms")
+                found.floor.append(floor.run_round())
+                print_progress(f"{number}/{rounds} lower bound: {found.floor[-1].total:.0f} ms")
                 for fault in (f for f in faults if f.nodes == nodes):
                     found.rounds.append(measure(trials, fault))
-                    say(f"{number}/{rounds} {fault.title}: {found.rounds[-1].outage_ms:.0f} ms")
+                    print_progress(
+                        f"{number}/{rounds} {fault.title}: {found.rounds[-1].outage_ms:.0f} ms"
+                    )
     return found
 
 

@@ -13,7 +13,7 @@ from typing import Any
 
 import psycopg
 
-from bench.tables import Figures, markdown, say
+from bench.tables import Figures, markdown, print_progress
 from pgregent.drill.history import acknowledged
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import Pace
@@ -27,7 +27,7 @@ _PACE = Pace(connect_timeout=1.0, query_timeout=2.0, pause_when_refused=0.1)
 
 
 @dataclass(frozen=True, slots=True)
-class Handover:
+class FailoverTimes:
     """Milliseconds from the first SIGKILL to each step; rows acknowledged before, and lost."""
 
     sealed: float
@@ -79,7 +79,9 @@ def _kill_order(primary: PlainServer) -> list[int]:
     return [postmaster, *sorted(pids - {postmaster} - receivers), *receivers]
 
 
-def hand_over(primary: PlainServer, standbys: list[PlainServer]) -> tuple[PlainServer, Handover]:
+def fail_over(
+    primary: PlainServer, standbys: list[PlainServer]
+) -> tuple[PlainServer, FailoverTimes]:
     """Kill the primary under load and promote the best standby; return it and the times."""
     with primary.connect() as conn:
         conn.execute(CREATE.encode())
@@ -107,7 +109,7 @@ def hand_over(primary: PlainServer, standbys: list[PlainServer]) -> tuple[PlainS
     times = [(moment - start) * 1000 for moment in (sealed, promoted, end)]
     history = writers.history
     lost = len(lost_or_repeated(history, keys))
-    return best, Handover(times[0], times[1], times[2], len(acknowledged(history)), lost)
+    return best, FailoverTimes(times[0], times[1], times[2], len(acknowledged(history)), lost)
 
 
 class Floor:
@@ -124,18 +126,18 @@ class Floor:
     def __exit__(self, *_: object) -> None:
         self._cluster.__exit__()
 
-    def round(self) -> Handover:
+    def run_round(self) -> FailoverTimes:
         """Measure one failover, then clone the old primary from the new one."""
         old = self._primary
         standbys = [server for server in self._cluster.servers if server != old]
-        self._primary, measured = hand_over(old, standbys)
+        self._primary, measured = fail_over(old, standbys)
         old.clone_of(self._primary)
         old.start()
         require(self._primary, [s for s in self._cluster.servers if s != self._primary])
         return measured
 
 
-def rows(rounds: list[Handover]) -> list[list[str]]:
+def rows(rounds: list[FailoverTimes]) -> list[list[str]]:
     """Return one table row per step."""
     steps = {
         "both standbys sealed": [r.sealed for r in rounds],
@@ -149,7 +151,7 @@ def rows(rounds: list[Handover]) -> list[list[str]]:
 HEADER = ["SIGKILL of the primary to", "rounds", "median ms", "95th ms", "worst ms"]
 
 
-def report(rounds: list[Handover]) -> str:
+def report(rounds: list[FailoverTimes]) -> str:
     """Return the Markdown table."""
     return markdown([*HEADER, "rows acknowledged", "anomalies"], rows(rounds))
 
@@ -159,11 +161,11 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=10)
     parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
     options = parser.parse_args()
-    measured: list[Handover] = []
+    measured: list[FailoverTimes] = []
     with Floor(options.bin_dir) as floor:
         for number in range(1, options.rounds + 1):
-            measured.append(floor.round())
-            say(f"lower bound {number}/{options.rounds}: {measured[-1].total:.0f} ms")
+            measured.append(floor.run_round())
+            print_progress(f"lower bound {number}/{options.rounds}: {measured[-1].total:.0f} ms")
     sys.stdout.write(report(measured))
 
 

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench.tables import explained, markdown, say
+from bench.tables import markdown, print_progress, show_logs_on_failure
 from tests.cluster import servers
 from tests.cluster.cluster import Cluster
 from tests.cluster.processes import pss_bytes, read_process
@@ -65,14 +65,14 @@ def measure(cluster: Cluster, seconds: float) -> list[Cost]:
 
 def run(bin_dir: Path, seconds: float, settle: float = 10.0) -> Idle:
     """Create a cluster, stop and resume it, let it settle, measure it."""
-    with Cluster(bin_dir) as cluster, explained(cluster):
+    with Cluster(bin_dir) as cluster, show_logs_on_failure(cluster):
         created = cluster.ready_after
-        say(f"ready after {created:.1f} s")
+        print_progress(f"ready after {created:.1f} s")
         cluster.wait_healthy()
         cluster.stop()
         cluster.start()
         resumed = cluster.ready_after
-        say(f"resumed after {resumed:.1f} s")
+        print_progress(f"resumed after {resumed:.1f} s")
         cluster.wait_healthy()
         time.sleep(settle)
         return Idle(created, resumed, measure(cluster, seconds))

@@ -10,7 +10,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from bench.failover import FAULTS, measure
-from bench.tables import Figures, explained, markdown, say
+from bench.tables import Figures, markdown, print_progress, show_logs_on_failure
 from tests.cluster import servers
 from tests.cluster.cluster import Cluster
 from tests.cluster.command import COMMAND
@@ -36,12 +36,12 @@ def run(bin_dir: Path, rounds: int) -> dict[str, list[float]]:
         trials: dict[str, Trials[Cluster]] = {}
         for release, command in ((FIRST, first), ("current", COMMAND)):
             cluster = stack.enter_context(Cluster(bin_dir, command=command))
-            stack.enter_context(explained(cluster))
+            stack.enter_context(show_logs_on_failure(cluster))
             trials[release] = Trials(cluster, strict=False)
         for number in range(1, rounds + 1):
-            for release, its_trials in trials.items():
-                outages[release].append(measure(its_trials, KILLED).outage_ms)
-                say(f"{number}/{rounds} {release}: {outages[release][-1]:.0f} ms")
+            for release, release_trials in trials.items():
+                outages[release].append(measure(release_trials, KILLED).outage_ms)
+                print_progress(f"{number}/{rounds} {release}: {outages[release][-1]:.0f} ms")
     return outages
 
 

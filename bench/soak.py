@@ -11,7 +11,7 @@ from pathlib import Path
 
 from psycopg.conninfo import conninfo_to_dict
 
-from bench.tables import explained, markdown, say
+from bench.tables import markdown, print_progress, show_logs_on_failure
 from bench.throughput import Pgbench
 from tests.cluster import servers
 from tests.cluster.cluster import Cluster
@@ -33,7 +33,7 @@ class Soak:
 
 def run(bin_dir: Path, minutes: float, clients: int) -> Soak:
     """Saturate the machine through the gate for `minutes`."""
-    with Cluster(bin_dir) as cluster, explained(cluster):
+    with Cluster(bin_dir) as cluster, show_logs_on_failure(cluster):
         primary = cluster.wait_healthy()
         bench = Pgbench(cluster.bin_dir, cluster.base, cluster.with_password())
         gate = int(str(conninfo_to_dict(cluster.dsn)["port"]))
@@ -46,7 +46,9 @@ def run(bin_dir: Path, minutes: float, clients: int) -> Soak:
             kind = "-N" if number % 2 == 0 else "-S"
             rates.append(bench.tps(gate, kind, clients, seconds))
             failovers = len(cluster.events.named("primary", mark))
-            say(f"{number + 1}/{slices} {kind}: {rates[-1]:.0f} tps, {failovers} failovers")
+            print_progress(
+                f"{number + 1}/{slices} {kind}: {rates[-1]:.0f} tps, {failovers} failovers"
+            )
         events = {name: len(cluster.events.named(name, mark)) for name in UNWANTED}
         return Soak(minutes, sum(rates) / len(rates), events, cluster.wait_healthy() == primary)
 

@@ -13,18 +13,18 @@ from pgregent.drill.timing import figures
 from tests.cluster.nodes import Nodes
 
 
-def say(text: str) -> None:
+def print_progress(text: str) -> None:
     """Print a line of progress."""
     print(text, file=sys.stderr, flush=True)
 
 
 @contextmanager
-def explained(cluster: Nodes) -> Generator[None]:
+def show_logs_on_failure(cluster: Nodes) -> Generator[None]:
     """Print the last lines of the cluster's log files if a measurement fails."""
     try:
         yield
     except BaseException:
-        say(cluster.tail())
+        print_progress(cluster.tail())
         raise
 
 
@@ -49,7 +49,7 @@ def markdown(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     return "".join(f"| {' | '.join(line)} |\n" for line in lines)
 
 
-def machine(bin_dir: Path) -> str:
+def describe_machine(bin_dir: Path) -> str:
     """Describe the machine, its load, and the versions of PostgreSQL and Python."""
     version = subprocess.run(
         [bin_dir / "postgres", "--version"], capture_output=True, text=True, check=True, timeout=10

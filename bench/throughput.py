@@ -19,7 +19,7 @@ from statistics import median
 import psycopg
 from psycopg.conninfo import conninfo_to_dict
 
-from bench.tables import explained, markdown, say
+from bench.tables import markdown, print_progress, show_logs_on_failure
 from tests.cluster import servers
 from tests.cluster.cluster import Cluster
 from tests.cluster.command import clean_environment
@@ -97,7 +97,7 @@ class Pgbench:
 
 
 @contextmanager
-def haproxy(directory: Path, primary_port: int) -> Generator[int | None]:
+def run_haproxy(directory: Path, primary_port: int) -> Generator[int | None]:
     """Run HAProxy in front of the primary; yields its port, None if it is not installed."""
     binary = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")
     if not binary:
@@ -108,19 +108,19 @@ def haproxy(directory: Path, primary_port: int) -> Generator[int | None]:
     config.write_text(_HAPROXY.format(port=port, primary=primary_port))
     process = subprocess.Popen([binary, "-db", "-f", str(config)], stderr=subprocess.DEVNULL)
     try:
-        wait_for("HAProxy listens", lambda: _listens(port), timeout=10)
+        wait_for("HAProxy listens", lambda: _is_listening(port), timeout=10)
         yield port
     finally:
         process.kill()
         process.wait(10)
 
 
-def _listens(port: int) -> bool:
+def _is_listening(port: int) -> bool:
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-def copy_rate(conninfo: str, megabytes: int) -> float:
+def measure_copy_rate(conninfo: str, megabytes: int) -> float:
     """COPY rows into a table and return megabytes per second, the commit included."""
     row = b"x" * 1023 + b"\n"
     block = row * 256
@@ -139,12 +139,12 @@ def copy_rate(conninfo: str, megabytes: int) -> float:
 def run(bin_dir: Path, seconds: int, scale: int, megabytes: int, rounds: int) -> list[Measured]:
     """Measure every kind of work over every route, the routes in turn."""
     found: list[Measured] = []
-    with Cluster(bin_dir) as cluster, explained(cluster):
+    with Cluster(bin_dir) as cluster, show_logs_on_failure(cluster):
         primary = cluster.members[cluster.wait_healthy()]
         bench = Pgbench(cluster.bin_dir, cluster.base, cluster.with_password())
         bench.initialise(primary.port, scale)
         gate = int(str(conninfo_to_dict(cluster.dsn)["port"]))
-        with haproxy(cluster.base, primary.port) as proxy:
+        with run_haproxy(cluster.base, primary.port) as proxy:
             ports = {"direct": primary.port, "gate": gate, "HAProxy": proxy}
             routes = {route: port for route, port in ports.items() if port}
             for _ in range(rounds):
@@ -161,11 +161,11 @@ def _round(
         for route, port in routes.items():
             rate = bench.tps(port, kind, clients, seconds)
             found.append(Measured(f"pgbench {kind}, {clients} clients, tps", route, rate))
-            say(f"{found[-1].work} {route}: {rate:.0f}")
+            print_progress(f"{found[-1].work} {route}: {rate:.0f}")
     for route, port in routes.items():
-        rate = copy_rate(cluster.with_password(port=port), megabytes)
+        rate = measure_copy_rate(cluster.with_password(port=port), megabytes)
         found.append(Measured(f"COPY of {megabytes} MB, MB/s", route, rate))
-        say(f"{found[-1].work} {route}: {rate:.0f}")
+        print_progress(f"{found[-1].work} {route}: {rate:.0f}")
     return found
 
 

@@ -13,10 +13,10 @@ from dataclasses import asdict
 from pathlib import Path
 from statistics import median
 
-from bench.failover import AFTER, Fault, Result, freeze, measure, nothing
+from bench.failover import COMMITS_AFTER_FAULT, Fault, Result, freeze, measure, wait_without_fault
 from bench.failover import report as table
 from bench.floor import Floor
-from bench.tables import Figures, explained, markdown, say
+from bench.tables import Figures, markdown, print_progress, show_logs_on_failure
 from tests.cluster import servers
 from tests.cluster.faults import TERM, kill_node, some
 from tests.cluster.pair import GATE, Pair
@@ -27,61 +27,61 @@ ZOOKEEPER_OUTAGE_S = 60.0
 _NOISE_S = 10.0
 
 
-def _killed(trial: Trial[Pair]) -> float:
+def _kill_primary_node(trial: Trial[Pair]) -> float:
     fault = kill_node(trial.cluster, trial.primary)
-    trial.wait_writes(fault, AFTER)
+    trial.wait_writes(fault, COMMITS_AFTER_FAULT)
     trial.cluster.start_stopped()
     return fault
 
 
-def _frozen(trial: Trial[Pair]) -> float:
+def _freeze_primary(trial: Trial[Pair]) -> float:
     return freeze(trial, trial.primary)
 
 
-def _asked_to_leave(trial: Trial[Pair]) -> float:
+def _stop_primary_agent(trial: Trial[Pair]) -> float:
     pair = trial.cluster
     agent = some(pair.node(trial.primary).agent, "agent")
     fault = time.monotonic()
     send([agent], TERM)
     pair.wait_gone({agent})
-    trial.wait_writes(time.monotonic(), AFTER)
+    trial.wait_writes(time.monotonic(), COMMITS_AFTER_FAULT)
     pair.start_stopped()
     return fault
 
 
-def _switchover(trial: Trial[Pair]) -> float:
+def _switch_over(trial: Trial[Pair]) -> float:
     fault = time.monotonic()
     done = trial.cluster.cli("switchover", "--force")
     if done.code:
         raise AssertionError(done.message)
-    trial.wait_writes(time.monotonic(), AFTER)
+    trial.wait_writes(time.monotonic(), COMMITS_AFTER_FAULT)
     return fault
 
 
-def _zookeeper_away(trial: Trial[Pair]) -> float:
+def _stop_zookeeper(trial: Trial[Pair]) -> float:
     zookeeper = trial.cluster.zookeeper
     fault = time.monotonic()
     zookeeper.kill(signal.SIGTERM)
     time.sleep(max(0.0, fault + ZOOKEEPER_OUTAGE_S - time.monotonic()))
     zookeeper.start()
     zookeeper.wait_ready()
-    trial.wait_writes(time.monotonic(), AFTER)
+    trial.wait_writes(time.monotonic(), COMMITS_AFTER_FAULT)
     return fault
 
 
-def _nothing(trial: Trial[Pair]) -> float:
-    moment = nothing(trial)
+def _wait_without_fault(trial: Trial[Pair]) -> float:
+    moment = wait_without_fault(trial)
     time.sleep(_NOISE_S)
     return moment
 
 
 FAULTS = (
-    Fault("none", "no fault: the noise of this machine", _nothing),
-    Fault("killed", "the primary's node killed", _killed),
-    Fault("frozen", "the primary's node frozen for 20 s", _frozen),
-    Fault("term", "the primary's agent stopped", _asked_to_leave),
-    Fault("switchover", "`pgregent switchover`", _switchover),
-    Fault("zookeeper", f"ZooKeeper stopped for {ZOOKEEPER_OUTAGE_S:.0f} s", _zookeeper_away),
+    Fault("none", "no fault: the noise of this machine", _wait_without_fault),
+    Fault("killed", "the primary's node killed", _kill_primary_node),
+    Fault("frozen", "the primary's node frozen for 20 s", _freeze_primary),
+    Fault("term", "the primary's agent stopped", _stop_primary_agent),
+    Fault("switchover", "`pgregent switchover`", _switch_over),
+    Fault("zookeeper", f"ZooKeeper stopped for {ZOOKEEPER_OUTAGE_S:.0f} s", _stop_zookeeper),
 )
 
 
@@ -90,17 +90,21 @@ def run(bin_dir: Path, rounds: int, wanted: set[str]) -> Result:
     found = Result([], [])
     with ExitStack() as stack:
         pair = stack.enter_context(Pair(bin_dir, gate=True))
-        stack.enter_context(explained(pair))
+        stack.enter_context(show_logs_on_failure(pair))
         trials = Trials(pair, strict=False)
         floor = stack.enter_context(Floor(bin_dir, nodes=2))
         for number in range(1, rounds + 1):
-            found.floor.append(floor.round())
-            say(f"{number}/{rounds} lower bound: {found.floor[-1].total:.0f} ms")
+            found.floor.append(floor.run_round())
+            print_progress(f"{number}/{rounds} lower bound: {found.floor[-1].total:.0f} ms")
             for fault in (f for f in FAULTS if f.name in wanted | {"none"}):
                 found.rounds.append(measure(trials, fault))
                 last = found.rounds[-1]
-                beside = ", ".join(f"{name} {ms:.0f} ms" for name, ms in last.beside_ms.items())
-                say(f"{number}/{rounds} {fault.title}: {last.outage_ms:.0f} ms, {beside}")
+                other_entries = ", ".join(
+                    f"{name} {ms:.0f} ms" for name, ms in last.beside_ms.items()
+                )
+                print_progress(
+                    f"{number}/{rounds} {fault.title}: {last.outage_ms:.0f} ms, {other_entries}"
+                )
     return found
 
 

@@ -29,7 +29,7 @@ def main() -> None:
     if options.report and not results.FILE.exists():
         parser.exit(2, f"{results.FILE} does not exist: `make race` writes it\n")
     if not options.report:
-        signal.signal(signal.SIGTERM, _end)
+        signal.signal(signal.SIGTERM, _exit_on_signal)
         try:
             run(options.rounds, results.FILE)
         except RuntimeError as error:
@@ -37,7 +37,7 @@ def main() -> None:
     report(results.FILE, PAGE, PICTURE)
 
 
-def _end(number: int, _frame: object) -> None:
+def _exit_on_signal(number: int, _frame: object) -> None:
     """Exit as on Ctrl-C, so that every cluster is stopped."""
     sys.exit(128 + number)
 

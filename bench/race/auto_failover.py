@@ -41,7 +41,7 @@ class AutoFailover(Competitor):
         with (self._monitor.data_dir / "postgresql.conf").open("a") as file:
             file.writelines(f"pgautofailover.{k} = '{v}'\n" for k, v in MONITOR.items())
         self.boot(self._monitor)
-        answers = lambda: self.ask(self._monitor, "SELECT 1", _LOGIN)  # noqa: E731
+        answers = lambda: self.run_query(self._monitor, "SELECT 1", _LOGIN)  # noqa: E731
         wait_for("the monitor answers", answers, timeout=_START_S)
         self.initdb(self.nodes[0])
         for node in self.nodes:
@@ -81,4 +81,4 @@ class AutoFailover(Competitor):
 
     def _states(self) -> list[str]:
         query = "SELECT reportedstate::text FROM pgautofailover.node ORDER BY 1"
-        return sorted(state for (state,) in self.ask(self._monitor, query, _LOGIN))
+        return sorted(state for (state,) in self.run_query(self._monitor, query, _LOGIN))

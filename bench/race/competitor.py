@@ -12,7 +12,7 @@ from typing import Any, Self
 import psycopg
 
 from bench.race.packages import Packages
-from bench.tables import say
+from bench.tables import print_progress
 from tests.cluster.command import clean_environment
 from tests.cluster.plain import SUPERUSER, as_postgres, make_directory, own
 from tests.cluster.processes import (
@@ -27,7 +27,7 @@ from tests.ports import free_ports
 
 HOST = "127.0.0.1"
 _LOGIN = f"user={SUPERUSER} dbname=postgres"
-WHOLE_S = 120.0
+HEALTHY_TIMEOUT_S = 120.0
 # With trust, logins cost the same for all competitors, and each one's documentation covers it.
 HBA = (
     "local all all trust",
@@ -91,7 +91,7 @@ class Competitor(ABC):
             self.start()
             self.wait_ready()
         except BaseException:
-            say(self.tail())
+            print_progress(self.tail())
             self.close()
             raise
         return self
@@ -142,7 +142,7 @@ class Competitor(ABC):
         self._processes = [process for process in self._processes if process.poll() is None]
         with (folder / "race.log").open("ab") as log:
             process: subprocess.Popen[bytes] = subprocess.Popen(
-                [*as_servers_user(), *command],
+                [*postgres_user_prefix(), *command],
                 cwd=folder,
                 env=self.environment,
                 stdin=subprocess.DEVNULL,
@@ -155,7 +155,7 @@ class Competitor(ABC):
     def run(self, command: Sequence[str], folder: Path, timeout: float = 120.0) -> None:
         """Run a command to its end, as PostgreSQL's user. Raises RuntimeError."""
         done = subprocess.run(
-            [*as_servers_user(), *command],
+            [*postgres_user_prefix(), *command],
             cwd=folder,
             env=self.environment,
             stdin=subprocess.DEVNULL,
@@ -164,13 +164,13 @@ class Competitor(ABC):
             timeout=timeout,
             check=False,
         )
-        said = (done.stdout + done.stderr).strip()
+        output = (done.stdout + done.stderr).strip()
         with (folder / "race.log").open("a") as log:
-            log.write(f"{' '.join(command)}\n{said}\n")
+            log.write(f"{' '.join(command)}\n{output}\n")
         if done.returncode:
-            raise RuntimeError(f"{Path(command[0]).name} failed: {said.rpartition(chr(10))[2]}")
+            raise RuntimeError(f"{Path(command[0]).name} failed: {output.rpartition(chr(10))[2]}")
 
-    def ask(self, node: Node, query: str, login: str = _LOGIN) -> list[tuple[Any, ...]]:
+    def run_query(self, node: Node, query: str, login: str = _LOGIN) -> list[tuple[Any, ...]]:
         """Run a query on one server and return its rows; an empty list if it fails."""
         place = f"host={HOST} port={node.port} sslmode=disable"
         try:
@@ -181,27 +181,31 @@ class Competitor(ABC):
 
     def writable(self) -> list[Node]:
         """Return the nodes whose servers are not in recovery."""
-        return [n for n in self.nodes if self.ask(n, "SELECT pg_is_in_recovery()") == [(False,)]]
+        return [
+            n for n in self.nodes if self.run_query(n, "SELECT pg_is_in_recovery()") == [(False,)]
+        ]
 
-    def whole(self) -> Node | None:
+    def healthy_primary(self) -> Node | None:
         """Return the primary if both others stream from it and, in a synchronous cluster, commits
         wait for one of them."""
         writable = self.writable()
         if len(writable) != 1:
             return None
         states = ("quorum", "sync") if self.synchronous else ("async",)
-        rows = self.ask(writable[0], _STREAMING)
+        rows = self.run_query(writable[0], _STREAMING)
         return writable[0] if len(rows) == 2 and all(row[0] in states for row in rows) else None
 
-    def wait_whole(self) -> Node:
+    def wait_healthy(self) -> Node:
         """Wait until the cluster is fully redundant, and return its primary."""
-        return wait_for("both standbys stream", self.whole, timeout=WHOLE_S, every=0.1)
+        return wait_for(
+            "both standbys stream", self.healthy_primary, timeout=HEALTHY_TIMEOUT_S, every=0.1
+        )
 
     def wait_ready(self) -> Node:
         """Wait until the next fault can be injected, and return the primary."""
-        self.wait_whole()
-        wait_for("all members are known", self.ready, timeout=WHOLE_S, every=0.1)
-        return self.wait_whole()
+        self.wait_healthy()
+        wait_for("all members are known", self.ready, timeout=HEALTHY_TIMEOUT_S, every=0.1)
+        return self.wait_healthy()
 
     def postgres_of(self, node: Node) -> set[int]:
         """Return the processes of the node's server."""
@@ -235,7 +239,7 @@ _STREAMING = (
 )
 
 
-def as_servers_user() -> list[str]:
+def postgres_user_prefix() -> list[str]:
     """Return the prefix that runs a command as PostgreSQL's user. The command keeps root's file
     access, since this Python may be in root's home directory."""
     identity = as_postgres()

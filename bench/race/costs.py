@@ -13,7 +13,7 @@ from bench.throughput import Pgbench
 from tests.cluster.plain import PlainCluster
 from tests.cluster.processes import pss_bytes
 
-ALONE = "PostgreSQL alone"
+UNMANAGED = "PostgreSQL alone"
 _CLIENTS, _SECONDS, _SCALE = 8, 5, 1
 
 
@@ -28,7 +28,7 @@ class Cost:
     cpu_percent: float
 
 
-def cost(competitor: Competitor) -> Cost:
+def measure_cost(competitor: Competitor) -> Cost:
     """Measure a competitor whose cluster is healthy."""
     port = competitor.wait_ready().port
     dsn = f"host={HOST} user=postgres password=unused dbname=postgres"
@@ -43,7 +43,7 @@ def cost(competitor: Competitor) -> Cost:
     return Cost(competitor.title, competitor.synchronous, rate, pss, cpu)
 
 
-def cost_alone(cluster: PlainCluster, synchronous: bool) -> Cost:
+def measure_unmanaged(cluster: PlainCluster, synchronous: bool) -> Cost:
     """Measure three servers without any agent."""
     primary = cluster.servers[0]
     if not synchronous:
@@ -52,7 +52,7 @@ def cost_alone(cluster: PlainCluster, synchronous: bool) -> Cost:
             conn.execute("SELECT pg_reload_conf()")
     bench = Pgbench(primary.bin_dir, cluster.root, primary.conninfo)
     bench.initialise(primary.port, _SCALE)
-    return Cost(ALONE, synchronous, bench.tps(primary.port, "-N", _CLIENTS, _SECONDS), 0, 0)
+    return Cost(UNMANAGED, synchronous, bench.tps(primary.port, "-N", _CLIENTS, _SECONDS), 0, 0)
 
 
 def _cpu_seconds(pids: Iterable[int]) -> float:

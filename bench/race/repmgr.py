@@ -8,7 +8,7 @@ from bench.race.competitor import HOST, Competitor, Node, write
 from bench.race.packages import Packages
 from tests.cluster.processes import alive, belonging_to, send, wait_for
 
-_SOON_S = 60.0
+_TIMEOUT_S = 60.0
 _LOGIN = "user=repmgr dbname=repmgr"
 _REGISTERED = "SELECT node_id, upstream_node_id FROM repmgr.nodes WHERE active ORDER BY node_id"
 _CONFIGURATION = """\
@@ -63,8 +63,8 @@ class Repmgr(Competitor):
             self._configure(node)
         self.initdb(first, shared_preload_libraries="repmgr")
         self._start_postgres(first)
-        self.ask(first, "CREATE ROLE repmgr SUPERUSER LOGIN")
-        self.ask(first, "CREATE DATABASE repmgr OWNER repmgr")
+        self.run_query(first, "CREATE ROLE repmgr SUPERUSER LOGIN")
+        self.run_query(first, "CREATE DATABASE repmgr OWNER repmgr")
         self._repmgr(first, "primary", "register")
         for node in others:
             source = ("-h", HOST, "-p", str(first.port), "-U", "repmgr", "-d", "repmgr")
@@ -74,25 +74,25 @@ class Repmgr(Competitor):
         for node in self.nodes:
             self._start_repmgrd(node)
         if self.synchronous:
-            self._wait_for_standbys()
+            self._enable_synchronous_commit()
 
     def ready(self) -> bool:
-        return all(map(self._knows, self.nodes))
+        return all(map(self._has_current_records, self.nodes))
 
-    def _knows(self, node: Node) -> bool:
+    def _has_current_records(self, node: Node) -> bool:
         """Return whether the node's copy of repmgr's records has all nodes, and their primary."""
         writable = self.writable()
         primary = self.nodes.index(writable[0]) + 1 if len(writable) == 1 else 0
         expected = [(i, None if i == primary else primary) for i in range(1, len(self.nodes) + 1)]
-        return self.ask(node, _REGISTERED, _LOGIN) == expected
+        return self.run_query(node, _REGISTERED, _LOGIN) == expected
 
-    def _wait_for_standbys(self) -> None:
+    def _enable_synchronous_commit(self) -> None:
         """Have each server, once it is the primary, wait for one of the others."""
         names = ", ".join(node.name for node in self.nodes)
         for node in self.nodes:
             with (node.data_dir / "postgresql.conf").open("a") as file:
                 file.write(f"synchronous_standby_names = 'ANY 1 ({names})'\n")
-            self.ask(node, "SELECT pg_reload_conf()")
+            self.run_query(node, "SELECT pg_reload_conf()")
 
     def _configure(self, node: Node) -> None:
         file = node.folder / "repmgr.conf"
@@ -127,13 +127,13 @@ class Repmgr(Competitor):
         primary. A repmgrd that read its node's old record would fail over alone."""
         repmgrd = belonging_to(node.folder) - self.postgres_of(node)
         send(repmgrd, signal.SIGTERM)
-        wait_for("repmgrd ends", lambda: not any(map(alive, repmgrd)), timeout=_SOON_S)
+        wait_for("repmgrd ends", lambda: not any(map(alive, repmgrd)), timeout=_TIMEOUT_S)
         killed = (node.data_dir / "postmaster.pid").read_text().split()[0]
         # Even a zombie keeps PostgreSQL from starting.
         wait_for(
             "the old postmaster's pid is free",
             lambda: not Path("/proc", killed).exists(),
-            timeout=_SOON_S,
+            timeout=_TIMEOUT_S,
         )
         self.run(
             [str(self.bin_dir / "postgres"), "--single", "-D", str(node.data_dir)], node.folder
@@ -143,12 +143,16 @@ class Repmgr(Competitor):
         known = [(primary.name,)]
         wait_for(
             "the new primary is registered",
-            lambda: self.ask(primary, nodes, _LOGIN) == known,
-            timeout=_SOON_S,
+            lambda: self.run_query(primary, nodes, _LOGIN) == known,
+            timeout=_TIMEOUT_S,
         )
-        self.ask(primary, "CHECKPOINT")
+        self.run_query(primary, "CHECKPOINT")
         self._repmgr(node, "node", "rejoin", "-d", _conninfo(primary), "--force-rewind")
-        wait_for("the node has its new record", lambda: self._knows(node), timeout=_SOON_S)
+        wait_for(
+            "the node has its new record",
+            lambda: self._has_current_records(node),
+            timeout=_TIMEOUT_S,
+        )
         self._start_repmgrd(node)
 
     repair = boot

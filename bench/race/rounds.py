@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from bench.race.competitor import Competitor, Node
-from pgregent.drill.timing import outage
+from pgregent.drill.timing import measure_downtime
 from pgregent.drill.verdict import LOST, lost_or_repeated
 from pgregent.drill.writers import ENTRY
 from tests.cluster.processes import wait_for
@@ -21,7 +21,7 @@ class Fault:
 
     name: str
     inject: Callable[[Competitor, Node], None]
-    mend: Callable[[Competitor, Node], None]
+    repair: Callable[[Competitor, Node], None]
 
 
 def _switch_over(competitor: Competitor, primary: Node) -> None:
@@ -56,34 +56,34 @@ class Round:
     """Whether another node is the primary now."""
 
 
-def strike(competitor: Competitor, fault: Fault) -> Round:
+def run_round(competitor: Competitor, fault: Fault) -> Round:
     """Inject one fault while clients write, and wait until the cluster is fully redundant."""
     primary = competitor.wait_ready()
-    competitor.ask(primary, CREATE)
-    competitor.ask(primary, f"TRUNCATE {TABLE}")
+    competitor.run_query(primary, CREATE)
+    competitor.run_query(primary, f"TRUNCATE {TABLE}")
     with Writers(competitor.dsn) as writers:
         _wait_writes(writers, time.monotonic(), _BEFORE)
-        struck = time.monotonic()
+        injected_at = time.monotonic()
         fault.inject(competitor, primary)
         _wait_writes(writers, time.monotonic(), _AFTER)
-        silence = outage(writers.history, ENTRY, struck, time.monotonic())
-        fault.mend(competitor, primary)
-        now = competitor.wait_whole()
-        whole = time.monotonic()
-    keys = [int(key) for (key,) in competitor.ask(now, f"SELECT key FROM {TABLE}")]
+        downtime = measure_downtime(writers.history, ENTRY, injected_at, time.monotonic())
+        fault.repair(competitor, primary)
+        new_primary = competitor.wait_healthy()
+        healthy_at = time.monotonic()
+    keys = [int(key) for (key,) in competitor.run_query(new_primary, f"SELECT key FROM {TABLE}")]
     history = writers.history
     outcomes = [attempt.outcome for attempt in history]
     return Round(
         competitor.title,
         competitor.synchronous,
         fault.name,
-        silence.gap,
-        max(0.0, whole - struck - silence.resumed_after),
+        downtime.gap,
+        max(0.0, healthy_at - injected_at - downtime.resumed_after),
         outcomes.count("ok"),
         outcomes.count("fail"),
         outcomes.count("unknown"),
         sum(violation.kind == LOST for violation in lost_or_repeated(history, keys)),
-        now != primary,
+        new_primary != primary,
     )
 
 

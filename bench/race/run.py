@@ -12,14 +12,14 @@ from pathlib import Path
 
 from bench.race.auto_failover import AutoFailover
 from bench.race.competitor import Competitor
-from bench.race.costs import cost, cost_alone
+from bench.race.costs import measure_cost, measure_unmanaged
 from bench.race.packages import POSTGRES, Packages
 from bench.race.patroni import PatroniAtItsFastest, PatroniByDefault
 from bench.race.pgregent import Pgregent
 from bench.race.repmgr import Repmgr
 from bench.race.results import Failure, Results
-from bench.race.rounds import FAULTS, strike
-from bench.tables import machine, say
+from bench.race.rounds import FAULTS, run_round
+from bench.tables import describe_machine, print_progress
 from tests.cluster.plain import PlainCluster, make_directory
 
 COMPETITORS: tuple[type[Competitor], ...] = (
@@ -32,7 +32,7 @@ COMPETITORS: tuple[type[Competitor], ...] = (
 _CLONE_NEWNET = 0x40000000
 
 
-def leave_network() -> None:
+def isolate_network() -> None:
     """Move this process and its children into a private network. The race's servers trust every
     client, and pg_autoctl may ask a server on the internet for this machine's address."""
     libc = ctypes.CDLL(None, use_errno=True)
@@ -68,37 +68,37 @@ class Race:
             alone = stack.enter_context(PlainCluster(self._packages.bin_dir))
             running: list[Competitor] = []
             for kind in kinds:
-                say(f"{kind.title} starts")
-                with self._told(kind.title, synchronous):
+                print_progress(f"{kind.title} starts")
+                with self._record_failure(kind.title, synchronous):
                     running.append(stack.enter_context(kind(self._packages, synchronous)))
             for number in range(1, rounds + 1):
-                self._results.costs.append(cost_alone(alone, synchronous))
+                self._results.costs.append(measure_unmanaged(alone, synchronous))
                 for competitor in list(running):
-                    say(f"round {number} of {rounds}: {competitor.title}")
+                    print_progress(f"round {number} of {rounds}: {competitor.title}")
                     running.remove(competitor)
-                    with self._told(competitor.title, synchronous):
+                    with self._record_failure(competitor.title, synchronous):
                         self._round(competitor)
                         running.append(competitor)
                     self._results.save(self._file)
 
     def _round(self, competitor: Competitor) -> None:
         try:
-            self._results.costs.append(cost(competitor))
+            self._results.costs.append(measure_cost(competitor))
             for fault in FAULTS:
-                self._results.rounds.append(strike(competitor, fault))
-                say(f"  {fault.name}: {self._results.rounds[-1].outage_s:.2f} s")
+                self._results.rounds.append(run_round(competitor, fault))
+                print_progress(f"  {fault.name}: {self._results.rounds[-1].outage_s:.2f} s")
         except BaseException:
-            say(competitor.tail())
+            print_progress(competitor.tail())
             competitor.close()
             raise
 
     @contextmanager
-    def _told(self, title: str, synchronous: bool) -> Generator[None]:
+    def _record_failure(self, title: str, synchronous: bool) -> Generator[None]:
         """Continue without a competitor that fails, and record the reason."""
         try:
             yield
         except (AssertionError, OSError, RuntimeError, subprocess.SubprocessError) as error:
-            say(f"{title} dropped out: {error}")
+            print_progress(f"{title} dropped out: {error}")
             self._results.failures.append(Failure(title, synchronous, str(error)))
 
 
@@ -108,15 +108,15 @@ def run(rounds: int, file: Path, kinds: Sequence[type[Competitor]] = COMPETITORS
     try:
         packages = Packages(folder)
         missing = fetch(packages, kinds)
-        leave_network()
+        isolate_network()
         settings = {kind.title: list(kind.settings) for kind in kinds}
         date = datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC")
-        results = Results(date, machine(packages.bin_dir), os.getloadavg()[0], settings)
+        results = Results(date, describe_machine(packages.bin_dir), os.getloadavg()[0], settings)
         race = Race(packages, results, file)
         for synchronous in (True, False):
             results.failures += [Failure(t, synchronous, why) for t, why in missing.items()]
-            there = [kind for kind in kinds if kind.title not in missing]
-            race.play(there, synchronous, rounds)
+            available = [kind for kind in kinds if kind.title not in missing]
+            race.play(available, synchronous, rounds)
         results.save(file)
         return results
     finally:

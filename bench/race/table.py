@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from statistics import median
 
-from bench.race.costs import ALONE, Cost
+from bench.race.costs import UNMANAGED, Cost
 from bench.race.results import Results
 from bench.race.rounds import FAULTS
 from bench.tables import markdown
@@ -55,7 +55,9 @@ def _figures(results: Results, title: str, synchronous: bool) -> list[_Figure | 
     mine = (title, synchronous)
     rounds = [r for r in results.rounds if (r.competitor, r.synchronous) == mine]
     costs = [c for c in results.costs if (c.competitor, c.synchronous) == mine]
-    alone = median([c.commits_per_s for c in results.costs if _is_alone(c, synchronous)] or [1.0])
+    alone = median(
+        [c.commits_per_s for c in results.costs if _is_unmanaged(c, synchronous)] or [1.0]
+    )
     return [
         *(_seconds([r.outage_s for r in rounds if r.fault == fault.name]) for fault in FAULTS),
         _seconds([r.whole_s for r in rounds]),
@@ -67,8 +69,8 @@ def _figures(results: Results, title: str, synchronous: bool) -> list[_Figure | 
     ]
 
 
-def _is_alone(cost: Cost, synchronous: bool) -> bool:
-    return (cost.competitor, cost.synchronous) == (ALONE, synchronous)
+def _is_unmanaged(cost: Cost, synchronous: bool) -> bool:
+    return (cost.competitor, cost.synchronous) == (UNMANAGED, synchronous)
 
 
 def _seconds(values: Sequence[float]) -> _Figure | None:

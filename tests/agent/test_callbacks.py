@@ -28,8 +28,8 @@ class Scripts:
     """A script that writes its arguments to a file, and then does what `then` says."""
 
     def __init__(self, folder: Path, then: str = "") -> None:
-        self.told, self.file = folder / "told", folder / "script"
-        self.file.write_text(f'#!/bin/sh\necho "$@" >> {self.told}\n{then}\n')
+        self.calls_file, self.file = folder / "told", folder / "script"
+        self.file.write_text(f'#!/bin/sh\necho "$@" >> {self.calls_file}\n{then}\n')
         self.file.chmod(stat.S_IRWXU)
         actions = ("on_start", "on_stop", "on_role_change", "on_reload")
         self.section = Section.model_validate(
@@ -37,10 +37,10 @@ class Scripts:
         )
 
     def lines(self) -> list[str]:
-        text = self.told.read_text() if self.told.exists() else ""
+        text = self.calls_file.read_text() if self.calls_file.exists() else ""
         return [line.removeprefix("an argument ") for line in text.splitlines()]
 
-    async def said(self, count: int) -> list[str]:
+    async def wait_for_calls(self, count: int) -> list[str]:
         async def enough() -> bool:
             return len(self.lines()) >= count
 
@@ -64,35 +64,38 @@ async def watch() -> AsyncIterator[Watch]:
         await one.close()
 
 
-async def look(one: Callbacks, state: State, *seen: Postgres) -> None:
+async def observe(one: Callbacks, state: State, *seen: Postgres) -> None:
     for postgres in seen:
         state.postgres = postgres
-        one.look()
-        one.look()
+        one.poll()
+        one.poll()
 
 
 async def test_a_standby_that_becomes_the_primary(tmp_path: Path, watch: Watch) -> None:
     scripts, state = Scripts(tmp_path), primary()
     one = watch(state, scripts)
-    await look(one, state, UNKNOWN, ABSENT, STOPPED, STARTING, STANDBY)
-    assert await scripts.said(1) == ["on_start replica demo"]
+    await observe(one, state, UNKNOWN, ABSENT, STOPPED, STARTING, STANDBY)
+    assert await scripts.wait_for_calls(1) == ["on_start replica demo"]
     state.server.opened = False
-    await look(one, state, STARTING, STANDBY, PRIMARY)
+    await observe(one, state, STARTING, STANDBY, PRIMARY)
     state.server.opened = True
-    await look(one, state, PRIMARY)
-    assert await scripts.said(2) == ["on_start replica demo", "on_role_change primary demo"]
+    await observe(one, state, PRIMARY)
+    assert await scripts.wait_for_calls(2) == [
+        "on_start replica demo",
+        "on_role_change primary demo",
+    ]
 
 
 async def test_the_leader_of_a_standby_cluster(tmp_path: Path, watch: Watch) -> None:
     scripts, state = Scripts(tmp_path), primary()
     one = watch(state, scripts)
     for calls, leader in enumerate((N1, N2, N1), 1):
-        await look(one, with_register(state, primary=leader, follows=True), STANDBY)
-        await scripts.said(calls)
-    await look(one, with_register(state), STANDBY)  # The cluster is promoted.
+        await observe(one, with_register(state, primary=leader, follows=True), STANDBY)
+        await scripts.wait_for_calls(calls)
+    await observe(one, with_register(state), STANDBY)  # The cluster is promoted.
     assert one._role == "standby_leader"
-    await look(one, state, PRIMARY)
-    assert await scripts.said(4) == [
+    await observe(one, state, PRIMARY)
+    assert await scripts.wait_for_calls(4) == [
         "on_start standby_leader demo",
         "on_role_change replica demo",
         "on_role_change standby_leader demo",
@@ -103,15 +106,15 @@ async def test_the_leader_of_a_standby_cluster(tmp_path: Path, watch: Watch) -> 
 async def test_a_primary_that_becomes_a_standby(tmp_path: Path, watch: Watch) -> None:
     scripts, state = Scripts(tmp_path), primary()
     one = watch(state, scripts)
-    await look(one, state, PRIMARY)
-    await scripts.said(1)
+    await observe(one, state, PRIMARY)
+    await scripts.wait_for_calls(1)
     state.demoting = Shutdown(0.0, holding=True)  # A brief hold does not make it a standby.
-    await look(one, state, PRIMARY)
+    await observe(one, state, PRIMARY)
     state.demoting = None
-    await look(one, state, STOPPED)
-    await scripts.said(2)
-    await look(one, state, STARTING, STANDBY)
-    assert await scripts.said(3) == [
+    await observe(one, state, STOPPED)
+    await scripts.wait_for_calls(2)
+    await observe(one, state, STARTING, STANDBY)
+    assert await scripts.wait_for_calls(3) == [
         "on_start primary demo",
         "on_stop primary demo",
         "on_role_change replica demo",
@@ -121,23 +124,23 @@ async def test_a_primary_that_becomes_a_standby(tmp_path: Path, watch: Watch) ->
 async def test_a_primary_that_cannot_start_again(tmp_path: Path, watch: Watch) -> None:
     scripts, state = Scripts(tmp_path), primary()
     one = watch(state, scripts)
-    await look(one, state, PRIMARY)
-    await scripts.said(1)
+    await observe(one, state, PRIMARY)
+    await scripts.wait_for_calls(1)
     state.start_failures = 1  # As after any server that ends soon after its start.
-    await look(one, state, STOPPED)
+    await observe(one, state, STOPPED)
     told = ["on_start primary demo", "on_stop primary demo"]
-    assert await scripts.said(2) == told
-    await look(one, state, STARTING, STOPPED)
-    state.start_complaint = 'unrecognized configuration parameter "foo"'
-    await look(one, state, STOPPED, STARTING, STOPPED)
+    assert await scripts.wait_for_calls(2) == told
+    await observe(one, state, STARTING, STOPPED)
+    state.start_error = 'unrecognized configuration parameter "foo"'
+    await observe(one, state, STOPPED, STARTING, STOPPED)
     told += ["on_role_change demoted demo"]
-    assert await scripts.said(3) == told
-    state.start_complaint = ""
-    await look(one, state, STANDBY)
-    assert await scripts.said(4) == [*told, "on_role_change replica demo"]
+    assert await scripts.wait_for_calls(3) == told
+    state.start_error = ""
+    await observe(one, state, STANDBY)
+    assert await scripts.wait_for_calls(4) == [*told, "on_role_change replica demo"]
 
 
-async def test_a_reload_is_told_while_it_runs_only(tmp_path: Path, watch: Watch) -> None:
+async def test_on_reload_runs_only_while_postgresql_runs(tmp_path: Path, watch: Watch) -> None:
     scripts, state = Scripts(tmp_path), standby()
     one = watch(state, scripts)
     read: list[str] = []
@@ -145,31 +148,33 @@ async def test_a_reload_is_told_while_it_runs_only(tmp_path: Path, watch: Watch)
     async def reconfigure() -> None:
         read.append("read")
 
-    await one.reconfigured(scripts.section, reconfigure)
-    await look(one, state, STANDBY)
-    await scripts.said(1)
-    await one.reconfigured(scripts.section, reconfigure)
-    assert await scripts.said(2) == ["on_start replica demo", "on_reload replica demo"]
-    await one.reconfigured(Section(), reconfigure)
-    await look(one, state, STOPPED)
+    await one.reload(scripts.section, reconfigure)
+    await observe(one, state, STANDBY)
+    await scripts.wait_for_calls(1)
+    await one.reload(scripts.section, reconfigure)
+    assert await scripts.wait_for_calls(2) == ["on_start replica demo", "on_reload replica demo"]
+    await one.reload(Section(), reconfigure)
+    await observe(one, state, STOPPED)
     await one.close()
     assert len(scripts.lines()) == 2
     assert len(read) == 3
 
 
-async def test_a_new_one_kills_the_old_one_and_its_children(tmp_path: Path, watch: Watch) -> None:
+async def test_a_new_script_kills_the_previous_one_and_its_children(
+    tmp_path: Path, watch: Watch
+) -> None:
     pids = tmp_path / "pids"
     then = f'[ "$2" = on_stop ] || {{ sleep 600 & echo "$$ $!" > {pids}; wait; }}'
     scripts, state = Scripts(tmp_path, then), standby()
     one = watch(state, scripts)
-    await look(one, state, STANDBY)
+    await observe(one, state, STANDBY)
 
     async def waits() -> bool:
         return pids.exists() and pids.read_text().endswith("\n")
 
     await pg.eventually("it waits", waits)
-    await look(one, state, STOPPED)
-    assert await scripts.said(2) == ["on_start replica demo", "on_stop replica demo"]
+    await observe(one, state, STOPPED)
+    assert await scripts.wait_for_calls(2) == ["on_start replica demo", "on_stop replica demo"]
 
     async def gone() -> bool:
         return not any(is_running(int(pid)) for pid in pids.read_text().split())
@@ -185,7 +190,7 @@ def is_running(pid: int) -> bool:
     return text.rpartition(") ")[2][0] != "Z"
 
 
-async def test_what_goes_wrong_is_logged(
+async def test_script_failures_are_logged(
     tmp_path: Path,
     watch: Watch,
     caplog: pytest.LogCaptureFixture,
@@ -199,22 +204,22 @@ async def test_what_goes_wrong_is_logged(
         return text in caplog.text
 
     with caplog.at_level(logging.WARNING):
-        await look(one, state, STANDBY)
+        await observe(one, state, STANDBY)
         await pg.eventually(
             "too long", lambda: logged(f"on_start: killed {scripts.file} after 0.2 s")
         )
-        await look(one, state, STOPPED)
+        await observe(one, state, STOPPED)
         await pg.eventually("its code", lambda: logged(f"{scripts.file} exited with code 3"))
         scripts.file.unlink()
-        await look(one, state, STANDBY)
+        await observe(one, state, STANDBY)
         await pg.eventually("none", lambda: logged(f"could not run {scripts.file}: No such file"))
 
 
-async def test_the_agents_end_is_told_and_a_script_may_end(tmp_path: Path, watch: Watch) -> None:
+async def test_on_stop_runs_when_the_agent_exits(tmp_path: Path, watch: Watch) -> None:
     scripts, state = Scripts(tmp_path), standby()
     one = watch(state, scripts)
-    await look(one, state, STANDBY)
-    await scripts.said(1)
+    await observe(one, state, STANDBY)
+    await scripts.wait_for_calls(1)
     state.postgres = STOPPED
     await one.close()
     assert scripts.lines() == ["on_start replica demo", "on_stop replica demo"]
@@ -226,8 +231,8 @@ async def test_an_agent_that_leaves_postgresql_running_does_not_wait(
     monkeypatch.setattr(callbacks, "LAST_LIMIT", 600.0)
     scripts, state = Scripts(tmp_path, "exec sleep 600"), primary()
     one = watch(state, scripts)
-    await look(one, state, PRIMARY)
-    await scripts.said(1)
+    await observe(one, state, PRIMARY)
+    await scripts.wait_for_calls(1)
     async with asyncio.timeout(10):
         await one.close()
 
@@ -238,8 +243,8 @@ async def test_the_agents_end_does_not_wait_for_ever(
     monkeypatch.setattr(callbacks, "LAST_LIMIT", 0.1)
     scripts, state = Scripts(tmp_path, "exec sleep 600"), standby()
     one = watch(state, scripts)
-    await look(one, state, STANDBY)
-    await scripts.said(1)
+    await observe(one, state, STANDBY)
+    await scripts.wait_for_calls(1)
     state.postgres = STOPPED
     async with asyncio.timeout(10):
         await one.close()

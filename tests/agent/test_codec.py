@@ -8,26 +8,26 @@ from typing import Any
 
 import pytest
 
-from pgregent.agent.state_file import Store
+from pgregent.agent.state_file import StateFile
 from pgregent.core.codec import decode, encode
 from pgregent.core.errors import Refused
 from pgregent.core.events import PeerHeard, RegisterRead
 from pgregent.core.state import State
 from pgregent.core.step import step
-from pgregent.core.synchronous_standbys import appended, dropped
+from pgregent.core.synchronous_standbys import with_old_sets_dropped, with_set_appended
 from pgregent.core.types import (
     Durable,
     Incarnation,
     PgState,
     Record,
     Register,
-    Rule,
     Settings,
+    SyncSet,
     Term,
 )
 
 N1, N2 = Incarnation("n1", "a"), Incarnation("n2", "b")
-ALONE, WITH_N2 = Rule(N1, 0, ()), Rule(N1, 1, (N2,))
+ALONE, WITH_N2 = SyncSet(N1, 0, ()), SyncSet(N1, 1, (N2,))
 REGISTER = Register(7, 3, 1, N1, (ALONE,), False, "42", (Term(1, N1, 0, 0),))
 
 
@@ -45,23 +45,25 @@ def rewritten(register: Register) -> Any:
     return json.loads(encode(register))
 
 
-def test_what_a_newer_release_wrote_survives_a_change() -> None:
+def test_unknown_fields_survive_a_change_of_the_register() -> None:
     found = decode(Register, newer(REGISTER), "the test")
     assert found == REGISTER
-    both = appended(found, WITH_N2, "n2 streams")
+    both = with_set_appended(found, WITH_N2, "n2 streams")
     content = rewritten(replace(both, terms=(*both.terms, Term(2, N2, 1, 50))))
     assert (content["colour"], content["others"]) == ({"of": ["the", "register"]}, 1)
     assert [rule.get("colour") for rule in content["rules"]] == ["rules", None]
     assert [term.get("colour") for term in content["terms"]] == ["terms", None]
-    assert [rule.get("colour") for rule in rewritten(dropped(both, ""))["rules"]] == [None]
+    assert [rule.get("colour") for rule in rewritten(with_old_sets_dropped(both, ""))["rules"]] == [
+        None
+    ]
 
 
-def test_so_does_what_it_wrote_into_the_state_file(tmp_path: Path) -> None:
+def test_unknown_fields_survive_in_the_state_file(tmp_path: Path) -> None:
     wrote = replace(Durable(N1, REGISTER), others={"colour": "green"})
-    Store(tmp_path).save(wrote)
-    store = Store(tmp_path)
+    StateFile(tmp_path).save(wrote)
+    store = StateFile(tmp_path)
     store.save(replace(store.load("n1"), promoted=1))
-    again = Store(tmp_path).load("n1")
+    again = StateFile(tmp_path).load("n1")
     assert (again.promoted, again.others) == (1, {"colour": "green"})
 
 

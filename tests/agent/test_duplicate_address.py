@@ -12,24 +12,24 @@ from tests.agent.test_loop import Clock, member
 from tests.conformance.fakes.memory_dcs import MemoryDcs
 
 
-def said(name: str, host: str, port: int) -> PeerMessage:
+def message_from(name: str, host: str, port: int) -> PeerMessage:
     record = Record(Incarnation(name, "b"), 1, PgState.STANDBY, host=host, port=port)
     return PeerMessage(name, encode(record), 0.0)
 
 
-def test_a_claim_is_logged_once_until_it_is_given_up(
+def test_a_duplicate_address_is_logged_once_until_it_changes(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     agent, _ = member(tmp_path, MemoryDcs(), Clock())
-    agent.on_peer(said("n3", "", 0))
+    agent.on_peer(message_from("n3", "", 0))
     agent.state.settings = replace(agent.state.settings, host="192.0.2.11", port=5432)
-    agent.on_peer(said("n2", "192.0.2.12", 5432))
-    agent.on_peer(said("n2", "192.0.2.11", 5433))
+    agent.on_peer(message_from("n2", "192.0.2.12", 5432))
+    agent.on_peer(message_from("n2", "192.0.2.11", 5433))
     assert not caplog.messages
     for _ in range(3):
-        agent.on_peer(said("n3", "192.0.2.11", 5432))
+        agent.on_peer(message_from("n3", "192.0.2.11", 5432))
     (message,) = caplog.messages
     assert "n3 reports the same PostgreSQL address as this member (192.0.2.11:5432)" in message
-    agent.on_peer(said("n3", "192.0.2.13", 5432))
-    agent.on_peer(said("n3", "192.0.2.11", 5432))
+    agent.on_peer(message_from("n3", "192.0.2.13", 5432))
+    agent.on_peer(message_from("n3", "192.0.2.11", 5432))
     assert len(caplog.messages) == 2

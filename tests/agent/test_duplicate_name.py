@@ -6,13 +6,13 @@ from dataclasses import replace
 import pytest
 from aiohttp import web
 
-from pgregent.agent.duplicate_name import refuse_namesake, refuse_other_cluster, refuse_shared_slot
+from pgregent.agent.duplicate_name import check_name_unused, check_slot_name_unused, check_system_id
 from pgregent.core.codec import Keys, encode
 from pgregent.core.errors import Refused
 from pgregent.core.types import Incarnation, PgState, Record, Register
 from pgregent.ports.dcs import Versioned
 
-PLACE = Keys("/service/demo/pgregent")
+KEYS = Keys("/service/demo/pgregent")
 ME = Incarnation("n2", "b")
 
 
@@ -36,41 +36,41 @@ async def url() -> AsyncIterator[str]:
 
 def entries(name: str, url: str) -> dict[str, Versioned]:
     record = Record(Incarnation(name, "b"), 1, PgState.STANDBY, api_url=url)
-    return {PLACE.member(name): Versioned(encode(record), 1)}
+    return {KEYS.member(name): Versioned(encode(record), 1)}
 
 
 async def test_a_name_that_is_in_use_is_refused(url: str) -> None:
     with pytest.raises(Refused, match=f"there is already a node named 'n2' running, at {url}"):
-        await refuse_namesake("n2", "demo", PLACE, entries("n2", url), None)
+        await check_name_unused("n2", "demo", KEYS, entries("n2", url), None)
 
 
-async def test_a_key_that_leads_to_another_member_is_no_reason(url: str) -> None:
-    await refuse_namesake("n3", "demo", PLACE, entries("n3", url), None)
-    await refuse_namesake("n2", "other", PLACE, entries("n2", url), None)
+async def test_another_member_at_the_stored_address_is_not_a_duplicate(url: str) -> None:
+    await check_name_unused("n3", "demo", KEYS, entries("n3", url), None)
+    await check_name_unused("n2", "other", KEYS, entries("n2", url), None)
 
 
 async def test_a_member_whose_old_agent_is_dead_starts(unused_tcp_port: int) -> None:
     dead = f"http://127.0.0.1:{unused_tcp_port}/patroni"
-    await refuse_namesake("n2", "demo", PLACE, entries("n2", dead), None)
-    await refuse_namesake("n2", "demo", PLACE, {}, None)
-    corrupt = {PLACE.member("n2"): Versioned(b"nonsense", 1)}
-    await refuse_namesake("n2", "demo", PLACE, corrupt, None)
+    await check_name_unused("n2", "demo", KEYS, entries("n2", dead), None)
+    await check_name_unused("n2", "demo", KEYS, {}, None)
+    corrupt = {KEYS.member("n2"): Versioned(b"nonsense", 1)}
+    await check_name_unused("n2", "demo", KEYS, corrupt, None)
 
 
 def test_two_members_do_not_share_a_slot() -> None:
     older = Register(7, 3, 1, ME, (), False, "4242", ())
     newer, there = replace(older, plain_slots=True), entries("pg-1", "")
     with pytest.raises(Refused, match="slot pg_1 with member 'pg-1'"):
-        refuse_shared_slot("PG.1", PLACE, there, newer)
-    refuse_shared_slot("PG.1", PLACE, there, older)
-    refuse_shared_slot("pg-1", PLACE, there, newer)
-    refuse_shared_slot("pg-2", PLACE, there, newer)
+        check_slot_name_unused("PG.1", KEYS, there, newer)
+    check_slot_name_unused("PG.1", KEYS, there, older)
+    check_slot_name_unused("pg-1", KEYS, there, newer)
+    check_slot_name_unused("pg-2", KEYS, there, newer)
 
 
 def test_a_scope_that_another_cluster_has_is_refused_with_both_identifiers() -> None:
     own = Register(7, 3, 1, ME, (), False, "4242", ())
     other = Register(9, 3, 1, ME, (), False, "9999", ())
     with pytest.raises(Refused, match=r"system ID mismatch.* 4242 != 9999"):
-        refuse_other_cluster("n2", PLACE, own, other)
-    refuse_other_cluster("n2", PLACE, own, own)
-    refuse_other_cluster("n2", PLACE, None, other)
+        check_system_id("n2", KEYS, own, other)
+    check_system_id("n2", KEYS, own, own)
+    check_system_id("n2", KEYS, None, other)

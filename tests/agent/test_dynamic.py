@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.dcs.local import LocalDcs
-from pgregent.agent.dynamic_config import COPY, DynamicConfig, merged
+from pgregent.agent.dynamic_config import COPY_FILE, DynamicConfig, merge_patch
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.load import parse_dynamic
 from pgregent.core.errors import Refused, Unavailable
@@ -48,7 +48,7 @@ def member(dcs: Dcs, place: Path, name: str, own: str = OURS) -> DynamicConfig:
     return DynamicConfig(dcs, KEY, state_dir, parse_dynamic(own, "the file").dcs)
 
 
-async def in_force(config: DynamicConfig) -> Dynamic:
+async def load(config: DynamicConfig) -> Dynamic:
     return await config.load(lambda warning: None)
 
 
@@ -93,24 +93,26 @@ async def watched(config: DynamicConfig) -> AsyncIterator[list[Dynamic]]:
 # --- who stores it, and what counts --------------------------------------------------------------
 
 
-async def test_the_first_member_stores_what_its_file_says(dcs: LocalDcs, tmp_path: Path) -> None:
-    found = await in_force(member(dcs, tmp_path, "n1"))
+async def test_the_first_member_stores_its_bootstrap_section(dcs: LocalDcs, tmp_path: Path) -> None:
+    found = await load(member(dcs, tmp_path, "n1"))
     assert found.maximum_lag_on_failover == 111
     assert await stored(dcs) == json.loads(OURS)
 
 
 async def test_the_second_uses_what_is_stored(dcs: LocalDcs, tmp_path: Path) -> None:
-    await in_force(member(dcs, tmp_path, "n1"))
+    await load(member(dcs, tmp_path, "n1"))
     before = await entry(dcs)
     second = member(dcs, tmp_path, "n2", THEIRS)
-    assert (await in_force(second)).maximum_lag_on_failover == 111
-    assert second.in_force.maximum_lag_on_failover == 111
+    assert (await load(second)).maximum_lag_on_failover == 111
+    assert second.current.maximum_lag_on_failover == 111
     assert await entry(dcs) == before
 
 
-async def test_of_several_at_once_one_stores_it(dcs: LocalDcs, tmp_path: Path) -> None:
+async def test_only_one_of_several_concurrent_members_stores_it(
+    dcs: LocalDcs, tmp_path: Path
+) -> None:
     owns = {"n1": OURS, "n2": THEIRS, "n3": THEIRS}
-    loads = [in_force(member(dcs, tmp_path, name, own)) for name, own in owns.items()]
+    loads = [load(member(dcs, tmp_path, name, own)) for name, own in owns.items()]
     found = {loaded.maximum_lag_on_failover for loaded in await asyncio.gather(*loads)}
     assert len(found) == 1
 
@@ -125,58 +127,58 @@ async def test_warnings_are_those_of_what_is_stored(dcs: LocalDcs, tmp_path: Pat
 # --- the copy ------------------------------------------------------------------------------------
 
 
-async def test_the_copy_counts_while_the_dcs_is_away(
+async def test_the_copy_is_used_while_the_dcs_is_unreachable(
     dcs: LocalDcs, away: MemoryDcs, tmp_path: Path
 ) -> None:
     await put(dcs, THEIRS)
-    await in_force(member(dcs, tmp_path, "n1"))
-    copy = tmp_path / "n1" / COPY
+    await load(member(dcs, tmp_path, "n1"))
+    copy = tmp_path / "n1" / COPY_FILE
     assert copy.stat().st_mode & 0o777 == 0o600
-    assert (await in_force(member(away, tmp_path, "n1"))).maximum_lag_on_failover == 222
+    assert (await load(member(away, tmp_path, "n1"))).maximum_lag_on_failover == 222
 
 
-async def test_the_file_counts_where_there_is_no_copy(away: MemoryDcs, tmp_path: Path) -> None:
-    assert (await in_force(member(away, tmp_path, "n1"))).maximum_lag_on_failover == 111
+async def test_bootstrap_is_used_without_dcs_and_copy(away: MemoryDcs, tmp_path: Path) -> None:
+    assert (await load(member(away, tmp_path, "n1"))).maximum_lag_on_failover == 111
 
 
 async def test_an_emptied_dcs_gets_the_copy_at_the_next_start(
     dcs: LocalDcs, tmp_path: Path
 ) -> None:
-    copy = tmp_path / "n1" / COPY
+    copy = tmp_path / "n1" / COPY_FILE
     copy.parent.mkdir()
     copy.write_text(THEIRS)
-    assert (await in_force(member(dcs, tmp_path, "n1"))).maximum_lag_on_failover == 222
+    assert (await load(member(dcs, tmp_path, "n1"))).maximum_lag_on_failover == 222
     assert await stored(dcs) == json.loads(THEIRS)
 
 
 @pytest.mark.parametrize("broken", [b"", b"{", b"\xff\xfe", b"[]"])
 async def test_a_broken_copy_is_not_stored(dcs: LocalDcs, tmp_path: Path, broken: bytes) -> None:
-    copy = tmp_path / "n1" / COPY
+    copy = tmp_path / "n1" / COPY_FILE
     copy.parent.mkdir()
     copy.write_bytes(broken)
-    with pytest.raises(Refused, match=COPY):
-        await in_force(member(dcs, tmp_path, "n1"))
+    with pytest.raises(Refused, match=COPY_FILE):
+        await load(member(dcs, tmp_path, "n1"))
     assert await stored(dcs) is None
     await put(dcs, THEIRS)
-    assert (await in_force(member(dcs, tmp_path, "n1"))).maximum_lag_on_failover == 222
+    assert (await load(member(dcs, tmp_path, "n1"))).maximum_lag_on_failover == 222
 
 
 # --- what is wrong in the DCS --------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("wrong", [WRONG, "{"])
-async def test_at_the_start_the_copy_counts_instead(
+async def test_the_copy_is_used_if_the_dcs_has_an_invalid_configuration(
     dcs: LocalDcs, tmp_path: Path, caplog: pytest.LogCaptureFixture, wrong: str
 ) -> None:
-    await in_force(member(dcs, tmp_path, "n1"))
+    await load(member(dcs, tmp_path, "n1"))
     await put(dcs, wrong)
-    assert (await in_force(member(dcs, tmp_path, "n1"))).maximum_lag_on_failover == 111
-    assert json.loads((tmp_path / "n1" / COPY).read_text()) == json.loads(OURS)
+    assert (await load(member(dcs, tmp_path, "n1"))).maximum_lag_on_failover == 111
+    assert json.loads((tmp_path / "n1" / COPY_FILE).read_text()) == json.loads(OURS)
     errors = [r.getMessage() for r in caplog.records if r.levelno == logging.ERROR]
     assert len(errors) == 1
     assert KEY in errors[0]
     with pytest.raises(Refused, match=KEY):
-        await in_force(member(dcs, tmp_path, "n2"))
+        await load(member(dcs, tmp_path, "n2"))
 
 
 # --- keys of a newer release ---------------------------------------------------------------------
@@ -197,17 +199,17 @@ async def test_an_agent_starts_with_keys_that_it_does_not_know(
         "colour",
         "postgresql.create_replica_methods",
     ]
-    assert (await in_force(member(away, tmp_path, "n1"))).maximum_lag_on_failover == 222
+    assert (await load(member(away, tmp_path, "n1"))).maximum_lag_on_failover == 222
 
 
-async def test_it_takes_changes_beside_them_and_keeps_them(dcs: LocalDcs, tmp_path: Path) -> None:
+async def test_unknown_keys_survive_other_changes(dcs: LocalDcs, tmp_path: Path) -> None:
     config = member(dcs, tmp_path, "n1")
-    await in_force(config)
+    await load(config)
     async with watched(config):
         await put(dcs, NEWER)
-        await until("it is used", lambda: config.in_force.maximum_lag_on_failover == 222)
+        await until("it is used", lambda: config.current.maximum_lag_on_failover == 222)
         await config.patch({"ttl": 40, "postgresql": {"use_slots": False}})
-        await until("it is used, too", lambda: config.in_force.ttl == 40)
+        await until("it is used, too", lambda: config.current.ttl == 40)
         expected = json.loads(NEWER) | {"ttl": 40}
         expected["postgresql"]["use_slots"] = False
         assert await stored(dcs) == expected
@@ -215,10 +217,10 @@ async def test_it_takes_changes_beside_them_and_keeps_them(dcs: LocalDcs, tmp_pa
         await stored_again(dcs, json.dumps(expected))
 
 
-async def test_nobody_stores_one_through_it(dcs: LocalDcs, tmp_path: Path) -> None:
+async def test_unknown_keys_cannot_be_added(dcs: LocalDcs, tmp_path: Path) -> None:
     await put(dcs, NEWER)
     config = member(dcs, tmp_path, "n1")
-    await in_force(config)
+    await load(config)
     for changes, said in (
         ({"colour": "blue"}, "colour: unknown key"),
         ({"shape": None, "tll": 40}, 'tll: unknown key; did you mean "ttl"'),
@@ -227,7 +229,7 @@ async def test_nobody_stores_one_through_it(dcs: LocalDcs, tmp_path: Path) -> No
         with pytest.raises(Refused, match=said):
             await config.patch(changes)
         with pytest.raises(Refused, match=said):
-            await config.replace(merged(json.loads(NEWER), changes))
+            await config.replace(merge_patch(json.loads(NEWER), changes))
     with pytest.raises(Refused, match="shape: unknown key"):
         await config.replace({**json.loads(NEWER), "shape": None})
     assert await stored(dcs) == json.loads(NEWER)
@@ -281,10 +283,12 @@ async def stored_again(dcs: Dcs, text: str) -> None:
             await asyncio.sleep(0.01)
 
 
-async def test_an_emptied_dcs_gets_it_back(dcs: LocalDcs, tmp_path: Path) -> None:
+async def test_the_configuration_is_restored_to_an_emptied_dcs(
+    dcs: LocalDcs, tmp_path: Path
+) -> None:
     await put(dcs, THEIRS)
     config = member(dcs, tmp_path, "n1")
-    await in_force(config)
+    await load(config)
     async with watched(config):
         await empty(dcs, tmp_path / "dcs.sqlite")
         await stored_again(dcs, THEIRS)
@@ -292,14 +296,14 @@ async def test_an_emptied_dcs_gets_it_back(dcs: LocalDcs, tmp_path: Path) -> Non
 
 async def test_a_change_is_used_and_kept(dcs: LocalDcs, away: MemoryDcs, tmp_path: Path) -> None:
     config = member(dcs, tmp_path, "n1")
-    await in_force(config)
+    await load(config)
     async with watched(config) as told:
         await put_elsewhere(tmp_path, THEIRS)
-        await until("it is used", lambda: config.in_force.maximum_lag_on_failover == 222)
+        await until("it is used", lambda: config.current.maximum_lag_on_failover == 222)
         assert [dynamic.maximum_lag_on_failover for dynamic in told] == [222]
         await empty(dcs, tmp_path / "dcs.sqlite")
         await stored_again(dcs, THEIRS)
-    assert (await in_force(member(away, tmp_path, "n1"))).maximum_lag_on_failover == 222
+    assert (await load(member(away, tmp_path, "n1"))).maximum_lag_on_failover == 222
 
 
 @pytest.mark.parametrize("wrong", [WRONG, "{", ""])
@@ -307,14 +311,14 @@ async def test_a_wrong_change_is_an_error_and_not_kept(
     dcs: LocalDcs, tmp_path: Path, caplog: pytest.LogCaptureFixture, wrong: str
 ) -> None:
     config = member(dcs, tmp_path, "n1")
-    await in_force(config)
+    await load(config)
     async with watched(config) as told:
         await put(dcs, wrong)
         await until("it is said", lambda: f"configuration: the DCS key {KEY}" in caplog.text)
         assert told == []
         await put(dcs, THEIRS)
-        await until("it goes on", lambda: config.in_force.maximum_lag_on_failover == 222)
-    assert json.loads((tmp_path / "n1" / COPY).read_text()) == json.loads(THEIRS)
+        await until("it goes on", lambda: config.current.maximum_lag_on_failover == 222)
+    assert json.loads((tmp_path / "n1" / COPY_FILE).read_text()) == json.loads(THEIRS)
 
 
 async def test_the_watch_outlives_an_outage(
@@ -322,7 +326,7 @@ async def test_the_watch_outlives_an_outage(
 ) -> None:
     caplog.set_level(logging.DEBUG, "pgregent")
     config = member(away, tmp_path, "n1")
-    await in_force(config)
+    await load(config)
     async with watched(config):
         await until("it has tried", lambda: "could not read the dynamic" in caplog.text)
         away.set_unavailable(False)
@@ -333,21 +337,23 @@ async def test_a_change_that_cannot_be_used_is_not_kept(
     dcs: LocalDcs, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     config = member(dcs, tmp_path, "n1")
-    await in_force(config)
+    await load(config)
     async with watched(config):
         await put(dcs, f'{{"synchronous_mode": true, "maximum_lag_on_failover": {UNUSABLE}}}')
         await until("it is said", lambda: "it cannot be used" in caplog.text)
-    assert config.in_force.maximum_lag_on_failover == 111
-    assert json.loads((tmp_path / "n1" / COPY).read_text()) == json.loads(OURS)
+    assert config.current.maximum_lag_on_failover == 111
+    assert json.loads((tmp_path / "n1" / COPY_FILE).read_text()) == json.loads(OURS)
 
 
-async def test_what_the_member_cannot_run_with_is_not_stored(dcs: LocalDcs, tmp_path: Path) -> None:
+async def test_a_configuration_that_fails_the_check_is_not_stored(
+    dcs: LocalDcs, tmp_path: Path
+) -> None:
     async def refuse(dynamic: Dynamic) -> None:
         raise Refused("PostgreSQL would not start")
 
     bootstrap = parse_dynamic(OURS, "the file").dcs
     config = DynamicConfig(dcs, KEY, tmp_path, bootstrap, refuse)
-    await in_force(config)
+    await load(config)
     for change in (config.patch({"ttl": 40}), config.replace(json.loads(THEIRS))):
         with pytest.raises(Refused, match="would not start"):
             await change

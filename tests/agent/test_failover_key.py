@@ -13,11 +13,11 @@ from typing import Any
 
 import pytest
 
-from pgregent.agent.patroni_keys.failover_key import NOTHING, FailoverKey
-from pgregent.agent.patroni_keys.failover_request import requested
+from pgregent.agent.patroni_keys.failover_key import NO_REQUEST, FailoverKey
+from pgregent.agent.patroni_keys.failover_request import due_switchover
 from pgregent.api import patroni_documents
 from pgregent.api.node import Node
-from pgregent.api.schedule import STALE_S, ScheduledSwitchover
+from pgregent.api.schedule import MAX_OVERDUE_S, ScheduledSwitchover
 from pgregent.core.effects import Announce
 from pgregent.core.errors import Refused
 from pgregent.core.events import Event, Switchover
@@ -38,7 +38,7 @@ class Member:
     key: FailoverKey
     node: Node
     posted: "asyncio.Queue[Event]"
-    told: "asyncio.Queue[Announce]"
+    announced: "asyncio.Queue[Announce]"
 
     def shown(self) -> Any:
         """What GET /cluster says of it."""
@@ -99,26 +99,26 @@ async def test_a_request_is_carried_out_once(world: World) -> None:
     async with asyncio.timeout(30), world.member(primary()) as leader:
         await world.dcs.put(KEY, b'{"leader": "n1", "member": "n2"}')
         assert await leader.posted.get() == Switchover(3, "n2")
-        await world.until_it_holds(NOTHING)
+        await world.until_it_holds(NO_REQUEST)
         await world.dcs.put(KEY, b'{"member": "n3"}')
         assert await leader.posted.get() == Switchover(3, "n3")
-        await world.until_it_holds(NOTHING)
+        await world.until_it_holds(NO_REQUEST)
         assert leader.posted.empty()
-        assert leader.told.empty()
+        assert leader.announced.empty()
 
 
 async def test_a_request_is_refused_with_an_event(world: World) -> None:
     async with asyncio.timeout(30), world.member(primary()) as leader:
         await world.dcs.put(KEY, b'{"leader": "n2"}')
-        told = await leader.told.get()
-        await world.until_it_holds(NOTHING)
+        told = await leader.announced.get()
+        await world.until_it_holds(NO_REQUEST)
     where = f"rejected the switchover request in the DCS key {KEY}"
     why = "leader name does not match: n1 is the leader"
     assert told == Announce("refused", f"{where}: {why}", 3)
     assert leader.posted.empty()
 
 
-async def test_a_scheduled_one_begins_at_its_time(world: World) -> None:
+async def test_a_scheduled_switchover_starts_when_due(world: World) -> None:
     """Asked of a standby, shown by all, and begun by the primary."""
     async with (
         asyncio.timeout(30),
@@ -143,7 +143,7 @@ async def test_a_scheduled_one_begins_at_its_time(world: World) -> None:
         assert n2.posted.empty()
 
 
-async def test_it_outlives_an_agent_and_is_withdrawn(world: World) -> None:
+async def test_a_scheduled_switchover_survives_a_restart_and_can_be_cancelled(world: World) -> None:
     at = in_seconds(3600)
     async with asyncio.timeout(30):
         async with world.member(primary()) as leader:
@@ -154,15 +154,15 @@ async def test_it_outlives_an_agent_and_is_withdrawn(world: World) -> None:
                 return leader.shown() == {"at": at.isoformat(), "from": "n1"}
 
             await pg.eventually("the next agent shows it", is_shown)
-            assert await leader.key.withdraw()
+            assert await leader.key.cancel()
             assert leader.shown() is None
-            assert not await leader.key.withdraw()
-        await world.until_it_holds(NOTHING)
+            assert not await leader.key.cancel()
+        await world.until_it_holds(NO_REQUEST)
 
 
 def test_an_empty_request_asks_for_nothing() -> None:
-    assert requested(primary(), b"{}") is None
-    assert requested(primary(), b"") is None
+    assert due_switchover(primary(), b"{}") is None
+    assert due_switchover(primary(), b"") is None
 
 
 @pytest.mark.parametrize(
@@ -177,18 +177,18 @@ def test_an_empty_request_asks_for_nothing() -> None:
 )
 def test_requests_that_are_refused(value: str, why: str) -> None:
     with pytest.raises(Refused, match=re.escape(why)):
-        requested(primary(), value.encode())
+        due_switchover(primary(), value.encode())
 
 
-def test_a_time_that_passed_while_nobody_was_there() -> None:
-    late, too_late = in_seconds(1 - STALE_S), in_seconds(-1 - STALE_S)
-    assert requested(primary(), request(late, leader="n1")) == Switchover(3, "")
+def test_an_overdue_switchover_is_rejected() -> None:
+    late, too_late = in_seconds(1 - MAX_OVERDUE_S), in_seconds(-1 - MAX_OVERDUE_S)
+    assert due_switchover(primary(), request(late, leader="n1")) == Switchover(3, "")
     with pytest.raises(Refused, match="and is 16 s overdue"):
-        requested(primary(), request(too_late, leader="n1"))
+        due_switchover(primary(), request(too_late, leader="n1"))
 
 
-def test_it_waits_for_the_end_of_a_pause() -> None:
+def test_a_scheduled_switchover_waits_while_paused() -> None:
     state, asked = primary(paused=True), request(in_seconds(0), leader="n1")
-    assert requested(state, asked) is None
+    assert due_switchover(state, asked) is None
     state.settings = replace(state.settings, paused=False)
-    assert requested(state, asked) == Switchover(3, "")
+    assert due_switchover(state, asked) == Switchover(3, "")

@@ -13,11 +13,11 @@ from typing import Any, cast
 
 import pytest
 
-from pgregent.agent.state_file import Store
+from pgregent.agent.state_file import StateFile
 from pgregent.config.dynamic import document
 from pgregent.config.load import parse_dynamic, parse_stored
 from pgregent.core.codec import decode, encode, plain
-from pgregent.core.types import Durable, Incarnation, Record, Register, Rule, Stage
+from pgregent.core.types import Durable, Incarnation, Record, Register, Stage, SyncSet
 from pgregent.up.cluster_dir import ClusterDir, Node, Server, open_cluster, save_cluster
 from tests.releases import FIRST, run_with, source_of
 
@@ -33,43 +33,43 @@ N1, N2, N3 = (
 # --- its files open ------------------------------------------------------------------------------
 
 
-def goes_back(found: object, content: bytes) -> bool:
+def round_trips(found: object, content: bytes) -> bool:
     """Whether what it wrote is written as it was, maybe with more beside it."""
     now = json.loads(encode(found))
     return now == now | json.loads(content)
 
 
-def test_its_register_opens() -> None:
+def test_an_old_register_is_read() -> None:
     content = (FORMAT_1 / "register.json").read_bytes()
     found = decode(Register, content, "the file")
     assert (found.seq, found.term, found.primary) == (6, 1, N2)
-    assert found.rules == (Rule(N2, 1, (N1, N3)),)
-    assert goes_back(found, content)
+    assert found.rules == (SyncSet(N2, 1, (N1, N3)),)
+    assert round_trips(found, content)
 
 
-def test_its_members_key_opens() -> None:
+def test_an_old_member_key_is_read() -> None:
     content = (FORMAT_1 / "member.json").read_bytes()
     found = decode(Record, content, "the file")
     assert (found.incarnation, found.port, found.heard.keys()) == (N1, 28127, {"n2", "n3"})
     assert found.register is not None
-    assert goes_back(found, content)
+    assert round_trips(found, content)
 
 
-def test_its_state_file_opens(tmp_path: Path) -> None:
+def test_an_old_state_file_is_read(tmp_path: Path) -> None:
     shutil.copy(FORMAT_1 / "state.0.json", tmp_path)
-    found = Store(tmp_path).load("n1")
+    found = StateFile(tmp_path).load("n1")
     assert (found.incarnation, found.stage, found.beats) == (N1, Stage.NONE, 1801906593548)
     assert found.register is not None
     assert found.register.seq == 3
 
 
-def test_its_dynamic_configuration_opens() -> None:
+def test_an_old_dynamic_configuration_is_read() -> None:
     found = parse_stored((FORMAT_1 / "config.json").read_text(), "the file")
     assert (found.dcs.synchronous_mode, found.warnings) == ("quorum", ())
     assert found.dcs.postgresql.parameters["wal_keep_size"] == "128MB"
 
 
-def test_its_cluster_json_opens(tmp_path: Path) -> None:
+def test_an_old_cluster_json_is_read(tmp_path: Path) -> None:
     shutil.copy(FORMAT_1 / "cluster.json", tmp_path)
     found = open_cluster(tmp_path)
     assert [node.name for node in found.nodes] == ["n1", "n2", "n3"]
@@ -143,7 +143,7 @@ def misread(value: Any, theirs: Any, known: Mapping[str, list[str]], at: str) ->
 
 @pytest.mark.parametrize("kind", [Register, Record, Durable])
 @pytest.mark.needs("git")
-def test_it_reads_what_members_tell_and_store(old: Path, kind: type) -> None:
+def test_the_first_release_reads_records_registers_and_state(old: Path, kind: type) -> None:
     values = [sample(kind, number) for number in range(12)]
     given = json.dumps([(kind.__name__, encode(value).decode()) for value in values])
     told = json.loads(run_with(old, _READ, given.encode()))
@@ -152,7 +152,7 @@ def test_it_reads_what_members_tell_and_store(old: Path, kind: type) -> None:
 
 
 @pytest.mark.needs("git")
-def test_what_it_tells_of_a_register_is_the_same_register(old: Path) -> None:
+def test_a_register_from_the_first_release_is_the_same_register(old: Path) -> None:
     """Else a member of today would hold that the DCS has forgotten something."""
     register: Register = sample(Register, 1)
     given = json.dumps([("Register", encode(register).decode())])
@@ -162,8 +162,8 @@ def test_what_it_tells_of_a_register_is_the_same_register(old: Path) -> None:
 
 
 @pytest.mark.needs("git")
-def test_it_reads_the_state_file(old: Path, tmp_path: Path) -> None:
-    Store(tmp_path).save(sample(Durable, 0))
+def test_the_first_release_reads_the_state_file(old: Path, tmp_path: Path) -> None:
+    StateFile(tmp_path).save(sample(Durable, 0))
     program = (
         "from pathlib import Path; from pgregent.agent.store import Store;"
         f"print(Store(Path({str(tmp_path)!r})).load('text 0').incarnation.id)"
@@ -188,7 +188,7 @@ GIVEN = """{
 
 
 @pytest.mark.needs("git")
-def test_it_reads_the_dynamic_configuration(old: Path) -> None:
+def test_the_first_release_reads_the_dynamic_configuration(old: Path) -> None:
     """A member stores what its file says, and no key that nobody gave."""
     stored = document(parse_dynamic(GIVEN, "the file").dcs)
     program = (
@@ -203,7 +203,7 @@ def test_it_reads_the_dynamic_configuration(old: Path) -> None:
 
 
 @pytest.mark.needs("git")
-def test_it_reads_cluster_json(old: Path, tmp_path: Path) -> None:
+def test_the_first_release_reads_cluster_json(old: Path, tmp_path: Path) -> None:
     nodes, server = (Node("n1", 5432, 8008),), Server("system", "/usr/bin", "15.20", "/usr/bin")
     save_cluster(ClusterDir(tmp_path, "demo", nodes, 5000, 5001, server, 15.0, 7.5))
     program = (

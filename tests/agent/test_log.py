@@ -27,13 +27,13 @@ def as_before() -> Iterator[None]:
     root.handlers[:], root.level = handlers, level
 
 
-def written() -> None:
+def flush() -> None:
     for handler in logging.getLogger().handlers:
         handler.flush()
 
 
-def said(capsys: pytest.CaptureFixture[str]) -> list[str]:
-    written()
+def logged_lines(capsys: pytest.CaptureFixture[str]) -> list[str]:
+    flush()
     return capsys.readouterr().err.splitlines()
 
 
@@ -41,11 +41,11 @@ def test_plain(capsys: pytest.CaptureFixture[str]) -> None:
     configure_log(Log())
     log.info("a %s", "word")
     log.debug("not shown")
-    (line,) = said(capsys)
+    (line,) = logged_lines(capsys)
     assert re.fullmatch(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3} INFO a word", line)
     configure_log(Log(format="%(asctime)s|%(message)s", dateformat="at %Y", level="debug"))
     log.debug("shown")
-    (line,) = said(capsys)
+    (line,) = logged_lines(capsys)
     assert re.fullmatch(r"at \d{4}\|shown", line)
 
 
@@ -55,24 +55,24 @@ def test_json(capsys: pytest.CaptureFixture[str]) -> None:
     log.info("one")
     configure_log(Log.model_construct(type="json", format=form))
     log.info("two")
-    first, second = map(json.loads, said(capsys))
+    first, second = map(json.loads, logged_lines(capsys))
     assert re.fullmatch(r"[-0-9]+ [:.0-9]+", first.pop("asctime"))
     assert first == {"levelname": "INFO", "message": "one", "app": "db", "rack": 3}
     assert second == {"level": "INFO", "message": "two"}
 
 
-def test_a_file_that_is_begun_anew(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_log_file_is_rotated(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     files = {"dir": str(tmp_path), "mode": "0600", "file_size": 100, "file_num": 2}
     configure_log(Log.model_validate({**files, "format": "%(message)s"}))
     for number in range(20):
         log.info("line %d, and some more words", number)
-    written()
+    flush()
     assert sorted(p.name for p in tmp_path.iterdir()) == [FILE, f"{FILE}.1", f"{FILE}.2"]
     assert (tmp_path / FILE).read_text().splitlines()[-1].startswith("line 19,")
     for file in tmp_path.iterdir():
         assert file.stat().st_size <= 100
         assert stat.S_IMODE(file.stat().st_mode) == 0o600
-    assert not said(capsys)
+    assert not logged_lines(capsys)
 
 
 def test_a_file_that_cannot_be_written_changes_nothing(
@@ -82,16 +82,16 @@ def test_a_file_that_cannot_be_written_changes_nothing(
     with pytest.raises(Refused, match=r"log\.dir: could not open /.*absent/pgregent\.log: No such"):
         configure_log(Log.model_validate({"dir": str(tmp_path / "absent"), "level": "error"}))
     log.info("still here")
-    assert said(capsys) == ["still here"]
+    assert logged_lines(capsys) == ["still here"]
 
 
-def test_single_loggers_and_what_they_were_before(capsys: pytest.CaptureFixture[str]) -> None:
+def test_logger_levels_are_set_and_reset(capsys: pytest.CaptureFixture[str]) -> None:
     other = logging.getLogger("pgregent.test_log")
     configure_log(Log(loggers={"pgregent.test_log": "error"}, format="%(message)s"))
     other.info("not shown")
     configure_log(Log(format="%(message)s"))
     other.info("shown")
-    assert said(capsys) == ["shown"]
+    assert logged_lines(capsys) == ["shown"]
 
 
 def test_tracebacks_at_the_level_debug_only(capsys: pytest.CaptureFixture[str]) -> None:
@@ -100,7 +100,7 @@ def test_tracebacks_at_the_level_debug_only(capsys: pytest.CaptureFixture[str]) 
             raise ValueError("why")
         except ValueError:
             log.exception("it %s", "failed")
-        return said(capsys)
+        return logged_lines(capsys)
 
     configure_log(Log(format="%(message)s"))
     assert fail()[1] == "Traceback (most recent call last):"
@@ -110,7 +110,7 @@ def test_tracebacks_at_the_level_debug_only(capsys: pytest.CaptureFixture[str]) 
     assert fail()[1] == "Traceback (most recent call last):"
 
 
-def test_nobody_waits_for_a_disk_that_hangs(tmp_path: Path) -> None:
+def test_logging_does_not_block_on_a_hung_disk(tmp_path: Path) -> None:
     """A pipe that nobody reads takes its place. What there was no room for is counted."""
     os.mkfifo(tmp_path / FILE)
     reader = os.open(tmp_path / FILE, os.O_RDWR | os.O_NONBLOCK)

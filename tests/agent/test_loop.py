@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pgregent.agent.loop import Agent
-from pgregent.agent.state_file import Store
+from pgregent.agent.state_file import StateFile
 from pgregent.core.codec import Keys, decode, encode
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import RestartAgent
@@ -20,8 +20,8 @@ from pgregent.core.types import (
     Postgres,
     Record,
     Register,
-    Rule,
     Settings,
+    SyncSet,
     Term,
 )
 from pgregent.ports.dcs import CasResult, Versioned
@@ -29,7 +29,7 @@ from tests.conformance.fakes.memory_dcs import MemoryDcs
 
 KEYS = Keys("/service/demo/pgregent")
 OTHER = Incarnation("n2", "b")
-REGISTER = Register(7, 3, 1, OTHER, (Rule(OTHER, 0, ()),), False, "42", (Term(1, OTHER, 0, 0),))
+REGISTER = Register(7, 3, 1, OTHER, (SyncSet(OTHER, 0, ()),), False, "42", (Term(1, OTHER, 0, 0),))
 ANSWER_TAKES = 3.0
 
 
@@ -92,7 +92,7 @@ class Listener:
 
     def __init__(self, state_dir: Path) -> None:
         self.state_dir = state_dir
-        self.told: list[tuple[Register | None, Register | None]] = []
+        self.published: list[tuple[Register | None, Register | None]] = []
         self.knows = asyncio.Event()
         """They were told of a register."""
 
@@ -101,15 +101,15 @@ class Listener:
 
     def publish(self, payload: bytes) -> None:
         told = decode(Record, payload, "a record").register
-        on_disk = Store(self.state_dir).load("n1").register if self.state_dir.exists() else None
-        self.told.append((told, on_disk))
+        on_disk = StateFile(self.state_dir).load("n1").register if self.state_dir.exists() else None
+        self.published.append((told, on_disk))
         if told is not None:
             self.knows.set()
 
 
 def member(state_dir: Path, dcs: MemoryDcs, clock: Clock) -> tuple[Agent, Listener]:
     """Member n1, which has run for a while and has no data."""
-    store = Store(state_dir)
+    store = StateFile(state_dir)
     state = State(Settings("n1"), store.load("n1"), started_at=clock.at - 60.0, now=clock.at)
     agent = Agent(
         state,
@@ -138,7 +138,7 @@ async def running(agent: Agent) -> AsyncGenerator["asyncio.Task[None]"]:
             await task
 
 
-async def test_a_read_counts_from_when_it_was_asked(tmp_path: Path) -> None:
+async def test_a_read_counts_from_the_time_of_the_request(tmp_path: Path) -> None:
     clock = Clock()
     dcs = SlowDcs(clock)
     await dcs.put(KEYS.register, encode(REGISTER))
@@ -150,7 +150,7 @@ async def test_a_read_counts_from_when_it_was_asked(tmp_path: Path) -> None:
         assert agent.state.read_at == 100.0
 
 
-async def test_a_write_counts_from_when_it_was_asked(tmp_path: Path) -> None:
+async def test_a_write_counts_from_the_time_of_the_request(tmp_path: Path) -> None:
     clock = Clock()
     dcs = SlowDcs(clock)
     agent, listener = member(tmp_path, dcs, clock)
@@ -161,17 +161,17 @@ async def test_a_write_counts_from_when_it_was_asked(tmp_path: Path) -> None:
         assert agent.state.read_at == 103.0
 
 
-async def test_what_the_others_are_told_is_on_disk(tmp_path: Path) -> None:
+async def test_state_is_on_disk_before_it_is_published(tmp_path: Path) -> None:
     clock = Clock()
     dcs = SlowDcs(clock)
     await dcs.put(KEYS.register, encode(REGISTER))
     agent, listener = member(tmp_path, dcs, clock)
     async with running(agent):
         await listener.knows.wait()
-    assert [(told, disk) for told, disk in listener.told if told != disk] == []
+    assert [(told, disk) for told, disk in listener.published if told != disk] == []
 
 
-async def test_what_cannot_be_saved_is_not_acted_on(tmp_path: Path) -> None:
+async def test_state_that_cannot_be_saved_is_not_acted_on(tmp_path: Path) -> None:
     clock = Clock()
     dcs = SlowDcs(clock)
     await dcs.put(KEYS.register, encode(REGISTER))
@@ -184,7 +184,7 @@ async def test_what_cannot_be_saved_is_not_acted_on(tmp_path: Path) -> None:
         assert ended, "it goes on"
         with pytest.raises(Unavailable, match="could not save"):
             await task
-    assert not any(told for told, _ in listener.told)
+    assert not any(told for told, _ in listener.published)
 
 
 async def test_a_cancellation_from_a_library_is_no_regular_end(tmp_path: Path) -> None:

@@ -15,13 +15,17 @@ import pytest
 from pgregent import __version__
 from pgregent.adapters.dcs.local import LocalDcs
 from pgregent.agent.patroni_keys import documents, writer
-from pgregent.agent.patroni_keys.writer import PatroniKeeper, patroni_keeper, refuse_beside_patroni
+from pgregent.agent.patroni_keys.writer import (
+    PatroniKeyWriter,
+    check_no_patroni,
+    patroni_key_writer,
+)
 from pgregent.api.schedule import ScheduledRestart
 from pgregent.core.codec import Keys, encode
 from pgregent.core.errors import Refused
 from pgregent.core.running import Shutdown
 from pgregent.core.state import State
-from pgregent.core.types import PgState, Position, Register, Rule
+from pgregent.core.types import PgState, Position, Register, SyncSet
 from pgregent.ports.dcs import CasDone
 from tests.api.members import (
     END,
@@ -42,8 +46,8 @@ from tests.conformance.test_patroni_keys import Connect, Store
 from tests.suites.stores import each_store
 
 BASE = "/service/demo"
-PLACE = Keys(f"{BASE}/pgregent")
-HEIRS = replace(REGISTER, seq=8, term=4, primary=N2, rules=(Rule(N2, 1, (N1,)),))
+KEYS = Keys(f"{BASE}/pgregent")
+NEXT_TERM = replace(REGISTER, seq=8, term=4, primary=N2, rules=(SyncSet(N2, 1, (N1,)),))
 LIMIT_S = 10.0
 
 
@@ -60,7 +64,7 @@ class World:
         return {
             key.removeprefix(f"{BASE}/"): entry.value.decode()
             for key, entry in found.items()
-            if not key.startswith(PLACE.prefix)
+            if not key.startswith(KEYS.prefix)
         }
 
     async def versions(self) -> dict[str, int]:
@@ -74,8 +78,8 @@ class World:
         return seen
 
     async def store(self, register: Register) -> None:
-        entry = (await self.dcs.read(PLACE.register)).get(PLACE.register)
-        result = await self.dcs.cas(PLACE.register, entry.version if entry else 0, encode(register))
+        entry = (await self.dcs.read(KEYS.register)).get(KEYS.register)
+        result = await self.dcs.cas(KEYS.register, entry.version if entry else 0, encode(register))
         assert isinstance(result, CasDone)
 
     async def put(self, name: str, value: str) -> None:
@@ -84,14 +88,14 @@ class World:
         found = (await keys.read([key])).get(key)
         assert await keys.put(key, value.encode(), found)
 
-    async def keeper(self, state: State) -> PatroniKeeper:
+    async def keeper(self, state: State) -> PatroniKeyWriter:
         subject = node(state, tags={"clonefrom": True})
-        made = patroni_keeper(await self.connect(), PLACE, subject)
+        made = patroni_key_writer(await self.connect(), KEYS, subject)
         assert made is not None
         return made
 
     @asynccontextmanager
-    async def member(self, state: State) -> AsyncGenerator[PatroniKeeper]:
+    async def member(self, state: State) -> AsyncGenerator[PatroniKeyWriter]:
         keeper = await self.keeper(state)
         running = asyncio.create_task(keeper.run())
         try:
@@ -172,11 +176,11 @@ async def test_what_a_standby_writes(world: World) -> None:
     }
 
 
-def test_how_many_a_successor_asks() -> None:
-    rule = Rule(N1, 1, (N2, N3))
+def test_the_quorum_in_the_sync_key() -> None:
+    rule = SyncSet(N1, 1, (N2, N3))
     document = documents.sync(node(with_register(primary(), rules=(rule,))))
     assert document == {"leader": "n1", "sync_standby": "n2,n3", "quorum": 1}
-    alone = documents.sync(node(with_register(primary(), rules=(Rule(N1, 0, ()),))))
+    alone = documents.sync(node(with_register(primary(), rules=(SyncSet(N1, 0, ()),))))
     assert alone == {"leader": "n1", "sync_standby": None, "quorum": 0}
 
 
@@ -195,7 +199,7 @@ def test_tools_find_a_members_proxy() -> None:
 async def test_a_scheduled_restart_is_in_the_members_key(world: World) -> None:
     """There `patronictl flush` and `restart --force` look for it."""
     subject = node(standby())
-    keeper = patroni_keeper(await world.connect(), PLACE, subject)
+    keeper = patroni_key_writer(await world.connect(), KEYS, subject)
     assert keeper is not None
     running = asyncio.create_task(keeper.run())
     await world.until("its key", lambda seen: "members/n2" in seen)
@@ -206,7 +210,7 @@ async def test_a_scheduled_restart_is_in_the_members_key(world: World) -> None:
     running.cancel()
 
 
-async def test_leader_goes_as_soon_as_it_does_not_serve(world: World) -> None:
+async def test_the_leader_key_is_removed_when_the_primary_stops_serving(world: World) -> None:
     state = primary()
     async with world.member(state):
         await world.until("all keys", complete)
@@ -238,8 +242,8 @@ async def test_a_new_primary_takes_the_key_and_keeps_it(world: World) -> None:
     old, new = primary(), standby(postgres=PRIMARY)
     async with world.member(old):
         await world.until("n1 leads", leader("n1"))
-        await world.store(HEIRS)
-        new.durable, new.server.opened = replace(new.durable, register=HEIRS), True
+        await world.store(NEXT_TERM)
+        new.durable, new.server.opened = replace(new.durable, register=NEXT_TERM), True
         async with world.member(new):
             await world.until("n2 leads", leader("n2"))
             before = (await world.versions())[f"{BASE}/leader"]
@@ -251,8 +255,8 @@ async def test_a_new_primary_takes_the_key_and_keeps_it(world: World) -> None:
             assert (await world.versions())[f"{BASE}/leader"] == before
 
 
-async def test_who_is_not_in_office_by_the_register_writes_no_leader(world: World) -> None:
-    await world.store(HEIRS)
+async def test_a_superseded_primary_does_not_write_the_leader_key(world: World) -> None:
+    await world.store(NEXT_TERM)
     state = primary()
     async with world.member(state):
         await world.until("its own key", lambda seen: "members/n1" in seen)
@@ -261,7 +265,7 @@ async def test_who_is_not_in_office_by_the_register_writes_no_leader(world: Worl
         assert list(seen) == ["members/n1"]
 
 
-async def test_what_somebody_removes_or_changes_is_put_again(world: World) -> None:
+async def test_removed_or_changed_keys_are_restored(world: World) -> None:
     async with world.member(primary()):
         before = await world.until("all keys", complete)
         keys = (await world.connect()).patroni_keys(2)
@@ -290,10 +294,10 @@ async def test_positions_alone_are_written_seldom(
         assert json.loads(seen["members/n1"])["xlog_location"] == END + 10
 
 
-async def test_who_leaves_takes_its_keys_along(world: World) -> None:
+async def test_an_exiting_agent_removes_its_keys(world: World) -> None:
     async with world.member(primary()) as keeper:
         await world.until("all keys", complete)
-    await keeper.leave()
+    await keeper.remove_keys()
     assert set(await world.seen()) == {"initialize", "sync", "status", "history"}
 
 
@@ -305,7 +309,7 @@ async def test_a_write_under_way_does_not_outlive_the_agent(
     # In ZooKeeper, the very first write only creates the parent nodes.
     async with world.member(primary()) as earlier:
         await world.until("all keys", complete)
-    await earlier.leave()
+    await earlier.remove_keys()
     dcs = await world.connect()
     keys = dcs.patroni_keys(10)
     put, sent = keys.put, asyncio.Queue[asyncio.Task[bool]]()
@@ -320,19 +324,19 @@ async def test_a_write_under_way_does_not_outlive_the_agent(
         return await asyncio.shield(request)
 
     monkeypatch.setattr(keys, "put", send)
-    keeper = writer.PatroniKeeper(keys, dcs, PLACE, node(primary()))
+    keeper = writer.PatroniKeyWriter(keys, dcs, KEYS, node(primary()))
     running = asyncio.create_task(keeper.run())
     request = await sent.get()
     running.cancel()
     await asyncio.wait([running])
-    await keeper.leave()
+    await keeper.remove_keys()
     assert await request
     assert "members/n1" not in await world.seen()
 
 
 async def test_a_dcs_without_patronis_tools(tmp_path: Path) -> None:
     dcs = await LocalDcs.open(tmp_path / "dcs.sqlite")
-    keeper = patroni_keeper(dcs, PLACE, node(primary()))
+    keeper = patroni_key_writer(dcs, KEYS, node(primary()))
     await dcs.close()
     assert keeper is None
 
@@ -361,7 +365,7 @@ async def test_refused_where_patroni_runs(local: LocalDcs, keys: dict[str, Any],
     for key, value in keys.items():
         await local.put(f"{BASE}/{key}", value.encode())
     with pytest.raises(Refused) as refused:
-        await refuse_beside_patroni(local, PLACE, "p3")
+        await check_no_patroni(local, KEYS, "p3")
     assert f"Patroni is running under the DCS key {BASE} ({who}); stop" in str(refused.value)
 
 
@@ -371,16 +375,16 @@ async def test_refused_until_agents_have_a_primary(
     """A member that stays away because of another host's Patroni would be missing."""
     await local.put(f"{BASE}/members/p1", THEIRS.encode())
     adopted = replace(REGISTER, seq=7, round=7)
-    assert isinstance(await local.cas(PLACE.register, 0, encode(adopted)), CasDone)
+    assert isinstance(await local.cas(KEYS.register, 0, encode(adopted)), CasDone)
     with pytest.raises(Refused, match=r"Patroni is running under .* \(p1\)"):
-        await refuse_beside_patroni(local, PLACE, "p3")
-    await refuse_beside_patroni(local, PLACE, "p3", in_hand=True)
-    await local.put(PLACE.register, encode(HEIRS))
+        await check_no_patroni(local, KEYS, "p3")
+    await check_no_patroni(local, KEYS, "p3", guarded=True)
+    await local.put(KEYS.register, encode(NEXT_TERM))
     caplog.clear()
-    await refuse_beside_patroni(local, PLACE, "p3")
+    await check_no_patroni(local, KEYS, "p3")
     assert "Patroni is running in this scope as p1; stop it" in caplog.text
     with pytest.raises(Refused, match=r"Patroni is running under .* \(p1\)"):
-        await refuse_beside_patroni(local, PLACE, "p1")
+        await check_no_patroni(local, KEYS, "p1")
 
 
 @pytest.mark.parametrize(
@@ -391,12 +395,12 @@ async def test_refused_until_agents_have_a_primary(
         {"leader": "n1", "members/n1": '{"pgregent": "0.1.0"}'},
     ],
 )
-async def test_not_refused_where_it_does_not(local: LocalDcs, keys: dict[str, str]) -> None:
+async def test_not_refused_without_a_running_patroni(local: LocalDcs, keys: dict[str, str]) -> None:
     for key, value in keys.items():
         await local.put(f"{BASE}/{key}", value.encode())
-    await refuse_beside_patroni(local, PLACE, "n1")
+    await check_no_patroni(local, KEYS, "n1")
 
 
-async def test_not_refused_where_the_dcs_is_away(local: LocalDcs) -> None:
+async def test_not_refused_if_the_dcs_is_unreachable(local: LocalDcs) -> None:
     await local.close()
-    await refuse_beside_patroni(local, PLACE, "n1")
+    await check_no_patroni(local, KEYS, "n1")

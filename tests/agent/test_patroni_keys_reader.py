@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from pgregent.agent.patroni_keys.reader import agents, running, word
-from pgregent.core.migration.adoption import Ended, PatronisWord
+from pgregent.agent.patroni_keys.reader import read_patroni_state, running_agents, running_patronis
+from pgregent.core.migration.adoption import EndedTimeline, PatroniState
 from pgregent.ports.dcs import Versioned
 
 BASE = "/service/demo"
@@ -18,8 +18,8 @@ def entries(**keys: str) -> dict[str, Versioned]:
     }
 
 
-def test_all_of_it() -> None:
-    found = word(
+def test_all_keys_are_parsed() -> None:
+    found = read_patroni_state(
         entries(
             initialize="7",
             history='[[1,100,"no recovery target","2026-01-02T03:04:05.5+00:00","b"],[2,200,"x"]]',
@@ -28,8 +28,11 @@ def test_all_of_it() -> None:
         ),
         BASE,
     )
-    ended = (Ended(1, 100, "no recovery target", 1767323045.5, "b"), Ended(2, 200, "x"))
-    assert found == PatronisWord((), "7", "a", 300, ended)
+    ended = (
+        EndedTimeline(1, 100, "no recovery target", 1767323045.5, "b"),
+        EndedTimeline(2, 200, "x"),
+    )
+    assert found == PatroniState((), "7", "a", 300, ended)
     assert (found.timeline, found.last_primary) == (3, "a")
 
 
@@ -43,16 +46,16 @@ def test_all_of_it() -> None:
         {"history": "[[[", "sync": "{", "status": "x"},
     ],
 )
-def test_what_is_absent_or_garbled_says_nothing(keys: dict[str, str]) -> None:
-    assert word(entries(**keys), BASE) == PatronisWord()
+def test_missing_or_malformed_keys_are_ignored(keys: dict[str, str]) -> None:
+    assert read_patroni_state(entries(**keys), BASE) == PatroniState()
 
 
-def test_who_runs() -> None:
+def test_running_patronis_and_agents() -> None:
     ours, theirs = '{"api_url":"x","pgregent":"1"}', '{"api_url":"x"}'
     there: Any = {"members__a": ours, "members__b": theirs, "leader": "c"}
-    assert running(entries(**there), BASE) == ("b", "c")
-    assert running(entries(**there), BASE, leader_counts=False) == ("b",)
-    assert agents(entries(**there), BASE) == ("a",)
-    assert running(entries(leader="a", members__a=ours), BASE) == ()
-    assert word(entries(**there), BASE).last_primary == "c"
-    assert word(entries(**there), BASE, leader_counts=False).last_primary == ""
+    assert running_patronis(entries(**there), BASE) == ("b", "c")
+    assert running_patronis(entries(**there), BASE, leader_counts=False) == ("b",)
+    assert running_agents(entries(**there), BASE) == ("a",)
+    assert running_patronis(entries(leader="a", members__a=ours), BASE) == ()
+    assert read_patroni_state(entries(**there), BASE).last_primary == "c"
+    assert read_patroni_state(entries(**there), BASE, leader_counts=False).last_primary == ""

@@ -52,9 +52,9 @@ async def test_a_reload_during_a_change_does_not_put_the_old_one_back() -> None:
 
     hooks = Hooks(lambda: Loaded(config, (), ()), prepare, lambda _, d: taken.append(d), _ignore)
     reload = Reload(config, dynamic(1), NoServer(), hooks)
-    change = asyncio.create_task(reload.change(dynamic(2)))
+    change = asyncio.create_task(reload.apply_dynamic(dynamic(2)))
     await prepared.wait()
-    file = asyncio.create_task(reload.file())
+    file = asyncio.create_task(reload.reload_file())
     await asyncio.wait({file}, timeout=0.2)  # It gets as far as it can.
     go_on.set()
     await asyncio.gather(change, file)

@@ -11,7 +11,7 @@ import pytest
 
 from pgregent.api.node import Node
 from pgregent.api.restart import RestartService, pop_due_restart
-from pgregent.api.schedule import STALE_S, ScheduledRestart
+from pgregent.api.schedule import MAX_OVERDUE_S, ScheduledRestart
 from pgregent.core.events import Event, Restart
 from tests.api.members import PRIMARY, node, primary
 
@@ -27,7 +27,7 @@ def member(in_s: float, **asked: Any) -> Node:
     return subject
 
 
-async def test_it_begins_at_its_time() -> None:
+async def test_a_scheduled_restart_starts_when_due() -> None:
     posted: asyncio.Queue[Event] = asyncio.Queue()
     subject, began = member(0.5), time.monotonic()
     running = asyncio.create_task(RestartService(subject, posted.put_nowait).run())
@@ -41,12 +41,12 @@ async def test_it_begins_at_its_time() -> None:
 @pytest.mark.parametrize(
     ("in_s", "asked", "said"),
     [
-        (-STALE_S - 1, {}, ": 16 s overdue"),
+        (-MAX_OVERDUE_S - 1, {}, ": 16 s overdue"),
         (0, {"role": "replica"}, ": its conditions are not satisfied"),
         (0, {"restart_pending": True}, ": its conditions are not satisfied"),
     ],
 )
-def test_it_is_dropped(
+def test_a_scheduled_restart_is_skipped(
     in_s: float, asked: dict[str, Any], said: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     subject = member(in_s, **asked)
@@ -56,7 +56,7 @@ def test_it_is_dropped(
     assert "skipped the restart" in caplog.text and said in caplog.text
 
 
-def test_another_restart_cancels_it() -> None:
+def test_another_restart_cancels_a_scheduled_one() -> None:
     subject = member(3600)
     assert not pop_due_restart(subject)
     assert subject.scheduled_restart is not None
@@ -65,7 +65,7 @@ def test_another_restart_cancels_it() -> None:
     assert subject.scheduled_restart is None
 
 
-def test_it_waits_for_the_end_of_a_pause() -> None:
+def test_a_scheduled_restart_waits_while_paused() -> None:
     subject = member(0)
     subject.state.settings = replace(subject.state.settings, paused=True)
     assert not pop_due_restart(subject)

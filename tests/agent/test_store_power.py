@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.agent.state_file import Store
+from pgregent.agent.state_file import StateFile
 from pgregent.core.types import Durable, Incarnation
 
 MEMBER = Durable(Incarnation("n1", "abcd"))
@@ -68,31 +68,31 @@ def disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Disk]:
 
 @pytest.mark.parametrize("saves", [1, 2, 3, 4])
 def test_a_power_cut_after_a_failed_sync_forgets_no_promise(disk: Disk, saves: int) -> None:
-    store = Store(disk.folder)
+    store = StateFile(disk.folder)
     for term in range(1, saves + 1):
         store.save(replace(MEMBER, promoted=term))
     disk.next = OSError(errno.EIO, "Input/output error")
     with pytest.raises(OSError, match="Input/output error"):
         store.save(replace(MEMBER, promoted=saves + 1))
-    following = Store(disk.folder)
+    following = StateFile(disk.folder)
     following.load("n1")
     disk.next = PowerCut()
     with pytest.raises(PowerCut):
         following.save(replace(MEMBER, promoted=saves + 2))
     disk.start_again()
-    assert Store(disk.folder).load("n1").promoted >= saves
+    assert StateFile(disk.folder).load("n1").promoted >= saves
 
 
 def test_saves_after_a_failed_sync_are_on_disk(disk: Disk) -> None:
-    store = Store(disk.folder)
+    store = StateFile(disk.folder)
     for term in (1, 2):
         store.save(replace(MEMBER, promoted=term))
     disk.next = OSError(errno.EIO, "Input/output error")
     with pytest.raises(OSError, match="Input/output error"):
         store.save(replace(MEMBER, promoted=3))
     for term in range(4, 8):
-        following = Store(disk.folder)
+        following = StateFile(disk.folder)
         following.load("n1")
         following.save(replace(MEMBER, promoted=term))
         disk.start_again()
-        assert Store(disk.folder).load("n1").promoted == term
+        assert StateFile(disk.folder).load("n1").promoted == term

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.agent.state_file import SLOTS, Store
+from pgregent.agent.state_file import SLOTS, StateFile
 from pgregent.core.types import Durable, Incarnation
 
 MEMBER = Durable(Incarnation("n1", "abcd"))
@@ -38,7 +38,7 @@ def synced(monkeypatch: pytest.MonkeyPatch) -> dict[int, bytes]:
 
 
 def test_a_save_is_on_disk_when_it_returns(tmp_path: Path, synced: dict[int, bytes]) -> None:
-    store = Store(tmp_path)
+    store = StateFile(tmp_path)
     for term in range(1, 5):
         store.save(replace(MEMBER, promoted=term))
         written = {slot: (tmp_path / slot) for slot in SLOTS if (tmp_path / slot).exists()}

@@ -16,10 +16,10 @@ def test_signatures_prove_nothing_while_the_public_key_is_accepted() -> None:
     assert with_password is not None and without is not None
     key = Keyring(authentication.cluster_key(with_password), lambda: None)
     access = authentication.build_access(with_password, cast(Any, None), key, [])
-    assert access.unproven() == frozenset()
+    assert access.unprotected() == frozenset()
     for config in (without, with_password):
         key.renew(authentication.cluster_key(config))
-        assert access.unproven() == SIGNED | {PATH}
+        assert access.unprotected() == SIGNED | {PATH}
 
 
 def test_a_key_of_its_own_takes_the_place_of_the_password() -> None:

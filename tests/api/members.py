@@ -20,8 +20,8 @@ from pgregent.core.types import (
     Postgres,
     Record,
     Register,
-    Rule,
     Settings,
+    SyncSet,
     Term,
     Walsender,
 )
@@ -38,7 +38,7 @@ REGISTER = Register(
     round=2,
     term=3,
     primary=N1,
-    rules=(Rule(N1, 1, (N2,)),),
+    rules=(SyncSet(N1, 1, (N2,)),),
     electing=False,
     system_id=SYSTEM_ID,
     terms=(

@@ -33,7 +33,7 @@ async def port(members: Iterable[str] = (), **rest: Any) -> AsyncIterator[int]:
         yield answers
 
 
-async def asked(
+async def send(
     at: int, path: str = CHANGE, verb: str = "POST", headers: Mapping[str, str] | None = None
 ) -> tuple[int, str, Mapping[str, str]]:
     limit = aiohttp.ClientTimeout(total=5)
@@ -62,7 +62,7 @@ def basic(text: str) -> dict[str, str]:
 )
 async def test_user_and_password(headers: Mapping[str, str], expected: tuple[int, str]) -> None:
     async with port(authentication=AUTHENTICATION) as at:
-        status, text, told = await asked(at, headers=headers)
+        status, text, told = await send(at, headers=headers)
         assert (status, text) == expected
         assert (told.get("WWW-Authenticate") == 'Basic realm="Patroni"') == (status == 401)
 
@@ -72,7 +72,7 @@ async def test_user_and_password(headers: Mapping[str, str], expected: tuple[int
     ("members", "allowlist", "expected"),
     [([], [], 403), (["192.0.2.1"], [], 403), ([LOOPBACK], [], 200), ([], [LOOPBACK], 200)],
 )
-async def test_without_a_key_only_known_hosts_give_orders(
+async def test_without_a_key_only_known_hosts_may_send_signed_requests(
     monkeypatch: pytest.MonkeyPatch,
     verb: str,
     members: list[str],
@@ -85,21 +85,21 @@ async def test_without_a_key_only_known_hosts_give_orders(
     security = RestSecurity.model_validate({"allowlist": allowlist})
     checks = Access(security, lambda: members, signed, lambda: signed)
     async with served(node(primary()), [web.route(verb, SIGNED, change)], checks) as at:
-        assert (await asked(at, SIGNED, verb))[0] == expected
-        assert (await asked(at, "/primary", "GET"))[0] == 200
+        assert (await send(at, SIGNED, verb))[0] == expected
+        assert (await send(at, "/primary", "GET"))[0] == 200
 
 
 async def test_reading_needs_nothing() -> None:
     async with port(authentication=AUTHENTICATION, allowlist=["192.0.2.1"]) as at:
         for path in ("/primary", "/patroni", "/metrics", "/cluster"):
             for verb in ("GET", "HEAD", "OPTIONS"):
-                assert (await asked(at, path, verb))[0] == 200
+                assert (await send(at, path, verb))[0] == 200
 
 
-async def test_what_is_not_there_is_not_told_to_strangers() -> None:
+async def test_unknown_paths_are_not_revealed_without_a_login() -> None:
     async with port(authentication=AUTHENTICATION) as at:
-        assert (await asked(at, "/nothing"))[0] == 401
-        assert (await asked(at, "/nothing", headers=basic("admin:a:pass word")))[0] == 404
+        assert (await send(at, "/nothing"))[0] == 401
+        assert (await send(at, "/nothing", headers=basic("admin:a:pass word")))[0] == 404
 
 
 @pytest.mark.parametrize(
@@ -121,32 +121,32 @@ async def test_allowlist(
     allowlist: list[str], members: list[str], include: bool, may: bool
 ) -> None:
     async with port(members, allowlist=allowlist, allowlist_include_members=include) as at:
-        status, text, _ = await asked(at)
+        status, text, _ = await send(at)
         assert (status, text) == ((200, "changed") if may else (403, "Access is denied"))
 
 
 async def test_the_address_comes_before_the_password() -> None:
     async with port(allowlist=["192.0.2.1"], authentication=AUTHENTICATION) as at:
-        assert (await asked(at, headers=basic("admin:a:pass word")))[0] == 403
+        assert (await send(at, headers=basic("admin:a:pass word")))[0] == 403
     async with port(allowlist=[LOOPBACK], authentication=AUTHENTICATION) as at:
-        assert (await asked(at))[0] == 401
+        assert (await send(at))[0] == 401
 
 
-async def test_a_signature_stands_for_the_password_and_not_for_the_address() -> None:
+async def test_a_signature_replaces_the_password_but_not_the_allowlist() -> None:
     async with port(authentication=AUTHENTICATION) as at:
-        assert (await asked(at, SIGNED))[0] == 200
+        assert (await send(at, SIGNED))[0] == 200
     async with port(allowlist=["192.0.2.1"]) as at:
-        assert (await asked(at, SIGNED))[0] == 403
+        assert (await send(at, SIGNED))[0] == 403
 
 
-async def test_headers_of_every_answer() -> None:
+async def test_every_response_has_the_extra_headers() -> None:
     async with port(
         http_extra_headers={"X-Frame-Options": "DENY", "X-Number": 5},
         https_extra_headers={"Strict-Transport-Security": "max-age=1"},
         authentication=AUTHENTICATION,
     ) as at:
         for path, verb in (("/patroni", "GET"), ("/primary", "OPTIONS"), (CHANGE, "POST")):
-            headers = (await asked(at, path, verb))[2]
+            headers = (await send(at, path, verb))[2]
             assert headers["X-Frame-Options"] == "DENY"
             assert headers["X-Number"] == "5"
             assert "Strict-Transport-Security" not in headers
@@ -157,25 +157,25 @@ async def test_headers_of_every_answer() -> None:
 )
 async def test_server_tokens(tokens: str, server: str) -> None:
     async with port(server_tokens=tokens) as at:
-        assert (await asked(at, "/patroni"))[2]["Server"] == server
+        assert (await send(at, "/patroni"))[2]["Server"] == server
     async with port(server_tokens=tokens, http_extra_headers={"Server": "mine"}) as at:
-        assert (await asked(at, "/patroni"))[2]["Server"] == "mine"
+        assert (await send(at, "/patroni"))[2]["Server"] == "mine"
 
 
 @pytest.mark.parametrize(("members", "may"), [([], False), (["127.0.0.1"], True)])
-async def test_without_any_of_it_only_members_may(
+async def test_without_security_settings_only_members_may_make_changes(
     monkeypatch: pytest.MonkeyPatch, members: list[str], may: bool
 ) -> None:
     """Patroni lets everybody: a PATCH of archive_command runs a program on every member."""
     async with port(members) as at:
-        assert (await asked(at))[0] == 200, "from the machine itself"
+        assert (await send(at))[0] == 200, "from the machine itself"
     monkeypatch.setattr(access, "_LOOPBACK", ())
     async with port(members) as at:
-        status, text, _ = await asked(at)
+        status, text, _ = await send(at)
         assert status == (200 if may else 403)
         assert may or "restapi.authentication" in text
     async with port([], allowlist=["127.0.0.1"]) as at:
-        assert (await asked(at))[0] == 200
+        assert (await send(at))[0] == 200
 
 
 OTHER = "http://other.example"
@@ -200,7 +200,7 @@ async def test_a_page_of_another_origin_changes_nothing(
     extra = {"access-control-allow-origin": allowed} if allowed else {}
     async with port(http_extra_headers=extra) as at:
         for path in (CHANGE, SIGNED):
-            assert (await asked(at, path, headers=headers))[0] == status
-        assert (await asked(at, "/primary", "GET", headers))[0] == 200
+            assert (await send(at, path, headers=headers))[0] == status
+        assert (await send(at, "/primary", "GET", headers))[0] == 200
         upgrade = {**headers, "Upgrade": "websocket"}
-        assert (await asked(at, "/primary", "GET", upgrade))[0] == status
+        assert (await send(at, "/primary", "GET", upgrade))[0] == status

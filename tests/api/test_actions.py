@@ -14,7 +14,7 @@ import aiohttp
 import pytest
 
 from pgregent.api import configuration, switchover
-from pgregent.api.forward import Forward
+from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
 from pgregent.api.restart import RestartService
 from pgregent.api.schedule import ScheduledSwitchover
@@ -24,7 +24,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Switchover
 from pgregent.core.running import SwitchingOver
 from pgregent.core.state import State
-from pgregent.core.types import PgState, Rule
+from pgregent.core.types import PgState, SyncSet
 from tests.api.members import (
     LOOPBACK,
     N1,
@@ -41,49 +41,49 @@ from tests.api.members import (
 )
 
 KEY = b"the cluster's key"
-Told = Callable[[State, Event], None]
+Reaction = Callable[[State, Event], None]
 LATER, PAST = "2130-01-01T00:00:00+01:00", "2020-01-01T00:00:00+00:00"
 
 
-async def nobody(api_url: str, asked: Switchover) -> None:
+async def never_forward(api_url: str, asked: Switchover) -> None:
     raise AssertionError(f"{api_url} was asked for {asked}")
 
 
-class Later:
+class FakeSchedule:
     """Stores a scheduled switchover, or fails."""
 
     def __init__(self) -> None:
-        self.asked: ScheduledSwitchover | None = None
+        self.switchover: ScheduledSwitchover | None = None
         self.fails: Exception | None = None
 
-    async def schedule(self, asked: ScheduledSwitchover) -> None:
+    async def schedule(self, switchover: ScheduledSwitchover) -> None:
         if self.fails is not None:
             raise self.fails
-        self.asked = asked
+        self.switchover = switchover
 
-    async def withdraw(self) -> bool:
+    async def cancel(self) -> bool:
         if self.fails is not None:
             raise self.fails
-        withdrawn, self.asked = self.asked is not None, None
+        withdrawn, self.switchover = self.switchover is not None, None
         return withdrawn
 
 
 def operations(
-    subject: Node, post: Callable[[Event], None], later: Later | None = None
+    subject: Node, post: Callable[[Event], None], later: FakeSchedule | None = None
 ) -> SignedOperations:
     """Return the signed routes of `subject`, with the real services behind them."""
-    switchovers = SwitchoverService(subject.state, post, nobody, later or Later())
+    switchovers = SwitchoverService(subject.state, post, never_forward, later or FakeSchedule())
     return SignedOperations(subject, KEY, post, RestartService(subject, post), switchovers)
 
 
 class Agent:
     """The real server of a member whose core calls `react` for each event."""
 
-    def __init__(self, state: State, react: Told) -> None:
+    def __init__(self, state: State, react: Reaction) -> None:
         self.state, self.react = state, react
         self.events: list[Event] = []
         self.reloads = 0
-        self.later = Later()
+        self.later = FakeSchedule()
         self.port = 0
 
     def reload(self) -> None:
@@ -104,20 +104,20 @@ class Agent:
 
 def takes_over(state: State, event: Event) -> None:
     """n2 is elected and accepts writes."""
-    register = replace(REGISTER, term=4, primary=N2, rules=(Rule(N2, 1, (N1,)),))
+    register = replace(REGISTER, term=4, primary=N2, rules=(SyncSet(N2, 1, (N1,)),))
     with_register(state, **{f: getattr(register, f) for f in ("term", "primary", "rules")})
     state.peers["n2"].record = record(N2, STANDBY, serving=True)
     state.switchover = None
 
 
-def nothing(state: State, event: Event) -> None:
+def stalls(state: State, event: Event) -> None:
     """The core starts the switchover, and makes no progress."""
     assert isinstance(event, Switchover)
     state.switchover = SwitchingOver(0.0, request=event)
 
 
-def gives_up(state: State, event: Event) -> None:
-    nothing(state, event)
+def aborts(state: State, event: Event) -> None:
+    stalls(state, event)
 
     def ends() -> None:
         state.switchover, state.switchovers_ended = None, state.switchovers_ended + 1
@@ -128,7 +128,7 @@ def gives_up(state: State, event: Event) -> None:
 
 @contextlib.asynccontextmanager
 async def agent(
-    state: State, react: Told = nothing, ask: switchover.AskPrimary = nobody
+    state: State, react: Reaction = stalls, ask: switchover.ForwardToPrimary = never_forward
 ) -> AsyncIterator[Agent]:
     made = Agent(state, react)
     routes = SwitchoverService(state, made.post, ask, made.later).routes()
@@ -137,7 +137,7 @@ async def agent(
         yield made
 
 
-def able() -> State:
+def ready_for_switchover() -> State:
     """n1 serves, and n2 could take over."""
     state = primary()
     state.read_at = state.now
@@ -159,8 +159,10 @@ def able() -> State:
         ),
     ],
 )
-async def test_another_primary(path: str, body: Any, event: Event, text: str) -> None:
-    async with agent(able(), takes_over) as asked:
+async def test_switchover_and_failover_succeed(
+    path: str, body: Any, event: Event, text: str
+) -> None:
+    async with agent(ready_for_switchover(), takes_over) as asked:
         code, said = await asked.ask(path, body)
         assert code == 200
         assert said.startswith(text)
@@ -168,8 +170,8 @@ async def test_another_primary(path: str, body: Any, event: Event, text: str) ->
         assert asked.events == [event]
 
 
-async def test_another_one_than_was_asked_for() -> None:
-    state = with_register(able(), rules=(Rule(N1, 1, (N2, N3)),))
+async def test_response_names_a_primary_other_than_the_candidate() -> None:
+    state = with_register(ready_for_switchover(), rules=(SyncSet(N1, 1, (N2, N3)),))
     async with agent(state, takes_over) as asked:
         answer = await asked.ask("/switchover", {"leader": "n1", "candidate": "n3"})
         assert answer == (200, 'Switched over to "n2" instead of "n3"')
@@ -200,19 +202,21 @@ async def test_another_one_than_was_asked_for() -> None:
         ("/failover", [], 400, "expected a non-empty JSON object"),
     ],
 )
-async def test_what_is_not_begun(path: str, body: Any, expected: int, words: str) -> None:
-    async with agent(able()) as asked:
+async def test_invalid_requests_are_rejected(
+    path: str, body: Any, expected: int, words: str
+) -> None:
+    async with agent(ready_for_switchover()) as asked:
         code, text = await asked.ask(path, body)
         assert (code, asked.events) == (expected, [])
         assert words in text
 
 
-async def test_one_for_later() -> None:
-    async with agent(able()) as asked:
+async def test_a_switchover_is_scheduled_and_cancelled() -> None:
+    async with agent(ready_for_switchover()) as asked:
         body = {"leader": "n1", "candidate": "n3", "scheduled_at": LATER}
         assert await asked.ask("/switchover", body) == (202, "Switchover scheduled")
         at = datetime.fromisoformat(LATER)
-        assert asked.later.asked == ScheduledSwitchover(at, "n1", "n3")
+        assert asked.later.switchover == ScheduledSwitchover(at, "n1", "n3")
         deleted = await asked.ask("/switchover", {}, "DELETE")
         assert deleted == (200, "scheduled switchover deleted")
         none = await asked.ask("/switchover", {}, "DELETE")
@@ -226,22 +230,22 @@ async def test_one_for_later() -> None:
         assert asked.events == []
 
 
-async def test_none_is_scheduled_in_a_pause() -> None:
+async def test_no_switchover_is_scheduled_while_paused() -> None:
     async with agent(primary(paused=True)) as asked:
         refused = await asked.ask("/switchover", {"leader": "n1", "scheduled_at": LATER})
         assert refused == (400, "Can't schedule switchover in the paused state")
 
 
 async def test_without_a_primary() -> None:
-    state = with_register(able(), electing=True)
+    state = with_register(ready_for_switchover(), electing=True)
     async with agent(state) as asked:
         code, text = await asked.ask("/failover", {"candidate": "n2"})
         assert (code, asked.events) == (412, [])
         assert "there is no primary:" in text
 
 
-async def test_one_that_is_given_up() -> None:
-    async with agent(able(), gives_up) as asked:
+async def test_an_aborted_switchover_reports_the_reason() -> None:
+    async with agent(ready_for_switchover(), aborts) as asked:
         began = time.monotonic()
         code, text = await asked.ask("/switchover", {"leader": "n1"})
         assert code == 503
@@ -249,15 +253,15 @@ async def test_one_that_is_given_up() -> None:
         assert time.monotonic() - began < 1.5
 
 
-async def test_one_that_does_not_end(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_stalled_switchover_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(switchover, "WAIT_S", 0.5)
-    async with agent(able()) as asked:
+    async with agent(ready_for_switchover()) as asked:
         code, text = await asked.ask("/failover", {"candidate": "n2"})
         assert code == 503
         assert text.startswith("Failover status unknown after 0.5 seconds")
 
 
-async def test_one_after_which_the_old_primary_serves_again() -> None:
+async def test_switchover_fails_if_the_old_primary_serves_again() -> None:
     """As seen by a standby, which has only the primary's records."""
     state = standby()
 
@@ -278,19 +282,19 @@ async def test_one_after_which_the_old_primary_serves_again() -> None:
 # --- at a standby --------------------------------------------------------------------------------
 
 
-async def test_a_standby_has_the_primary_begin_it() -> None:
-    leader = able()
+async def test_a_standby_forwards_the_request_to_the_primary() -> None:
+    leader = ready_for_switchover()
     told: list[Event] = []
     async with served(node(leader), operations(node(leader), told.append).routes()) as port:
         state = standby()
         peer = state.peers["n1"]
         assert peer.record
         peer.record = replace(peer.record, api_url=f"http://{LOOPBACK}:{port}/patroni")
-        forward = Forward(KEY, None)
+        forward = SignedClient(KEY, None)
 
         async def begin(api_url: str, asked: Switchover) -> None:
             await forward.switchover(api_url, asked)
-            with_register(state, term=4, primary=N2, rules=(Rule(N2, 1, (N1,)),))
+            with_register(state, term=4, primary=N2, rules=(SyncSet(N2, 1, (N1,)),))
             state.postgres = replace(state.postgres, state=PgState.PRIMARY)
             state.server.opened = True
 
@@ -310,7 +314,7 @@ async def test_a_standby_has_the_primary_begin_it() -> None:
         (Unavailable("peer", "silent"), 503, "switchover is not possible: peer: silent"),
     ],
 )
-async def test_a_primary_that_does_not(error: Exception, code: int, words: str) -> None:
+async def test_the_primarys_error_is_passed_on(error: Exception, code: int, words: str) -> None:
     async def refuse(api_url: str, asked: Switchover) -> None:
         raise error
 
@@ -318,21 +322,21 @@ async def test_a_primary_that_does_not(error: Exception, code: int, words: str) 
         assert await asked.ask("/switchover", {"leader": "n1"}) == (code, words)
 
 
-async def test_an_agent_that_is_not_there_and_one_with_another_key() -> None:
+async def test_forwarding_fails_if_the_agent_is_down_or_has_another_key() -> None:
     with socket.socket() as silent:
         # Nobody listens on it, and nobody else can.
         silent.bind((LOOPBACK, 0))
         url = f"http://{LOOPBACK}:{silent.getsockname()[1]}/patroni"
         with pytest.raises(Unavailable, match="no response"):
-            await Forward(KEY, None).switchover(url, Switchover(3))
-    leader = able()
+            await SignedClient(KEY, None).switchover(url, Switchover(3))
+    leader = ready_for_switchover()
     async with served(node(leader), operations(node(leader), lambda _: None).routes()) as port:
         url = f"http://{LOOPBACK}:{port}/patroni"
         with pytest.raises(Unavailable, match="401"):
-            await Forward(b"another", None).switchover(url, Switchover(3))
+            await SignedClient(b"another", None).switchover(url, Switchover(3))
 
 
 async def test_a_reload() -> None:
-    async with agent(able()) as asked:
+    async with agent(ready_for_switchover()) as asked:
         assert await asked.ask("/reload", {}) == (202, "reload scheduled")
         assert asked.reloads == 1

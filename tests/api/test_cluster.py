@@ -19,23 +19,23 @@ from pgregent.core.state import State
 from tests.api.certificates import Authority
 from tests.api.members import LOOPBACK, N3, node, primary, served, standby
 
-WAITS = {"max_connections": ("100", "200")}
+PENDING = {"max_connections": ("100", "200")}
 TAGS = {"zone": "b"}
-TOLD = {
+REPORTED = {
     "tags": TAGS,
     "pending_restart": True,
     "pending_restart_reason": {"max_connections": {"old_value": "100", "new_value": "200"}},
 }
 
 
-def reached_at(made: State, name: str, port: int, scheme: str = "http") -> None:
+def set_api_url(made: State, name: str, port: int, scheme: str = "http") -> None:
     """Set the address of that member's agent."""
     peer = made.peers[name]
     assert peer.record is not None
     peer.record = replace(peer.record, api_url=f"{scheme}://{LOOPBACK}:{port}/patroni")
 
 
-async def told(subject: Node, tls: ssl.SSLContext | None = None) -> list[dict[str, Any]]:
+async def reported_fields(subject: Node, tls: ssl.SSLContext | None = None) -> list[dict[str, Any]]:
     """Return the reported fields of n1, n2 and n3 in the subject's GET /cluster."""
     async with (
         served(subject, cluster.routes(subject, tls)) as port,
@@ -45,23 +45,23 @@ async def told(subject: Node, tls: ssl.SSLContext | None = None) -> list[dict[st
         assert answer.status == 200
         members = (await answer.json())["members"]
     assert [member["name"] for member in members] == ["n1", "n2", "n3"]
-    return [{key: member[key] for key in TOLD if key in member} for member in members]
+    return [{key: member[key] for key in REPORTED if key in member} for member in members]
 
 
-async def test_everybody_is_asked_for_tags_and_what_waits_for_a_start() -> None:
+async def test_all_members_are_queried_for_tags_and_pending_restart() -> None:
     made = primary()
     silent = made.peers["n3"].record
     assert silent is not None
     # It cannot be promoted now, though it is not tagged so.
     made.peers["n3"].record = replace(silent, eligible=False)
-    assert await told(node(made)) == [{}, {}, {"tags": {"nofailover": True}}]
+    assert await reported_fields(node(made)) == [{}, {}, {"tags": {"nofailover": True}}]
     async with (
-        served(node(standby(), pending_restart=WAITS, tags=TAGS)) as two,
+        served(node(standby(), pending_restart=PENDING, tags=TAGS)) as two,
         served(node(standby(N3))) as three,
     ):
-        reached_at(made, "n2", two)
-        reached_at(made, "n3", three)
-        assert await told(node(made)) == [{}, TOLD, {}]
+        set_api_url(made, "n2", two)
+        set_api_url(made, "n3", three)
+        assert await reported_fields(node(made)) == [{}, REPORTED, {}]
 
 
 async def nonsense(request: web.Request) -> web.Response:
@@ -73,11 +73,11 @@ async def moved(request: web.Request) -> web.Response:
 
 
 async def elsewhere(request: web.Request) -> web.Response:
-    return web.json_response(TOLD)
+    return web.json_response(REPORTED)
 
 
 @pytest.mark.parametrize("answer", [nonsense, moved])
-async def test_an_answer_that_is_none_is_not_known(answer: Any) -> None:
+async def test_an_invalid_response_is_ignored(answer: Any) -> None:
     made = primary()
     app = web.Application()
     app.add_routes([web.get("/patroni", answer), web.get("/elsewhere", elsewhere)])
@@ -86,21 +86,21 @@ async def test_an_answer_that_is_none_is_not_known(answer: Any) -> None:
     try:
         await web.TCPSite(runner, LOOPBACK, 0).start()
         for name in ("n2", "n3"):
-            reached_at(made, name, runner.addresses[0][1])
-        assert await told(node(made)) == [{}, {}, {}]
+            set_api_url(made, name, runner.addresses[0][1])
+        assert await reported_fields(node(made)) == [{}, {}, {}]
     finally:
         await runner.cleanup()
 
 
-async def test_who_is_silent_is_not_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unresponsive_members_are_not_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
     made = primary()
     with socket.create_server((LOOPBACK, 0)) as takes_and_says_nothing:
         port = takes_and_says_nothing.getsockname()[1]
         for name in ("n2", "n3"):
-            reached_at(made, name, port)
+            set_api_url(made, name, port)
         made.peers["n3"].closed = True
         monkeypatch.setattr("pgregent.api.ask_members.TIMEOUT_S", 0.2)
-        assert await told(node(made)) == [{}, {}, {}]
+        assert await reported_fields(node(made)) == [{}, {}, {}]
         takes_and_says_nothing.setblocking(False)
         takes_and_says_nothing.accept()[0].close()
         with pytest.raises(BlockingIOError):
@@ -120,11 +120,11 @@ async def test_agents_with_tls_are_asked_with_it(tmp_path: Path) -> None:
         }
     )
     made = primary()
-    two = node(standby(), pending_restart=WAITS, tags=TAGS)
+    two = node(standby(), pending_restart=PENDING, tags=TAGS)
     async with served(two, tls=server_context(rest)) as port:
-        reached_at(made, "n2", port, "https")
+        set_api_url(made, "n2", port, "https")
         made.peers["n3"].closed = True
-        assert await told(node(made), client_context(rest, Ctl())) == [{}, TOLD, {}]
+        assert await reported_fields(node(made), client_context(rest, Ctl())) == [{}, REPORTED, {}]
 
 
 def reports(version: object) -> list[web.RouteDef]:
@@ -144,8 +144,8 @@ async def test_each_member_has_its_own_version_if_it_is_known() -> None:
         served(node(state)) as port,
         aiohttp.ClientSession() as session,
     ):
-        reached_at(state, "n2", older)
-        reached_at(state, "n3", malformed)
+        set_api_url(state, "n2", older)
+        set_api_url(state, "n3", malformed)
         async with session.get(f"http://{LOOPBACK}:{port}/cluster") as answer:
             members = (await answer.json())["members"]
     versions = [member.get("pgregent_version", "absent") for member in members]

@@ -25,7 +25,7 @@ from pgregent.cli.main import main
 from pgregent.config.load import parse_dynamic
 from pgregent.core.errors import Refused, Unavailable
 from tests.api.members import LOOPBACK, node, primary, served
-from tests.api.test_cluster import reached_at
+from tests.api.test_cluster import set_api_url
 from tests.conformance.fakes.memory_dcs import MemoryDcs
 
 STORED = {"synchronous_mode": True, "postgresql": {"parameters": {"work_mem": "8MB"}}}
@@ -72,7 +72,7 @@ class Agent:
         await stored.load(lambda _: None)
         state = primary()
         for name in ("n2", "n3"):
-            reached_at(state, name, self._silent.getsockname()[1])
+            set_api_url(state, name, self._silent.getsockname()[1])
         subject = node(state, tags={"zone": "b"})
         signed = SignedConfig(derive_key("two", "demo"), stored, self._reload)
         self._loop, self._end = asyncio.get_running_loop(), asyncio.Event()
@@ -156,7 +156,7 @@ def test_edit_config_from_standard_input(agent: Agent) -> None:
     assert agent.stored() == STORED
 
 
-def test_what_is_refused(agent: Agent) -> None:
+def test_invalid_commands_are_rejected(agent: Agent) -> None:
     setting = agent.cli("edit-config", "-s", "tttl=30", "--force")
     assert_refused(setting, "n1: the new configuration: tttl: unknown key", "ttl")
     for command in ("edit-config", "show-config", "list", "failover"):
@@ -170,7 +170,7 @@ def test_what_is_refused(agent: Agent) -> None:
     assert_refused(agent.cli("show-config"), "is this the file of another cluster")
 
 
-def test_reload_says_what_became_of_it(agent: Agent) -> None:
+def test_reload_reports_its_result(agent: Agent) -> None:
     agent.reloads = [["namespace was changed"], Refused("a.yml:1: x"), Unavailable("postgres", "?")]
     reload = ("reload", "demo", "n1", "--force")
     result = agent.cli(*reload)
@@ -187,7 +187,7 @@ def test_reload_says_what_became_of_it(agent: Agent) -> None:
     assert all(f"{name}: failed: agent {name}: " in result.stderr for name in ("n2", "n3"))
 
 
-def test_what_is_only_shown(agent: Agent) -> None:
+def test_read_only_commands(agent: Agent) -> None:
     tree = agent.cli("topology").stdout.splitlines()
     members = [line.split("|")[1].strip() for line in tree if "127.0.0.1:5432" in line]
     assert members == ["n1", "+ n2", "+ n3"]

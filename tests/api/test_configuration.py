@@ -22,7 +22,7 @@ from tests.api.members import LOOPBACK, node, primary, served
 from tests.conformance.fakes.memory_dcs import MemoryDcs
 
 KEY = "/service/demo/config"
-BEGUN = {
+INITIAL = {
     "synchronous_mode": True,
     "ttl": 30,
     "postgresql": {"use_slots": True, "parameters": {"work_mem": "8MB", "max_connections": 100}},
@@ -52,7 +52,7 @@ class Agent:
 
 @contextlib.asynccontextmanager
 async def agent(dcs: Dcs, place: Path) -> AsyncIterator[Agent]:
-    config = DynamicConfig(dcs, KEY, place, parse_dynamic(json.dumps(BEGUN), "the file").dcs)
+    config = DynamicConfig(dcs, KEY, place, parse_dynamic(json.dumps(INITIAL), "the file").dcs)
     await config.load(lambda _: None)
     async with served(node(primary()), configuration.routes(config)) as port:
         yield Agent(port, dcs)
@@ -68,12 +68,12 @@ async def there(tmp_path: Path) -> AsyncIterator[Agent]:
         await dcs.close()
 
 
-async def test_it_is_shown(there: Agent) -> None:
-    assert await there.ask("GET") == (200, BEGUN)
-    assert await there.ask("GET", path="/config/") == (200, BEGUN)
+async def test_get_returns_the_configuration(there: Agent) -> None:
+    assert await there.ask("GET") == (200, INITIAL)
+    assert await there.ask("GET", path="/config/") == (200, INITIAL)
 
 
-async def test_patch_is_laid_over_it(there: Agent) -> None:
+async def test_patch_merges(there: Agent) -> None:
     """Mappings are merged, null removes, at every depth, also where there was nothing."""
     changes = {
         "ttl": None,
@@ -108,13 +108,13 @@ async def test_patch_is_laid_over_it(there: Agent) -> None:
     assert document["postgresql"] == {"parameters": {"wal_level": "logical"}}
 
 
-async def test_put_takes_its_place(there: Agent) -> None:
+async def test_put_replaces(there: Agent) -> None:
     document = {"synchronous_mode": "quorum", "maximum_lag_on_failover": 5}
     assert await there.ask("PUT", document) == (200, document)
     assert await there.stored() == document
 
 
-async def test_what_changes_nothing_is_not_written(there: Agent) -> None:
+async def test_a_patch_without_changes_is_not_written(there: Agent) -> None:
     before = (await there.dcs.read(KEY))[KEY].version
     assert (await there.ask("PATCH", {"ttl": 30}))[0] == 200
     assert (await there.dcs.read(KEY))[KEY].version == before
@@ -132,15 +132,15 @@ async def test_what_changes_nothing_is_not_written(there: Agent) -> None:
         ({"ttl": 0, "loop_wait": 0}, "; "),
     ],
 )
-async def test_what_no_agent_would_run_with_is_refused(
+async def test_an_invalid_configuration_is_rejected(
     there: Agent, verb: str, change: dict[str, Any], words: str
 ) -> None:
     status, answer = await there.ask(verb, {"synchronous_mode": True} | change)
     assert status == 422
     assert words in answer["error"]
     assert "\n" not in answer["error"]
-    assert await there.stored() == BEGUN
-    assert await there.ask("GET") == (200, BEGUN)
+    assert await there.stored() == INITIAL
+    assert await there.ask("GET") == (200, INITIAL)
 
 
 @pytest.mark.parametrize("verb", ["PATCH", "PUT"])
@@ -161,15 +161,15 @@ async def test_a_body_without_its_length(there: Agent, verb: str) -> None:
         session.request(verb, f"http://{LOOPBACK}:{there.port}/config", data=chunks()) as answer,
     ):
         assert answer.status == 411
-    assert await there.stored() == BEGUN
+    assert await there.stored() == INITIAL
 
 
-async def test_a_store_that_holds_nothing_right(there: Agent) -> None:
+async def test_put_repairs_an_invalid_value_in_the_dcs(there: Agent) -> None:
     await there.dcs.put(KEY, b"[]")
     status, answer = await there.ask("PATCH", {"ttl": 40})
     assert (status, "replace it with PUT" in answer["error"]) == (503, True)
-    assert (await there.ask("PUT", BEGUN))[0] == 200
-    assert await there.stored() == BEGUN
+    assert (await there.ask("PUT", INITIAL))[0] == 200
+    assert await there.stored() == INITIAL
 
 
 class Raced(MemoryDcs):
@@ -188,7 +188,7 @@ class Raced(MemoryDcs):
         (CasUnknown("no reply"), 503, "may or may not have been stored (no reply)"),
     ],
 )
-async def test_somebody_else_was_faster(
+async def test_a_conflict_or_an_unknown_outcome_is_reported(
     tmp_path: Path, result: CasResult, status: int, words: str
 ) -> None:
     dcs = Raced()
@@ -196,16 +196,16 @@ async def test_somebody_else_was_faster(
         dcs.result = result
         code, answer = await asked.ask("PATCH", {"ttl": 40})
         assert (code, words in answer["error"]) == (status, True)
-        assert await asked.ask("GET") == (200, BEGUN)
+        assert await asked.ask("GET") == (200, INITIAL)
 
 
-async def test_a_store_that_does_not_answer(tmp_path: Path) -> None:
+async def test_an_unreachable_dcs(tmp_path: Path) -> None:
     dcs = MemoryDcs()
     async with agent(dcs, tmp_path) as asked:
         dcs.set_unavailable()
         assert (await asked.ask("PATCH", {"ttl": 40}))[0] == 503
-        assert (await asked.ask("PUT", BEGUN))[0] == 502
-        assert await asked.ask("GET") == (200, BEGUN)
+        assert (await asked.ask("PUT", INITIAL))[0] == 502
+        assert await asked.ask("GET") == (200, INITIAL)
 
 
 MANY = {f"unknown_key_{i}": 1 for i in range(15_000)}
@@ -227,10 +227,10 @@ MANY = {f"unknown_key_{i}": 1 for i in range(15_000)}
 async def test_a_body_beyond_the_limits(there: Agent, body: Any, words: str) -> None:
     status, answer = await there.ask("PATCH", body)
     assert (status, words in answer["error"]) == (400, True), answer
-    assert await there.stored() == BEGUN
+    assert await there.stored() == INITIAL
 
 
-async def test_only_the_first_mistakes_are_named(there: Agent) -> None:
+async def test_only_the_first_errors_are_listed(there: Agent) -> None:
     status, answer = await there.ask("PATCH", MANY)
     assert status == 422
     assert answer["error"].startswith("15000 mistakes in the new configuration, the first 30")
@@ -278,5 +278,5 @@ async def test_a_client_that_hangs_up_within_its_body(
     writer.write_eof()
     await reader.read()
     writer.close()
-    assert await there.ask("GET") == (200, BEGUN)
+    assert await there.ask("GET") == (200, INITIAL)
     assert not [record for record in caplog.records if record.exc_info]

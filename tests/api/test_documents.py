@@ -10,7 +10,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from pgregent import __version__
 from pgregent.api import metrics, patroni_documents, status
 from pgregent.core.state import State
-from pgregent.core.types import PgState, Postgres, Rule, Walsender
+from pgregent.core.types import PgState, Postgres, SyncSet, Walsender
 from tests.api.members import (
     END,
     EPOCH,
@@ -149,7 +149,7 @@ def test_the_cluster() -> None:
     }
 
 
-async def test_who_is_asked_without_the_dcs() -> None:
+async def test_failsafe_lists_the_api_urls() -> None:
     async with (
         served(node(addressed())) as port,
         aiohttp.ClientSession() as session,
@@ -168,7 +168,7 @@ def test_the_cluster_in_an_election_has_no_leader() -> None:
     assert members["n3"]["state"] == "streaming"
 
 
-def test_lag_in_the_cluster_is_unknown_without_the_primarys_word() -> None:
+def test_lag_in_the_cluster_is_unknown_without_the_primarys_record() -> None:
     made = standby()
     made.peers["n1"].record = None
     members = patroni_documents.cluster(node(made), {})["members"]
@@ -181,7 +181,7 @@ def test_history() -> None:
     ]
 
 
-def measured(text: str) -> dict[str, float]:
+def parse_metrics(text: str) -> dict[str, float]:
     found: dict[str, float] = {}
     for family in text_string_to_metric_families(text):
         assert family.documentation
@@ -197,7 +197,7 @@ def measured(text: str) -> dict[str, float]:
 STARTED, REPLAYED = EPOCH - 600.5, EPOCH - 7.25
 
 
-def test_what_postgresql_says_of_times_and_of_who_streams() -> None:
+def test_timestamps_and_replication_connections() -> None:
     by_socket = Walsender("by socket", True, END, "backup")
     senders = (Walsender(N2.label, True, END, "replicator", "10.0.0.2"), by_socket)
     made = node(primary(), server_version=lambda: 150004)
@@ -208,18 +208,18 @@ def test_what_postgresql_says_of_times_and_of_who_streams() -> None:
         ("replicator", "10.0.0.2"),
         ("backup", None),
     ]
-    found = measured(metrics.text(made))
+    found = parse_metrics(metrics.render(made))
     assert found["patroni_postmaster_start_time"] == STARTED
     assert found["patroni_postgres_server_version"] == 150004
     assert found["patroni_postgres_in_archive_recovery"] == 0
     assert "patroni_xlog_replayed_timestamp" not in found
 
-    restores = replace(STANDBY, streaming=False, restores=True, replayed_at=REPLAYED)
+    restores = replace(STANDBY, streaming=False, has_restore_command=True, replayed_at=REPLAYED)
     behind = node(standby(postgres=restores))
     told = patroni_documents.member(behind)
     assert told["replication_state"] == "in archive recovery"
     assert told["xlog"]["replayed_timestamp"] == str(datetime.fromtimestamp(REPLAYED, UTC))
-    found = measured(metrics.text(behind))
+    found = parse_metrics(metrics.render(behind))
     assert found["patroni_xlog_replayed_timestamp"] == REPLAYED
     assert found["patroni_postgres_in_archive_recovery"] == 1
 
@@ -242,10 +242,10 @@ def test_a_dead_member_is_forgotten_as_patroni_does() -> None:
 
 
 def test_metrics_of_a_primary() -> None:
-    text = metrics.text(node(primary()))
+    text = metrics.render(node(primary()))
     assert 'patroni_version{scope="demo",name="n1"} 040104\n' in text
     assert "# TYPE patroni_xlog_location counter\n" in text
-    found = measured(text)
+    found = parse_metrics(text)
     expected = {
         "patroni_postgres_running": 1,
         "patroni_primary": 1,
@@ -272,7 +272,7 @@ def test_metrics_of_a_primary() -> None:
 
 
 def test_metrics_of_a_standby() -> None:
-    found = measured(metrics.text(node(standby(), mode="on")))
+    found = parse_metrics(metrics.render(node(standby(), mode="on")))
     expected = {
         "patroni_primary": 0,
         "patroni_replica": 1,
@@ -288,16 +288,16 @@ def test_metrics_of_a_standby() -> None:
     assert expected.items() <= found.items()
 
 
-def test_a_lone_primary_has_authority_without_end() -> None:
-    made = with_register(primary(), rules=(Rule(N1, 0, ()),))
-    found = measured(metrics.text(node(made)))
+def test_a_lone_primary_has_an_unlimited_lease() -> None:
+    made = with_register(primary(), rules=(SyncSet(N1, 0, ()),))
+    found = parse_metrics(metrics.render(node(made)))
     assert found["pgregent_authority_seconds"] == float("inf")
 
 
 def test_metrics_of_a_dead_primary() -> None:
     made = primary()
     made.postgres = Postgres(PgState.STOPPED)
-    found = measured(metrics.text(node(made)))
+    found = parse_metrics(metrics.render(node(made)))
     assert (found["patroni_primary"], found["patroni_postgres_state"]) == (0, 14)
 
 
@@ -319,10 +319,10 @@ async def test_documents_over_http() -> None:
                     assert (await answer.json())["role"] == role
         async with session.get(f"http://{LOOPBACK}:{port}/metrics") as answer:
             assert answer.content_type == "text/plain"
-            assert await answer.text() == metrics.text(subject)
+            assert await answer.text() == metrics.render(subject)
 
 
-def test_what_waits_for_a_start_of_postgresql() -> None:
+def test_pending_restart() -> None:
     found = {"max_connections": ("100", "200")}
     subject = node(primary(), pending_restart=found)
     told = {"max_connections": {"old_value": "100", "new_value": "200"}}
@@ -333,12 +333,12 @@ def test_what_waits_for_a_start_of_postgresql() -> None:
     assert (own["name"], own["pending_restart_reason"]) == ("n1", told)
     assert other | of_n2 == other
     assert "pending_restart" not in third
-    assert measured(metrics.text(subject))["patroni_pending_restart"] == 1
+    assert parse_metrics(metrics.render(subject))["patroni_pending_restart"] == 1
     subject.pending_since = subject.state.server_started_at
     assert patroni_documents.member(subject)["pending_restart"]
     subject.state.server_started_at = 7.0
     assert "pending_restart" not in patroni_documents.member(subject), "it was started since"
-    assert measured(metrics.text(node(primary())))["patroni_pending_restart"] == 0
+    assert parse_metrics(metrics.render(node(primary())))["patroni_pending_restart"] == 0
     assert "pending_restart" not in patroni_documents.member(node(primary()))
 
 
@@ -346,4 +346,4 @@ def test_status_and_metrics_have_the_version() -> None:
     subject = node(standby())
     assert status.status(subject, dict)["version"] == __version__
     info = f'pgregent_info{{scope="demo",name="n2",version="{__version__}"}} 1\n'
-    assert info in metrics.text(subject)
+    assert info in metrics.render(subject)

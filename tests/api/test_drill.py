@@ -16,13 +16,13 @@ from pgregent.adapters import faults
 from pgregent.adapters.processes import descendants, is_alive
 from pgregent.api.signed.drill import Drill
 from pgregent.api.signing import DRILL, HEADER, sign
-from pgregent.api.status import started_at
+from pgregent.api.status import run_id
 from tests.api.members import LOOPBACK, node, primary, served
 
 KEY = b"the cluster's key"
 PARENT = "import subprocess; subprocess.run(['sleep', '600'])"
 Ask = Callable[[str, str], Awaitable[tuple[int, str]]]
-NOW = started_at(primary())
+NOW = run_id(primary())
 
 
 @pytest.fixture
@@ -71,7 +71,7 @@ async def with_child(postmaster: int) -> int:
     return descendants(postmaster)[0]
 
 
-async def test_without_consent_nothing_is_hit(postmaster: int) -> None:
+async def test_no_fault_is_injected_unless_drills_are_enabled(postmaster: int) -> None:
     async with agent(postmaster, allowed=False) as ask:
         code, error = await ask("postgres", NOW)
         assert code == 409
@@ -90,14 +90,16 @@ async def test_a_refused_partition_says_why(postmaster: int) -> None:
         assert (code, error[:41]) == (409, "another member is on this machine (127.0.")
 
 
-async def test_what_is_killed_dies_with_its_children(postmaster: int) -> None:
+async def test_killed_processes_die_with_their_children(postmaster: int) -> None:
     child = await with_child(postmaster)
     async with agent(postmaster, allowed=True) as ask:
         assert await ask("node", NOW) == (202, "")
         await until(lambda: not is_alive(postmaster) and not is_alive(child))
 
 
-async def test_what_is_frozen_is_thawed(postmaster: int, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_frozen_processes_are_resumed(
+    postmaster: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(faults, "FREEZE_S", 0.5)
     child = await with_child(postmaster)
     async with agent(postmaster, allowed=True) as ask:

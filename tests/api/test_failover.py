@@ -15,12 +15,12 @@ def passes(story: Story, path: str) -> list[str]:
         if agent is None or story[name].frozen:
             continue
         node = Node(agent.state, "demo", lambda: story.now, synchronous_mode="quorum")
-        if health.healthy(node, path, {}):
+        if health.passes_check(node, path, {}):
             found.append(name)
     return found
 
 
-def test_one_member_is_primary_and_none_while_nobody_serves() -> None:
+def test_at_most_one_member_passes_the_primary_check() -> None:
     story = Story()
     assert passes(story, "/primary") == ["n1"]
     assert passes(story, "/replica") == passes(story, "/quorum") == ["n2", "n3"]
@@ -50,7 +50,7 @@ def test_a_frozen_primary_does_not_pass_when_it_wakes() -> None:
     assert woken.serving
     story["n1"].freeze()
     story.primary_is("n2", within=3.0)
-    story.run(max(0.0, woken.authority_left))
+    story.run(max(0.0, woken.lease_left))
     assert woken.alive
     assert not woken.serving
     assert passes(story, "/primary") == ["n2"]

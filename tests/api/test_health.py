@@ -12,7 +12,7 @@ from pgregent.api.node import Node
 from pgregent.core.effects import Clone, Stop
 from pgregent.core.events import Switchover
 from pgregent.core.running import SwitchingOver
-from pgregent.core.state import ServerLife, State
+from pgregent.core.state import ServerRun, State
 from pgregent.core.types import PgState, Position, Postgres
 from tests.api.members import (
     END,
@@ -63,7 +63,7 @@ SITUATIONS: dict[str, tuple[Callable[[], Node], set[str]]] = {
         lambda: node(changed(primary(), read_at=NOW - 4), late=2.0),
         UP,
     ),
-    "primary: not opened yet": (lambda: node(changed(primary(), server=ServerLife())), UP),
+    "primary: not opened yet": (lambda: node(changed(primary(), server=ServerRun())), UP),
     "primary: held for a switchover": (
         lambda: node(
             changed(primary(), switchover=SwitchingOver(0.0, holding=True, request=Switchover(3)))
@@ -216,7 +216,7 @@ LAG = 512
         ("/readiness?mode=flush", 400),
     ],
 )
-async def test_what_a_check_may_ask_for(asked: str, code: int) -> None:
+async def test_query_parameters_of_a_standby(asked: str, code: int) -> None:
     tags = {"zone": "a", "clonefrom": True, "nosync": False, "priority": 0}
     subject = node(standby(), tags=tags)
     assert subject.lag() == LAG
@@ -234,7 +234,7 @@ async def test_parameters_of_a_primary() -> None:
     assert await codes(node(primary(), tags={"zone": "a"}), list(asked)) == asked
 
 
-async def test_lag_is_not_known_without_the_primarys_word() -> None:
+async def test_lag_is_unknown_without_the_primarys_record() -> None:
     asked = {"/replica": 200, "/replica?lag=1TB": 503}
     assert await codes(node(without_primary(standby())), list(asked)) == asked
 

@@ -63,7 +63,7 @@ def serving() -> State:
     return state
 
 
-def later(*steps: Reaction, every: float = 0.1) -> Reaction:
+def in_steps(*steps: Reaction, every: float = 0.1) -> Reaction:
     """A core that does these one after another."""
 
     def react(state: State) -> None:
@@ -85,7 +85,7 @@ def opens(state: State) -> None:
     state.server.opened = True
 
 
-def gives_up(state: State) -> None:
+def aborts(state: State) -> None:
     state.restarting, state.why = None, "an election has begun"
 
 
@@ -99,14 +99,14 @@ async def test_a_restart_is_over_when_a_primary_serves_again() -> None:
         opened.append(True)
         opens(state)
 
-    async with agent(serving(), later(begins, starts, open_late)) as asked:
+    async with agent(serving(), in_steps(begins, starts, open_late)) as asked:
         assert await asked.ask("/restart") == (200, "restarted successfully")
         assert asked.events == [Restart()]
         assert opened
 
 
-async def test_a_restart_that_is_given_up_says_why() -> None:
-    async with agent(serving(), later(begins, gives_up)) as asked:
+async def test_an_aborted_restart_reports_the_reason() -> None:
+    async with agent(serving(), in_steps(begins, aborts)) as asked:
         assert await asked.ask("/restart", {}) == (503, "restart failed: an election has begun")
 
 
@@ -117,9 +117,9 @@ async def test_a_restart_that_takes_long() -> None:
         assert text.startswith("postgres is still starting: ")
 
 
-async def test_a_refusal_says_why() -> None:
+async def test_a_rejected_restart_reports_the_reason() -> None:
     async with agent(serving()) as asked:
-        asked.state.dcs_ok, asked.state.dcs_why = False, "no answer"
+        asked.state.dcs_ok, asked.state.dcs_error = False, "no answer"
         code, text = await asked.ask("/restart/", {})
         assert code == 503
         assert text.startswith("restart failed: the DCS does not answer (no answer)")
@@ -143,14 +143,14 @@ async def test_conditions(conditions: dict[str, Any], holds: bool) -> None:
         "server_version": lambda: 150004,
         "pending_restart": {"max_connections": ("100", "200")},
     }
-    async with agent(serving(), later(begins, starts, opens), **known) as asked:
+    async with agent(serving(), in_steps(begins, starts, opens), **known) as asked:
         code, text = await asked.ask("/restart", conditions)
         assert (code == 200) == holds
         assert (asked.events == [Restart()]) == holds
         assert holds or text == "restart conditions are not satisfied"
 
 
-async def test_nothing_waits_for_a_restart() -> None:
+async def test_no_restart_without_pending_parameters_or_a_known_version() -> None:
     async with agent(serving()) as asked:
         assert (await asked.ask("/restart", {"restart_pending": True}))[0] == 503
         # No server has told its version.
@@ -174,7 +174,7 @@ async def test_nothing_waits_for_a_restart() -> None:
         ([1], 400, "expected a JSON object as the body"),
     ],
 )
-async def test_what_makes_no_sense(body: Any, code: int, words: str) -> None:
+async def test_invalid_requests_are_rejected(body: Any, code: int, words: str) -> None:
     async with agent(serving()) as asked:
         found, text = await asked.ask("/restart", body)
         assert found == code
@@ -182,7 +182,7 @@ async def test_what_makes_no_sense(body: Any, code: int, words: str) -> None:
         assert asked.events == []
 
 
-async def test_a_restart_is_scheduled_once_and_withdrawn() -> None:
+async def test_a_restart_is_scheduled_once_and_cancelled() -> None:
     async with agent(serving()) as asked:
         conditions = {"schedule": LATER, "restart_pending": True}
         assert await asked.ask("/restart", conditions) == (202, "Restart scheduled")
@@ -209,7 +209,7 @@ async def test_no_restart_is_scheduled_in_a_pause() -> None:
 # --- reinitialize --------------------------------------------------------------------------------
 
 
-def spared() -> State:
+def healthy_standby() -> State:
     """A standby whose primary serves."""
     state = standby()
     peer = state.peers["n1"]
@@ -227,30 +227,30 @@ def copies(state: State) -> None:
     state.postgres = Postgres()
 
 
-async def test_a_new_copy_has_begun_when_it_is_said() -> None:
-    async with agent(spared(), later(waits, copies)) as asked:
+async def test_reinitialize_responds_once_the_clone_has_started() -> None:
+    async with agent(healthy_standby(), in_steps(waits, copies)) as asked:
         body = {"force": True, "from_leader": True}
         assert await asked.ask("/reinitialize", body) == (200, "reinitialize started")
         assert asked.events == [Reinitialize(from_leader=True)]
         assert asked.state.pg == Clone(N1, 3)
 
 
-async def test_a_copy_that_is_given_up_says_why() -> None:
+async def test_an_aborted_reinitialize_reports_the_reason() -> None:
     def no_more(state: State) -> None:
         state.reinitializing, state.why = None, "an election has begun"
 
-    async with agent(spared(), later(waits, no_more)) as asked:
+    async with agent(healthy_standby(), in_steps(waits, no_more)) as asked:
         said = "reinitialize failed: an election has begun"
         assert await asked.ask("/reinitialize") == (503, said)
 
 
-async def test_one_that_waits_long_is_under_way(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_slow_reinitialize_counts_as_started(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(restart, "_BEGIN_S", 0.3)
-    async with agent(spared(), waits) as asked:
+    async with agent(healthy_standby(), waits) as asked:
         assert await asked.ask("/reinitialize") == (200, "reinitialize started")
 
 
-async def test_a_primary_is_not_made_anew() -> None:
+async def test_a_primary_is_not_reinitialized() -> None:
     async with agent(serving()) as asked:
         code, text = await asked.ask("/reinitialize", {})
         assert code == 503

@@ -21,7 +21,7 @@ def served() -> set[str]:
     leader.postgres = replace(PRIMARY, started_at=1.0)
     follower.postgres = replace(STANDBY, replayed_at=1.0)
     members = (node(state, server_version=lambda: 150004) for state in (leader, follower))
-    texts = "".join(metrics.text(member) for member in members)
+    texts = "".join(metrics.render(member) for member in members)
     return {line.split("{")[0] for line in texts.splitlines() if not line.startswith("#")}
 
 

@@ -9,7 +9,7 @@ import yaml
 
 from pgregent.api import app
 from pgregent.api.events import Events
-from pgregent.api.forward import Forward
+from pgregent.api.forward import SignedClient
 from pgregent.api.signed.config import SignedConfig
 from pgregent.api.ui.site import Site
 from pgregent.ports.dcs import CasDone, CasResult
@@ -17,11 +17,11 @@ from tests.api.members import node, primary
 from tests.api.test_actions import operations as signed_operations
 
 FILE = Path(__file__).parents[2] / "docs" / "openapi.yaml"
-TOLD_ONCE = {"OPTIONS", "HEAD"}
+IMPLIED_METHODS = {"OPTIONS", "HEAD"}
 """The document describes these methods once, for all paths."""
 
 
-class Nothing:
+class EmptyConfig:
     """An empty configuration store."""
 
     document: dict[str, Any] = {}  # noqa: RUF012
@@ -60,19 +60,21 @@ def operations(document: Any) -> dict[tuple[str, str], Any]:
     }
 
 
-def test_its_operations_are_those_of_the_agent(document: Any) -> None:
+def test_the_document_lists_the_agents_routes(document: Any) -> None:
     subject = node(primary())
     routes = app.routes(
         signed_operations(subject, lambda _: None),
-        SignedConfig(b"key", Nothing(), reload),
-        Site(subject, Events(subject, tuple, None), Forward(b"key", None)),
+        SignedConfig(b"key", EmptyConfig(), reload),
+        Site(subject, Events(subject, tuple, None), SignedClient(b"key", None)),
         tls=None,
         processes=dict,
         reload=lambda: None,
         read_wal=read_wal,
     )
     found = {(route.method, route.path.rstrip("/") or "/") for route in routes}
-    assert {entry for entry in found if entry[0] not in TOLD_ONCE} == operations(document).keys()
+    assert {entry for entry in found if entry[0] not in IMPLIED_METHODS} == operations(
+        document
+    ).keys()
 
 
 def references(value: Any) -> Iterator[str]:
@@ -84,7 +86,7 @@ def references(value: Any) -> Iterator[str]:
             yield from references(item)
 
 
-def test_what_it_refers_to_is_there_and_is_used(document: Any) -> None:
+def test_all_components_exist_and_are_used(document: Any) -> None:
     named = {
         f"#/components/{kind}/{name}"
         for kind, entries in document["components"].items()
@@ -94,7 +96,7 @@ def test_what_it_refers_to_is_there_and_is_used(document: Any) -> None:
     assert set(references(document)) == named
 
 
-def test_what_changes_something_tells_who_may(document: Any) -> None:
+def test_changing_routes_document_their_security(document: Any) -> None:
     for (verb, path), operation in operations(document).items():
         assert ("security" in operation) == (verb != "GET"), path
         assert operation["summary"]

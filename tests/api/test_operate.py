@@ -21,7 +21,7 @@ from pgregent.api.signing import (
     SWITCHOVER,
     sign,
 )
-from pgregent.api.status import started_at
+from pgregent.api.status import run_id
 from pgregent.core.events import (
     AcceptLoss,
     Event,
@@ -71,24 +71,24 @@ async def agent(state: State) -> AsyncIterator[Agent]:
         yield made
 
 
-def lost(state: State) -> State:
+def with_lost_register(state: State) -> State:
     """Mark the DCS as having lost the register."""
     state.register_lost = True
     return state
 
 
-async def test_what_is_begun_is_told_to_the_core() -> None:
+async def test_accepted_requests_are_posted_to_the_core() -> None:
     async with agent(primary()) as asked:
         assert await asked.ask(SWITCHOVER, {"term": 3, "candidate": "n2"}) == (202, "")
         assert await asked.ask(SWITCHOVER, {"term": 3, "candidate": ""}) == (202, "")
         begun = asked.events
-    async with agent(lost(primary())) as asked:
+    async with agent(with_lost_register(primary())) as asked:
         assert await asked.ask(RESTORE_DCS, {"seq": 7}) == (202, "")
         begun += asked.events
         assert begun == [Switchover(3, "n2"), Switchover(3, ""), RestoreDcs(7)]
 
 
-async def test_a_restart_is_of_one_start_of_the_server() -> None:
+async def test_a_restart_request_cannot_be_replayed() -> None:
     state = primary()
     state.server.opened, state.dcs_ok, state.read_at, state.server_started_at = (
         True,
@@ -100,15 +100,15 @@ async def test_a_restart_is_of_one_start_of_the_server() -> None:
         code, error = await asked.ask(RESTART, {"started_at": ""})
         assert (code, error) == (409, "the agent or PostgreSQL has restarted in the meantime")
         assert asked.events == []
-        assert await asked.ask(RESTART, {"started_at": started_at(state)}) == (202, "")
+        assert await asked.ask(RESTART, {"started_at": run_id(state)}) == (202, "")
         state.dcs_ok = False
-        code, error = await asked.ask(RESTART, {"started_at": started_at(state)})
+        code, error = await asked.ask(RESTART, {"started_at": run_id(state)})
         assert code == 409
         assert "the DCS does not answer" in error
         assert asked.events == [Restart()]
 
 
-async def test_a_new_copy_is_of_one_incarnation() -> None:
+async def test_a_reinitialize_request_cannot_be_replayed() -> None:
     state = standby()
     state.peer("n1").heard_at, state.dcs_ok = state.now, True
     async with agent(state) as asked:
@@ -119,7 +119,7 @@ async def test_a_new_copy_is_of_one_incarnation() -> None:
         assert asked.events == [Reinitialize()]
 
 
-async def test_what_only_an_operator_can_decide_of_members_that_are_gone() -> None:
+async def test_accept_loss_and_remove() -> None:
     alone, serving = standby(), primary()
     for name in ("n1", "n3"):
         alone.peer(name).heard_at = alone.now - 60.0
@@ -154,7 +154,7 @@ OTHER_BODY = json.dumps({"term": 3, "candidate": "n3"}).encode()
         pytest.param("é" * 64, id="not ASCII"),
     ],
 )
-async def test_nobody_without_the_key_gets_anything_done(mac: str | None) -> None:
+async def test_a_request_without_a_valid_signature_is_rejected(mac: str | None) -> None:
     async with agent(primary()) as asked:
         code, error = await asked.post(SWITCHOVER, GOOD, mac)
         assert (code, asked.events) == (401, [])
@@ -201,7 +201,7 @@ async def raw(port: int, headers: bytes, body: bytes) -> bytes:
     ],
 )
 async def test_a_body_that_is_not_understood(path: str, asked: object) -> None:
-    async with agent(lost(primary())) as there:
+    async with agent(with_lost_register(primary())) as there:
         code, error = await there.ask(path, asked)
         assert (code, there.events) == (400, [])
         assert "expected JSON with" in error
@@ -220,10 +220,15 @@ async def test_a_body_that_is_not_understood(path: str, asked: object) -> None:
         (primary(), REMOVE, {"name": "n3", "beat": 5}, "stop its agent"),
         (standby(), REMOVE, {"name": "n3", "beat": 5}, "only a primary"),
         (primary(), RESTORE_DCS, {"seq": 7}, "nothing to restore"),
-        (lost(primary()), RESTORE_DCS, {"seq": 6}, "copy of the register has changed"),
+        (
+            with_lost_register(primary()),
+            RESTORE_DCS,
+            {"seq": 6},
+            "copy of the register has changed",
+        ),
     ],
 )
-async def test_a_refusal_says_why(
+async def test_a_rejection_gives_the_reason(
     state: State, path: str, asked: Mapping[str, object], sentence: str
 ) -> None:
     async with agent(state) as there:
@@ -232,7 +237,7 @@ async def test_a_refusal_says_why(
         assert sentence in error
 
 
-async def test_a_body_that_does_not_come(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_incomplete_body_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(body, "BODY_S", 0.2)
     async with agent(primary()) as asked:
         began = time.monotonic()
@@ -250,8 +255,8 @@ async def test_a_body_that_is_too_long() -> None:
 
 
 @pytest.mark.parametrize("path", [SWITCHOVER, RESTORE_DCS])
-async def test_reading_begins_nothing(path: str) -> None:
-    async with agent(lost(primary())) as asked, aiohttp.ClientSession() as session:
+async def test_get_starts_no_operation(path: str) -> None:
+    async with agent(with_lost_register(primary())) as asked, aiohttp.ClientSession() as session:
         async with session.get(f"http://{LOOPBACK}:{asked.port}{path}") as answer:
             assert answer.status == 405
         assert asked.events == []

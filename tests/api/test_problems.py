@@ -19,7 +19,7 @@ from tests.cli.test_list import TARGET
 GAP, MISSING = Problem(ARCHIVE_GAP, "a gap"), Problem(SLOT_MISSING, "no copy of cdc")
 
 
-def troubled() -> State:
+def with_problems() -> State:
     """The primary has a problem; so have n2 and the silent n3."""
     state = primary()
     state.postgres = replace(PRIMARY, problems=(GAP,))
@@ -29,21 +29,21 @@ def troubled() -> State:
     return state
 
 
-def test_status_and_page_have_those_of_members_that_are_heard() -> None:
-    members = status(node(troubled()), dict)["members"]
+def test_status_and_page_show_the_problems_of_responding_members() -> None:
+    members = status(node(with_problems()), dict)["members"]
     assert members[0]["problems"] == [{"kind": "archive_gap", "text": "a gap"}]
-    shown = view(node(troubled()), [], {})["members"]
+    shown = view(node(with_problems()), [], {})["members"]
     assert [member["problems"] for member in shown] == [["a gap"], ["no copy of cdc"], []]
 
 
 def test_gauges_are_always_there_and_count_only_the_members_own() -> None:
-    text = metrics.text(node(troubled()))
+    text = metrics.render(node(with_problems()))
     for kind in metrics.PROBLEMS:
         assert f'pgregent_{kind}{{scope="demo",name="n1"}} {int(kind == ARCHIVE_GAP)}\n' in text
 
 
 def test_list_and_why_show_them(capsys: pytest.CaptureFixture[str]) -> None:
-    statuses = Statuses({"n1": status(node(troubled()), dict)})
+    statuses = Statuses({"n1": status(node(with_problems()), dict)})
     list_command._print(TARGET, statuses, "pretty", False)
     for lines in (capsys.readouterr().out.splitlines(), why._lines(statuses)):
         found = [line for line in lines if line.startswith("warning")]

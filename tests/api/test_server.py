@@ -43,7 +43,7 @@ def own_routes(subject: Node) -> list[web.RouteDef]:
 
 
 @pytest.mark.parametrize("subject", [node(primary()), node(standby(), mode="on")])
-async def test_head_and_options_say_what_get_says(subject: Node) -> None:
+async def test_head_and_options_return_the_code_of_get(subject: Node) -> None:
     async with served(subject, own_routes(subject)) as port, aiohttp.ClientSession() as session:
         for path in PATHS:
             url = f"http://{LOOPBACK}:{port}{path}"
@@ -69,7 +69,7 @@ async def test_head_and_options_say_what_get_says(subject: Node) -> None:
         ("DELETE", "/cluster", 405),
     ],
 )
-async def test_paths_and_methods_that_there_are_not(method: str, path: str, code: int) -> None:
+async def test_unknown_paths_and_methods(method: str, path: str, code: int) -> None:
     async with (
         served(node(primary())) as port,
         aiohttp.ClientSession() as session,
@@ -181,7 +181,9 @@ async def test_a_client_that_reads_nothing_is_cut_off(
     assert caplog.messages == []
 
 
-async def test_a_client_that_leaves_without_its_answer(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_client_that_disconnects_before_the_response(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     """The client resets the connection while the server waits to write: nothing is logged."""
     loop = asyncio.get_running_loop()
     async with served(node(primary())) as port:

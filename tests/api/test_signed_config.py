@@ -20,7 +20,7 @@ from tests.conformance.fakes.memory_dcs import MemoryDcs
 
 KEY = b"the cluster's key"
 DCS_KEY = "/service/demo/config"
-BEGUN = {"synchronous_mode": True, "postgresql": {"parameters": {"work_mem": "8MB"}}}
+INITIAL = {"synchronous_mode": True, "postgresql": {"parameters": {"work_mem": "8MB"}}}
 CHANGED = {"synchronous_mode": "quorum", "ttl": 20}
 
 
@@ -59,7 +59,7 @@ class Agent:
 @pytest.fixture
 async def there(tmp_path: Path) -> AsyncIterator[Agent]:
     made = Agent(MemoryDcs())
-    stored = DynamicConfig(made.dcs, DCS_KEY, tmp_path, parse_dynamic(json.dumps(BEGUN), "f").dcs)
+    stored = DynamicConfig(made.dcs, DCS_KEY, tmp_path, parse_dynamic(json.dumps(INITIAL), "f").dcs)
     await stored.load(lambda _: None)
     async with contextlib.AsyncExitStack() as stack:
         routes = SignedConfig(KEY, stored, made.reload).routes()
@@ -69,7 +69,7 @@ async def there(tmp_path: Path) -> AsyncIterator[Agent]:
 
 async def test_a_change_of_the_version_that_was_shown_is_stored(there: Agent) -> None:
     code, shown = await there.ask(SHOW_CONFIG, {})
-    assert (code, shown["config"]) == (200, BEGUN)
+    assert (code, shown["config"]) == (200, INITIAL)
     asked = {"config": CHANGED, "version": shown["version"]}
     assert await there.ask(EDIT_CONFIG, asked) == (200, {"stored": True})
     assert await there.stored() == CHANGED
@@ -82,21 +82,21 @@ async def test_a_change_of_an_older_version_is_refused_also_when_it_is_sent_agai
     first = {"config": CHANGED, "version": shown["version"]}
     await there.ask(EDIT_CONFIG, first)
     _, now = await there.ask(SHOW_CONFIG, {})
-    await there.ask(EDIT_CONFIG, {"config": BEGUN, "version": now["version"]})
+    await there.ask(EDIT_CONFIG, {"config": INITIAL, "version": now["version"]})
     code, answer = await there.ask(EDIT_CONFIG, first)
     assert (code, "was changed concurrently" in answer["error"]) == (409, True)
-    assert await there.stored() == BEGUN
+    assert await there.stored() == INITIAL
 
 
-async def test_what_no_agent_would_run_with_is_refused(there: Agent) -> None:
+async def test_an_invalid_configuration_is_rejected(there: Agent) -> None:
     _, shown = await there.ask(SHOW_CONFIG, {})
     asked = {"config": {**CHANGED, "ttl": "long"}, "version": shown["version"]}
     code, answer = await there.ask(EDIT_CONFIG, asked)
     assert (code, 'ttl: found "long", expected' in answer["error"]) == (422, True)
-    assert await there.stored() == BEGUN
+    assert await there.stored() == INITIAL
 
 
-async def test_a_store_that_does_not_answer(there: Agent) -> None:
+async def test_an_unreachable_dcs(there: Agent) -> None:
     there.dcs.set_unavailable()
     for path, asked in ((SHOW_CONFIG, {}), (EDIT_CONFIG, {"config": CHANGED, "version": 1})):
         code, answer = await there.ask(path, asked)
@@ -104,11 +104,11 @@ async def test_a_store_that_does_not_answer(there: Agent) -> None:
 
 
 @pytest.mark.parametrize("path", [SHOW_CONFIG, EDIT_CONFIG, RELOAD])
-async def test_nobody_without_the_key_gets_anything(there: Agent, path: str) -> None:
+async def test_a_request_with_another_key_is_rejected(there: Agent, path: str) -> None:
     there.reloads = [["it was reloaded"]]
     asked = {"config": CHANGED, "version": 1}
     assert (await there.ask(path, asked, b"another"))[0] == 401
-    assert (await there.stored(), there.reloads) == (BEGUN, [["it was reloaded"]])
+    assert (await there.stored(), there.reloads) == (INITIAL, [["it was reloaded"]])
 
 
 @pytest.mark.parametrize(
@@ -124,7 +124,7 @@ async def test_nobody_without_the_key_gets_anything(there: Agent, path: str) -> 
 async def test_a_body_that_is_not_understood(there: Agent, asked: Any) -> None:
     code, answer = await there.ask(EDIT_CONFIG, asked)
     assert (code, "config (an object), version (an integer)" in answer["error"]) == (400, True)
-    assert await there.stored() == BEGUN
+    assert await there.stored() == INITIAL
 
 
 @pytest.mark.parametrize(
@@ -135,8 +135,6 @@ async def test_a_body_that_is_not_understood(there: Agent, asked: Any) -> None:
         (Unavailable("postgres", "gone"), 503, {"error": "postgres: gone"}),
     ],
 )
-async def test_a_reload_says_what_became_of_it(
-    there: Agent, end: Any, code: int, answer: Any
-) -> None:
+async def test_a_reload_reports_its_result(there: Agent, end: Any, code: int, answer: Any) -> None:
     there.reloads = [end]
     assert await there.ask(RELOAD, {}) == (code, answer)

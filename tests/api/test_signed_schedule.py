@@ -9,13 +9,13 @@ from pgregent.api.schedule import ScheduledSwitchover, parse_time
 from pgregent.api.signing import HEADER, SCHEDULE, sign
 from pgregent.api.status import status
 from tests.api.members import LOOPBACK, node, primary, served
-from tests.api.test_actions import LATER, PAST, Later, operations
+from tests.api.test_actions import LATER, PAST, FakeSchedule, operations
 
 KEY = b"the cluster's key"
 
 
 async def test_each_request_counts_once() -> None:
-    subject, later = node(primary()), Later()
+    subject, later = node(primary()), FakeSchedule()
     endpoint = operations(subject, lambda _: None, later)
     async with served(subject, endpoint.routes()) as port, aiohttp.ClientSession() as session:
 
@@ -40,7 +40,7 @@ async def test_each_request_counts_once() -> None:
         assert await ask(body("switchover", leader="n1", scheduled_at=LATER)) == (202, "")
         at = parse_time(LATER)
         assert at is not None
-        assert later.asked == ScheduledSwitchover(at, "n1", "")
+        assert later.switchover == ScheduledSwitchover(at, "n1", "")
         past = await ask(body("switchover", leader="n1", scheduled_at=PAST))
         assert past == (409, "Cannot schedule switchover in the past")
         assert (await ask(body("restart")))[0] == 409

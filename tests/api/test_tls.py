@@ -81,7 +81,7 @@ async def asked(at: int, tls: ssl.SSLContext, verb: str = "GET", path: str = "/p
         return answer.status, answer.headers
 
 
-def stranger(authority: Authority) -> ssl.SSLContext:
+def anonymous_client(authority: Authority) -> ssl.SSLContext:
     """A client without a certificate of its own."""
     return ssl.create_default_context(cafile=authority.file)
 
@@ -97,12 +97,12 @@ async def test_the_port_answers_with_tls_only(
         ciphers="ECDHE+AESGCM",
     )
     async with port(rest) as at:
-        status, headers = await asked(at, stranger(authority))
+        status, headers = await asked(at, anonymous_client(authority))
         assert (status, headers["A"], headers["B"]) == (200, "1", "2")
         async with aiohttp.ClientSession() as session:
             with pytest.raises(aiohttp.ClientError):
                 await session.get(f"http://{LOOPBACK}:{at}/primary")
-        old = stranger(authority)
+        old = anonymous_client(authority)
         old.maximum_version = ssl.TLSVersion.TLSv1_2
         old.set_ciphers("ECDHE-ECDSA-CHACHA20-POLY1305")
         with pytest.raises(aiohttp.ClientError):
@@ -129,7 +129,7 @@ async def test_certificates_of_clients(
     """`may`: read, change."""
     reads, changes = may
     rest = security(authority, agent, verify_client=verify)
-    client = client_context(rest, Ctl()) if certified else stranger(authority)
+    client = client_context(rest, Ctl()) if certified else anonymous_client(authority)
     assert client is not None
     async with port(rest) as at:
         if not reads:
@@ -140,7 +140,7 @@ async def test_certificates_of_clients(
         assert (await asked(at, client, "POST", CHANGE))[0] == (200 if changes else 403)
 
 
-async def test_ctl_says_how_others_are_asked(
+async def test_ctl_configures_the_client_context(
     authority: Authority, agent: tuple[Path, Path], place: Path
 ) -> None:
     """Another authority's certificate, and a name that it is not for."""
@@ -183,7 +183,7 @@ async def test_ctl_says_how_others_are_asked(
         ({"ciphers": "NONSENSE"}, "restapi.ciphers: found 'NONSENSE'"),
     ],
 )
-def test_what_cannot_be_used_is_named(
+def test_unusable_files_and_ciphers_are_named(
     authority: Authority, agent: tuple[Path, Path], change: dict[str, str], words: str
 ) -> None:
     with pytest.raises(Refused, match="expected") as error:
@@ -203,7 +203,7 @@ def test_a_key_that_the_password_does_not_open(
     assert server_context(security(authority, (agent[0], locked), **more)) is not None
 
 
-async def test_who_does_not_begin_tls_loses_the_connection(
+async def test_a_client_without_a_tls_handshake_is_disconnected(
     authority: Authority, agent: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(server, "IDLE_S", 0.3)
@@ -253,7 +253,7 @@ async def until(what: str, holds: Callable[[], bool]) -> None:
         await asyncio.sleep(0.01)
 
 
-async def test_agents_hear_each_other_through_it(
+async def test_the_peer_channel_works_over_tls(
     authority: Authority, agent: tuple[Path, Path]
 ) -> None:
     rest = security(authority, agent, verify_client="required")
@@ -305,7 +305,7 @@ async def test_a_peer_that_is_killed_is_known_to_be_gone(
             await process.wait()
 
 
-async def test_an_agent_without_a_certificate_is_not_heard(
+async def test_an_agent_with_an_untrusted_certificate_cannot_connect(
     authority: Authority, agent: tuple[Path, Path], place: Path
 ) -> None:
     strange = Authority(place, "strange").issue("strange agent")
@@ -320,7 +320,7 @@ async def test_an_agent_without_a_certificate_is_not_heard(
         assert not any(isinstance(e, PeerConnected) for e in (*one.events, *two.events))
 
 
-async def test_an_agent_without_tls_is_told_so(
+async def test_an_agent_without_tls_reports_the_failed_connection(
     authority: Authority, agent: tuple[Path, Path]
 ) -> None:
     plain, rest = RestSecurity(), security(authority, agent)
@@ -346,7 +346,7 @@ async def test_renewed_files_count_for_the_next_connection(
     files = {"certfile": str(other[0]), "keyfile": str(other[1])}
     client = client_context(rest, Ctl.model_validate(files if section == "ctl" else {}))
     assert client is not None
-    outdated = stranger(new)
+    outdated = anonymous_client(new)
     outdated.load_cert_chain(*own)
     async with port(rest) as at:
         assert (await asked(at, client))[0] == 200
@@ -356,7 +356,7 @@ async def test_renewed_files_count_for_the_next_connection(
         assert "the earlier certificates stay in use: restapi.certfile" in caplog.text
         renew((*own, *other, old.file), (*renewed, *renewed, new.file))
         assert (await asked(at, client))[0] == 200
-        current = stranger(new)
+        current = anonymous_client(new)
         current.load_cert_chain(*renewed)
         assert (await asked(at, current))[0] == 200
         with pytest.raises(aiohttp.ClientError):

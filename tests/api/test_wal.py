@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from pgregent.api.signed import wal
-from pgregent.api.signed.wal import FetchWal
+from pgregent.api.signed.wal import WalClient
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.keyring import Key
 from tests.api.members import LOOPBACK, node, primary, served
@@ -22,30 +22,30 @@ async def read(number: int, start: int, end: int) -> tuple[int, bytes]:
 
 
 @contextlib.asynccontextmanager
-async def asked(key: Key) -> AsyncIterator[tuple[FetchWal, str]]:
+async def wal_server(key: Key) -> AsyncIterator[tuple[WalClient, str]]:
     async with served(node(primary()), wal.routes(KEY, read)) as port:
-        yield FetchWal(key, None), f"http://{LOOPBACK}:{port}/patroni"
+        yield WalClient(key, None), f"http://{LOOPBACK}:{port}/patroni"
 
 
 async def test_a_part_of_a_segment_comes_with_its_timeline() -> None:
-    async with asked(KEY) as (fetch, url):
-        assert await fetch.part(url, 7, 8192, 16384) == (3, SEGMENT[8192:])
+    async with wal_server(KEY) as (fetch, url):
+        assert await fetch.fetch(url, 7, 8192, 16384) == (3, SEGMENT[8192:])
 
 
-async def test_what_is_not_there_is_said() -> None:
-    async with asked(KEY) as (fetch, url):
+async def test_a_missing_segment_is_reported() -> None:
+    async with wal_server(KEY) as (fetch, url):
         with pytest.raises(Unavailable, match=r"409: .*there is no segment 8"):
-            await fetch.part(url, 8, 0, 8192)
+            await fetch.fetch(url, 8, 0, 8192)
 
 
-async def test_nobody_gets_it_without_the_key() -> None:
-    async with asked(b"another key") as (fetch, url):
+async def test_wal_is_not_sent_without_the_key() -> None:
+    async with wal_server(b"another key") as (fetch, url):
         with pytest.raises(Unavailable, match="401"):
-            await fetch.part(url, 7, 0, 8192)
+            await fetch.fetch(url, 7, 0, 8192)
 
 
 async def test_an_agent_that_is_gone() -> None:
-    async with asked(KEY) as (fetch, url):
+    async with wal_server(KEY) as (fetch, url):
         pass
     with pytest.raises(Unavailable, match="no response from"):
-        await fetch.part(url, 7, 0, 8192)
+        await fetch.fetch(url, 7, 0, 8192)

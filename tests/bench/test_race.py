@@ -7,7 +7,7 @@ import pytest
 
 from bench.race.__main__ import report
 from bench.race.competitor import Competitor, Node
-from bench.race.costs import ALONE, Cost
+from bench.race.costs import UNMANAGED, Cost
 from bench.race.packages import Packages
 from bench.race.results import Failure, Results, read
 from bench.race.rounds import FAULTS, Round
@@ -17,7 +17,7 @@ QUICK, SLOW, BROKEN = "Quick & small", "Slow", "Broken"
 SVG = "{http://www.w3.org/2000/svg}"
 
 
-def played(title: str, synchronous: bool, outage_s: float) -> list[Round]:
+def make_rounds(title: str, synchronous: bool, outage_s: float) -> list[Round]:
     return [
         Round(title, synchronous, fault.name, outage_s, 2.0, 900, 7, 4, 0, moved=True)
         for fault in FAULTS
@@ -28,8 +28,10 @@ def played(title: str, synchronous: bool, outage_s: float) -> list[Round]:
 def stored(tmp_path: Path) -> Path:
     results = Results("2026-12-24", "two cores", 0.1, {QUICK: [], SLOW: ["a 1"], BROKEN: []})
     for synchronous in (True, False):
-        results.rounds += played(QUICK, synchronous, 0.25) + played(SLOW, synchronous, 25.0)
-        results.costs += [Cost(t, synchronous, 1234.0, 80.4, 1.6) for t in (QUICK, SLOW, ALONE)]
+        results.rounds += make_rounds(QUICK, synchronous, 0.25) + make_rounds(
+            SLOW, synchronous, 25.0
+        )
+        results.costs += [Cost(t, synchronous, 1234.0, 80.4, 1.6) for t in (QUICK, SLOW, UNMANAGED)]
         results.failures.append(Failure(BROKEN, synchronous, "its monitor does not start"))
     results.save(tmp_path / "race.json")
     assert read(tmp_path / "race.json") == results
@@ -69,11 +71,11 @@ class Unstartable(Competitor):
         raise NotImplementedError
 
 
-def test_a_competitor_that_does_not_start_is_told(bin_dir: Path, tmp_path: Path) -> None:
+def test_a_competitor_that_does_not_start_is_reported(bin_dir: Path, tmp_path: Path) -> None:
     packages = Packages(tmp_path)
     packages.bin_dir = bin_dir
     results = Results("", "", 0.0, {BROKEN: []})
     Race(packages, results, tmp_path / "race.json").play([Unstartable], True, 1)
     assert [(f.competitor, f.synchronous) for f in results.failures] == [(BROKEN, True)]
     assert results.failures[0].why.startswith("false failed")
-    assert [cost.competitor for cost in results.costs] == [ALONE]
+    assert [cost.competitor for cost in results.costs] == [UNMANAGED]

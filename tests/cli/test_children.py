@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from pgregent.up.event_log import Event
-from pgregent.up.supervise import Spec, Supervised
+from pgregent.up.supervise import ProcessSpec, Supervised
 
 SETTINGS = ("PATRONI_NAME", "PATRONI_POSTGRESQL_LISTEN", "PGREGENT_SCOPE", "PGREGENT_CONFIG_FILE")
-TELL = "import json, os, sys; json.dump(dict(os.environ), sys.stdout); sys.exit(2)"
+PRINT_ENVIRONMENT = "import json, os, sys; json.dump(dict(os.environ), sys.stdout); sys.exit(2)"
 
 
-async def test_no_setting_of_the_environment_reaches_every_agent(
+async def test_settings_in_the_environment_are_not_inherited(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise all agents would have the same name and listen on the same port."""
@@ -22,9 +22,9 @@ async def test_no_setting_of_the_environment_reaches_every_agent(
         monkeypatch.setenv(name, "meant for one")
     monkeypatch.setenv("LANG_OF_THE_USER", "kept")
     log = tmp_path / "log"
-    argv = (sys.executable, "-c", TELL)
+    argv = (sys.executable, "-c", PRINT_ENVIRONMENT)
     events: list[Event] = []
-    process = Supervised(Spec("agent n1", argv, log, tmp_path / "lock"), events.append)
+    process = Supervised(ProcessSpec("agent n1", argv, log, tmp_path / "lock"), events.append)
     async with asyncio.timeout(10):
         await process.run()
     inherited = json.loads(log.read_text())

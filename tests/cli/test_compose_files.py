@@ -31,7 +31,7 @@ def test_haproxy_cfg_is_up_to_date(
 
 
 @pytest.mark.parametrize("name", NODES)
-def test_the_files_are_fine(name: str) -> None:
+def test_the_files_pass_config_check(name: str) -> None:
     said = pgregent("config", "check", str(COMPOSE / name))
     assert "ZooKeeper zoo:2181" in said
     assert "warning" not in said

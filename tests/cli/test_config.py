@@ -29,7 +29,7 @@ def variant(tmp_path: Path, old: str, new: str) -> Path:
     return path
 
 
-def test_the_seeds_files_are_fine() -> None:
+def test_the_example_files_pass() -> None:
     done = check(SEED / "postgres0.yml", SEED / "postgres1.yml")
     assert done.exit_code == 0, done.output
     assert f"{SEED / 'postgres0.yml'}: member postgresql0 of my_cluster\n" in done.stdout
@@ -40,7 +40,7 @@ def test_the_seeds_files_are_fine() -> None:
     assert "rep-pass" not in done.output
 
 
-def test_the_outage_is_that_of_the_files_settings(tmp_path: Path) -> None:
+def test_downtime_is_estimated_from_the_settings(tmp_path: Path) -> None:
     file = variant(tmp_path, "tags:", "pgregent: {suspect_after: 4}\ntags:")
     (line,) = [text for text in check(file).stdout.splitlines() if "cut off (silence)" in text]
     assert line.split("  ")[-2:] == [
@@ -49,7 +49,7 @@ def test_the_outage_is_that_of_the_files_settings(tmp_path: Path) -> None:
     ]
 
 
-def test_all_mistakes_of_all_files_are_said(tmp_path: Path) -> None:
+def test_all_errors_of_all_files_are_reported(tmp_path: Path) -> None:
     file = variant(tmp_path, "data_dir: /var", "data_dri: /var")
     missing = tmp_path / "absent.yml"
     done = check(file, missing, SEED / "postgres1.yml")
@@ -75,14 +75,14 @@ def test_what_an_agent_would_refuse_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("new", ["synchronous_mode: off", "failsafe_mode: off"])
-def test_asynchronous_replication_is_accepted_and_its_price_said(tmp_path: Path, new: str) -> None:
+def test_asynchronous_mode_is_accepted_and_its_risk_shown(tmp_path: Path, new: str) -> None:
     done = check(variant(tmp_path, "synchronous_mode: true", new))
     assert done.exit_code == 0
     assert "commits     asynchronous: the latest commits can be lost" in done.stdout
     assert "`synchronous_mode: on` prevents" in done.stdout
 
 
-def test_the_environment_counts(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_environment_variables_override_the_file(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATRONI_NAME", "n9")
     monkeypatch.setenv("PATRONI_SUPERUSER_PASSWORD", "s3cret")
     done = check(SEED / "postgres0.yml")
@@ -95,7 +95,7 @@ def test_the_environment_counts(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "PATRONI_RESTAPI_LISTEN (restapi.listen)" in done.stderr
 
 
-def test_a_data_directory_that_no_clone_can_replace(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_warns_if_data_dir_is_a_mount_point(monkeypatch: pytest.MonkeyPatch) -> None:
     mounted = "/var/lib/postgresql/data/postgresql1"
     monkeypatch.setattr(os.path, "ismount", lambda path: path == mounted)
     done = check(SEED / "postgres0.yml", SEED / "postgres1.yml")
@@ -118,7 +118,7 @@ def test_a_copied_file_has_the_address_of_another_member(tmp_path: Path) -> None
 
 
 @pytest.mark.needs("postgresql-15")
-def test_everything_is_said_at_once_the_worst_first(tmp_path: Path) -> None:
+def test_all_errors_are_reported_before_warnings(tmp_path: Path) -> None:
     """Includes errors that only PostgreSQL or an agent's startup checks find."""
     file = variant(tmp_path, "   wal_level: replica", "   fsync: off\n       work_mem: much")
     text = file.read_text().replace("ttl: 30", "ttl: fast")

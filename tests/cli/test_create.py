@@ -12,7 +12,7 @@ from pgregent.config.load import load_config
 from pgregent.core.errors import Refused
 from pgregent.up import plan
 from pgregent.up.cluster_dir import ClusterDir
-from pgregent.up.create import ELSEWHERE, complete_cluster, make_cluster
+from pgregent.up.create import FALLBACK_DIR, complete_cluster, make_cluster
 
 
 @pytest.fixture
@@ -52,7 +52,7 @@ def test_completing_again_changes_nothing_and_keeps_edits(made: ClusterDir) -> N
     assert {p: p.read_bytes() for p in made.path.rglob("*") if p.is_file()} == before
 
 
-def test_what_is_missing_is_made_again(made: ClusterDir) -> None:
+def test_missing_files_are_recreated(made: ClusterDir) -> None:
     shutil.rmtree(made.node_dir("n2"))
     made.secret_file("app.pgpass").unlink()
     complete_cluster(made)
@@ -60,14 +60,14 @@ def test_what_is_missing_is_made_again(made: ClusterDir) -> None:
     assert made.secret_file("app.pgpass").exists()
 
 
-def test_a_password_that_the_databases_know_is_not_made_up(made: ClusterDir) -> None:
+def test_a_missing_password_in_use_is_not_regenerated(made: ClusterDir) -> None:
     (made.data_dir("n1") / "PG_VERSION").write_text("15\n")
     made.secret_file("superuser").unlink()
     with pytest.raises(Refused, match="superuser is missing"):
         complete_cluster(made)
 
 
-def test_agents_are_changed_with_the_password_only(made: ClusterDir) -> None:
+def test_the_rest_api_requires_a_password(made: ClusterDir) -> None:
     for node in made.nodes:
         user = load_config(made.agent_file(node.name)).restapi.authentication
         assert user is not None
@@ -77,7 +77,7 @@ def test_agents_are_changed_with_the_password_only(made: ClusterDir) -> None:
         )
 
 
-def test_a_directory_of_before_the_password_is_resumed_as_it_is(made: ClusterDir) -> None:
+def test_a_directory_without_rest_password_is_resumed_unchanged(made: ClusterDir) -> None:
     made.secret_file("restapi").unlink()
     (made.data_dir("n1") / "PG_VERSION").write_text("15\n")
     file = made.agent_file("n1")
@@ -95,7 +95,7 @@ def test_a_moved_directory_is_refused(made: ClusterDir, place: Path) -> None:
         complete_cluster(replace(made, path=moved))
 
 
-def test_another_place_of_the_programs_is_written_to_agent_yml(made: ClusterDir) -> None:
+def test_a_moved_bin_dir_is_written_to_agent_yml(made: ClusterDir) -> None:
     old, file = made.server.run_dir, made.agent_file("n1")
     link = made.path / "programs: x"
     link.symlink_to(old)
@@ -111,7 +111,7 @@ def test_nodes_live_elsewhere_where_postgres_cannot_enter(cluster: ClusterDir) -
     cluster.path.mkdir()
     made = make_cluster(cluster)
     try:
-        assert made.nodes_dir.parent.parent == ELSEWHERE
+        assert made.nodes_dir.parent.parent == FALLBACK_DIR
         assert (made.path / "nodes").is_symlink()
         owner = service_owner()
         assert owner is not None

@@ -50,13 +50,13 @@ def test_the_names_of_parameters_have_dots(pair: str, parameters: Any):
     assert found == {"use_slots": True, "parameters": parameters}
 
 
-def test_what_is_empty_then_is_removed():
+def test_emptied_sections_are_removed():
     pairs = [f"postgresql.parameters.{name}=null" for name in ("work_mem", "pg_stat.max")]
     assert with_settings(STORED, pairs) == {"ttl": 30, "postgresql": {"use_slots": True}}
 
 
 @pytest.mark.parametrize("pair", ["ttl", "=20", "a..b=1", ".a=1", "", "ttl=[1", "ttl=2024-01-01"])
-def test_what_is_no_setting(pair: str):
+def test_invalid_settings_are_rejected(pair: str):
     with pytest.raises(Refused, match=r"expected|put it in quotes") as refused:
         with_settings(STORED, [pair])
     assert pair.partition("=")[0] in str(refused.value)
@@ -74,7 +74,7 @@ def test_what_is_no_setting(pair: str):
         ("a: &a [*a]", "f.yml: "),
     ],
 )
-def test_a_text_that_is_not_right(text: str, sentence: str):
+def test_invalid_yaml_is_rejected(text: str, sentence: str):
     with pytest.raises(Refused) as refused:
         parse_mapping(text, "f.yml")
     assert str(refused.value).startswith(sentence)

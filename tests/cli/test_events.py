@@ -53,7 +53,7 @@ def test_a_file_that_is_replaced_or_cut_is_read_from_its_start(tmp_path: Path) -
     assert numbers(file) == [6]
 
 
-def test_lines_that_are_no_events_are_passed_over(tmp_path: Path) -> None:
+def test_lines_that_are_not_events_are_skipped(tmp_path: Path) -> None:
     path = tmp_path / "events.jsonl"
     path.write_text("{half\n[1]\n\n" + line(1))
     assert numbers(EventFile(path, from_end=False)) == [1]

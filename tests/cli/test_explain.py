@@ -100,7 +100,7 @@ def test_commands_that_make_data_directories(file: Path) -> None:
     assert found["postgresql.create_replica_methods"].endswith(", basebackup  # agent.yml:31")
 
 
-def test_the_members_own_lines_are_all(tmp_path: Path) -> None:
+def test_local_pg_hba_replaces_all_other_lines(tmp_path: Path) -> None:
     text = (SEED / "postgres0.yml").read_text()
     file = tmp_path / "agent.yml"
     lines = " pg_hba: ['host all,replication all all md5']"

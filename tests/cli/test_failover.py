@@ -50,7 +50,7 @@ class Agent(ThreadingHTTPServer):
     """Returns the given statuses in order, and repeats the last one. Counts POST requests."""
 
     statuses: list[Any]
-    asked = 0
+    requests = 0
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -61,7 +61,7 @@ class Handler(BaseHTTPRequestHandler):
         self._answer(200, told.pop(0) if len(told) > 1 else told[0])
 
     def do_POST(self) -> None:
-        self.server.asked += 1
+        self.server.requests += 1
         self._answer(202, {"begun": True})
 
     def _answer(self, code: int, document: Any) -> None:
@@ -96,29 +96,29 @@ def failover(agent: Agent, place: Path, *statuses: Any) -> Result:
 @pytest.mark.parametrize("status", [ELECTING, {**ELECTING, "primary": None, "register": None}])
 def test_there_is_no_primary(agent: Agent, place: Path, status: Any):
     result = failover(agent, place, status)
-    assert (result.exit_code, agent.asked) == (1, 0), result.output
+    assert (result.exit_code, agent.requests) == (1, 0), result.output
     assert "waiting for a primary to be elected: an election is" in result.stderr
     assert "nobody could take over from n2: that takes 2 of n1, n3" in result.stderr
 
 
-def test_the_primary_gives_it_up(agent: Agent, place: Path):
+def test_the_primary_cancels_the_switchover(agent: Agent, place: Path):
     under_way = {**SERVING, "switchover": True}
     # The first requests discover the members and the primary.
     given_up = {**SERVING, "switchovers_ended": 1, "switchover_failure": "n3 has left"}
     result = failover(agent, place, SERVING, SERVING, SERVING, under_way, given_up)
-    assert (result.exit_code, agent.asked) == (1, 1), result.output
+    assert (result.exit_code, agent.requests) == (1, 1), result.output
     assert "n1 is still the primary after" in result.stderr
     assert result.stderr.rstrip().endswith("n3 has left")
 
 
-def test_another_took_over(agent: Agent, place: Path):
+def test_another_member_became_primary(agent: Agent, place: Path):
     after = {**SERVING, "primary": "n2", "term": 4}
     result = failover(agent, place, SERVING, SERVING, after)
-    assert (result.exit_code, agent.asked) == (1, 1), result.output
+    assert (result.exit_code, agent.requests) == (1, 1), result.output
     assert "n2 became the primary instead of n3" in result.stderr
 
 
-def test_nobody_knows_where_the_primary_is(agent: Agent, place: Path):
+def test_the_primary_address_is_unknown(agent: Agent, place: Path):
     result = failover(agent, place, {**SERVING, "primary": "n2"})
-    assert (result.exit_code, agent.asked) == (1, 0), result.output
+    assert (result.exit_code, agent.requests) == (1, 0), result.output
     assert "agent n2: neither the DCS nor another agent knows its address" in result.stderr

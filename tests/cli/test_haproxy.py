@@ -73,7 +73,7 @@ def test_config_writes_a_file_that_haproxy_accepts(place: Path):
     assert subprocess.run(checked, capture_output=True, timeout=30, check=False).returncode == 0
 
 
-def test_files_that_do_not_fit_together(place: Path):
+def test_inconsistent_files_are_rejected(place: Path):
     a = write(place, "a")
     for other, why in (
         (write(place, "b", scope="other"), "scope: found 'other', expected 'demo'"),
@@ -143,7 +143,7 @@ def test_an_output_that_cannot_be_written(place: Path):
     assert "--output: could not write" in str(refused)
 
 
-def test_watch_without_anybody_there_says_so_and_ends_on_sigterm(place: Path):
+def test_watcher_logs_unreachable_agents_and_exits_on_sigterm(place: Path):
     silent = socket.socket()  # Nobody listens on it, and nobody else can.
     silent.bind(("127.0.0.1", 0))
     address = f"127.0.0.1:{silent.getsockname()[1]}"

@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from pgregent.api.client import Statuses
-from pgregent.cli.list import SILENT, columns_of, member_rows
+from pgregent.cli.list import NO_ANSWER, columns_of, member_rows
 from pgregent.cli.main import main
 from pgregent.cli.operate import ROLES, has_role
 from pgregent.cli.target import Target
@@ -28,7 +28,7 @@ ALWAYS = 12
 TARGET = Target("demo", Path("/a.yml"), {"n1": ("pg1", 8008), "n2": ("pg2", 8008)}, lambda: "")
 
 
-def test_what_a_member_tells_of_itself_is_shown_where_there_is_any():
+def test_optional_columns_are_shown_if_a_member_has_a_value():
     rows = member_rows(TARGET, Statuses({"n1": N1, "n2": None}))
     assert [row["Host"] for row in rows] == ["pg1:5432", "pg2:5432"]
     assert [row["Role"] for row in rows] == ["Leader", "Quorum Standby"]
@@ -40,13 +40,13 @@ def test_what_a_member_tells_of_itself_is_shown_where_there_is_any():
     scheduled = "2130-01-01T00:00:00+01:00 if version < 15.9"
     assert [row["Scheduled restart"] for row in rows] == [scheduled, ""]
     assert [row["Tags"] for row in rows] == [{"zone": "b"}, ""]
-    assert rows[1]["Why"] == f"{SILENT}; it streams"
+    assert rows[1]["Why"] == f"{NO_ANSWER}; it streams"
     assert columns_of(rows)[-6:-2] == (
         *("Pending restart", "Pending restart reason", "Scheduled restart", "Tags"),
     )
 
 
-def test_who_is_forgotten_is_not_listed_unless_its_agent_answers():
+def test_an_expired_member_is_listed_only_if_its_agent_answers():
     told = {**N1, "forgotten": {"n2": "not heard for 40 s"}}
     rows = member_rows(TARGET, Statuses({"n1": told, "n2": None}))
     assert [row["Member"] for row in rows] == ["n1"]

@@ -10,7 +10,7 @@ from pgregent.adapters.postgres.process.installation import REQUIRED
 from pgregent.core.errors import Refused
 from pgregent.up import free_ports, plan
 from pgregent.up.cluster_dir import ClusterDir, Server
-from pgregent.up.plan import Wishes
+from pgregent.up.plan import UpOptions
 
 SERVER = Server("system", "/opt/pg/bin", "15.20", "/opt/pg/bin")
 
@@ -18,11 +18,11 @@ SERVER = Server("system", "/opt/pg/bin", "15.20", "/opt/pg/bin")
 @pytest.mark.parametrize("nodes", [-1, 0, 8])
 def test_the_number_of_nodes_is_bounded(nodes: int) -> None:
     with pytest.raises(Refused, match=f"--nodes {nodes}: expected 1 to 7"):
-        plan.check_nodes(Wishes(nodes=nodes))
+        plan.check_nodes(UpOptions(nodes=nodes))
 
 
 def test_default_ports(tmp_path: Path) -> None:
-    cluster = plan.plan_cluster(tmp_path, Wishes(), SERVER)
+    cluster = plan.plan_cluster(tmp_path, UpOptions(), SERVER)
     assert (cluster.entry_port, cluster.entry_ro_port) == (5435, 5436)
     assert [(n.name, n.port, n.rest_port) for n in cluster.nodes] == [
         ("n1", 5441, 8008),
@@ -32,7 +32,7 @@ def test_default_ports(tmp_path: Path) -> None:
 
 
 def test_free_ports_are_all_different(tmp_path: Path) -> None:
-    cluster = plan.plan_cluster(tmp_path, Wishes(nodes=7, entry_port=0, port_base=0), SERVER)
+    cluster = plan.plan_cluster(tmp_path, UpOptions(nodes=7, entry_port=0, port_base=0), SERVER)
     used = [cluster.entry_port, cluster.entry_ro_port]
     used += [port for node in cluster.nodes for port in (node.port, node.rest_port)]
     assert len(set(used)) == 16
@@ -42,13 +42,13 @@ def test_free_ports_are_all_different(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("wishes", "words"),
     [
-        (Wishes(entry_port=5441), "--port-base 5441: port 5441 would be used twice"),
-        (Wishes(entry_port=5440), "used twice"),
-        (Wishes(port_base=65535), "--port-base 65535: expected 0"),
-        (Wishes(port_base=-1), "expected 0"),
+        (UpOptions(entry_port=5441), "--port-base 5441: port 5441 would be used twice"),
+        (UpOptions(entry_port=5440), "used twice"),
+        (UpOptions(port_base=65535), "--port-base 65535: expected 0"),
+        (UpOptions(port_base=-1), "expected 0"),
     ],
 )
-def test_impossible_ports_are_refused(tmp_path: Path, wishes: Wishes, words: str) -> None:
+def test_impossible_ports_are_refused(tmp_path: Path, wishes: UpOptions, words: str) -> None:
     with pytest.raises(Refused, match=words):
         plan.plan_cluster(tmp_path, wishes, SERVER)
 
@@ -75,11 +75,13 @@ def test_foreign_directories_are_refused(tmp_path: Path) -> None:
 
 
 def test_options_that_contradict_the_directory_are_refused(cluster: ClusterDir) -> None:
-    plan.check_resume(cluster, Wishes())
-    plan.check_resume(cluster, Wishes(nodes=3, entry_port=0, port_base=0, scope="demo"))
-    plan.check_resume(cluster, Wishes(bin_dir=Path("/opt/pg/bin"), entry_port=cluster.entry_port))
+    plan.check_resume(cluster, UpOptions())
+    plan.check_resume(cluster, UpOptions(nodes=3, entry_port=0, port_base=0, scope="demo"))
+    plan.check_resume(
+        cluster, UpOptions(bin_dir=Path("/opt/pg/bin"), entry_port=cluster.entry_port)
+    )
     with pytest.raises(Refused) as refused:
-        plan.check_resume(cluster, Wishes(nodes=2, bin_dir=Path("/opt/other/bin"), scope="x"))
+        plan.check_resume(cluster, UpOptions(nodes=2, bin_dir=Path("/opt/other/bin"), scope="x"))
     for words in ("--nodes 2 (was 3)", "--bin-dir /opt/other/bin", "--scope x (was demo)"):
         assert words in str(refused.value)
 

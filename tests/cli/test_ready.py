@@ -92,7 +92,7 @@ async def test_the_application_can_write_when_it_is_ready(
     assert sum(is_alive(pid) for pid in below) >= 3
 
 
-async def test_a_postmaster_file_that_was_left_behind_names_nobody(served: ClusterDir) -> None:
+async def test_a_stale_postmaster_pid_is_ignored(served: ClusterDir) -> None:
     pid_file = served.data_dir("n1") / "postmaster.pid"
     for content in (f"{os.getpid()}\n", "4194304\n", "", "x\n"):
         pid_file.write_text(content)

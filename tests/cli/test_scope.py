@@ -5,24 +5,24 @@ from pathlib import Path
 
 import yaml
 
-from pgregent.agent.state_file import Store
+from pgregent.agent.state_file import StateFile
 from pgregent.cli.patroni.scope import Scope
 from pgregent.config.load import check_config
 from tests.config.test_seed import SEED
 from tests.conformance.fakes.memory_dcs import MemoryDcs
 
 
-def test_a_command_saves_above_what_an_agent_saved(tmp_path: Path) -> None:
+def test_state_saved_by_a_command_supersedes_the_agents(tmp_path: Path) -> None:
     given = yaml.safe_load((SEED / "postgres0.yml").read_text())
     given["postgresql"]["data_dir"] = str(tmp_path / "data")
     config, _ = check_config(yaml.safe_dump(given))
     assert config is not None
     scope = Scope(config, MemoryDcs(), {}, None, tmp_path)
     scope.state_dir.mkdir()
-    agent = Store(scope.state_dir)
+    agent = StateFile(scope.state_dir)
     promised = agent.load(config.name)
     for beats in range(5):
         agent.save(replace(promised, beats=beats))
     scope.store.load(config.name)
     scope.store.save(replace(promised, beats=99))
-    assert Store(scope.state_dir).load(config.name).beats == 99
+    assert StateFile(scope.state_dir).load(config.name).beats == 99

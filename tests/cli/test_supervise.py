@@ -13,7 +13,7 @@ from pathlib import Path
 
 from pgregent.config.lockfile import lock_holder
 from pgregent.up.event_log import Event
-from pgregent.up.supervise import Spec, Supervised
+from pgregent.up.supervise import ProcessSpec, Supervised
 
 HOLD = """
     import sys, signal
@@ -25,11 +25,11 @@ HOLD = """
 """
 
 
-def spec(folder: Path, source: str) -> Spec:
+def spec(folder: Path, source: str) -> ProcessSpec:
     script = folder / "script.py"
     script.write_text(textwrap.dedent(source))
     argv = (sys.executable, str(script), str(folder / "lock"))
-    return Spec("agent n1", argv, folder / "agent.log", folder / "lock")
+    return ProcessSpec("agent n1", argv, folder / "agent.log", folder / "lock")
 
 
 async def until(what: str, condition: Callable[[], object], timeout: float = 15) -> None:
@@ -40,7 +40,7 @@ async def until(what: str, condition: Callable[[], object], timeout: float = 15)
 
 
 @asynccontextmanager
-async def supervised(one: Spec) -> AsyncIterator[tuple[Supervised, list[Event]]]:
+async def supervised(one: ProcessSpec) -> AsyncIterator[tuple[Supervised, list[Event]]]:
     events: list[Event] = []
     process = Supervised(one, events.append)
     task = asyncio.create_task(process.run())
@@ -102,7 +102,7 @@ SLOW = """
 """
 
 
-async def test_one_that_is_just_starting_does_not_take_the_place_of_ours(tmp_path: Path) -> None:
+async def test_a_stray_starting_process_cannot_take_the_lock(tmp_path: Path) -> None:
     """For example, an agent that an earlier `up` started just before that `up` was killed."""
     one = spec(tmp_path, SLOW)
     other = subprocess.Popen(one.argv, start_new_session=True)  # noqa: ASYNC220
@@ -132,7 +132,7 @@ async def test_exit_code_2_is_final_and_its_error_is_kept(tmp_path: Path) -> Non
     assert events[-1]["code"] == 2
 
 
-async def test_one_that_dies_at_once_is_started_more_and_more_slowly(tmp_path: Path) -> None:
+async def test_restarts_back_off(tmp_path: Path) -> None:
     async with supervised(spec(tmp_path, "raise SystemExit('broken')")) as (_, events):
 
         def exits() -> list[Event]:
@@ -158,8 +158,8 @@ async def test_stop_ends_it_and_nothing_starts_again(tmp_path: Path) -> None:
     assert [e["event"] for e in events] == ["started", "exited"]
 
 
-async def test_a_program_that_cannot_run_is_said_and_tried_again(tmp_path: Path) -> None:
-    one = Spec("gate", ("/nonexistent/program",), tmp_path / "log", tmp_path / "lock")
+async def test_a_failed_start_is_reported_and_retried(tmp_path: Path) -> None:
+    one = ProcessSpec("gate", ("/nonexistent/program",), tmp_path / "log", tmp_path / "lock")
     async with supervised(one) as (_, events):
         await until("two attempts", lambda: len(events) >= 2)
         assert "could not be started" in events[0]["why"]

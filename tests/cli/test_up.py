@@ -76,11 +76,11 @@ def ups(place: Path) -> Iterator[Callable[..., Up]]:
         one.process.kill()
         one.process.wait(TIMEOUT_S)
         if (one.path / "cluster.json").exists():
-            for pid in living(one.path):
+            for pid in running_pids(one.path):
                 os.kill(pid, signal.SIGKILL)
 
 
-def living(path: Path) -> list[int]:
+def running_pids(path: Path) -> list[int]:
     cluster = open_cluster(path)
     locks = [cluster.gate_lock, *(cluster.agent_lock(n.name) for n in cluster.nodes)]
     return [pid for lock in locks if (pid := lock_holder(lock)) is not None]
@@ -93,10 +93,10 @@ def until(what: str, condition: Callable[[], object]) -> None:
         time.sleep(0.02)
 
 
-def all_hello(up: Up) -> None:
+def wait_until_all_run(up: Up) -> None:
     """Wait until the three agents and the entry point run."""
     assert {up.event("hello")["member"] for _ in range(3)} == {"n1", "n2", "n3"}
-    until("all four run", lambda: len(living(up.path)) == 4)
+    until("all four run", lambda: len(running_pids(up.path)) == 4)
 
 
 def run(*arguments: str, under: Sequence[str] = ()) -> subprocess.CompletedProcess[str]:
@@ -111,20 +111,20 @@ def run(*arguments: str, under: Sequence[str] = ()) -> subprocess.CompletedProce
 
 def test_ctrl_c_stops_everything_and_the_next_up_resumes(ups: Callable[..., Up]) -> None:
     up = ups(*FREE)
-    all_hello(up)
-    assert len(living(up.path)) == 4
+    wait_until_all_run(up)
+    assert len(running_pids(up.path)) == 4
     cluster = open_cluster(up.path)
     assert up.end(signal.SIGINT) == (0, "")
-    assert living(up.path) == []
+    assert running_pids(up.path) == []
     again = ups()
-    all_hello(again)
+    wait_until_all_run(again)
     assert open_cluster(up.path) == cluster
     assert again.end(signal.SIGTERM)[0] == 0
 
 
 def test_a_second_up_is_refused(ups: Callable[..., Up]) -> None:
     up = ups(*FREE)
-    all_hello(up)
+    wait_until_all_run(up)
     second = ups()
     assert second.process.wait(TIMEOUT_S) == 2
     assert second.process.stderr is not None
@@ -134,29 +134,29 @@ def test_a_second_up_is_refused(ups: Callable[..., Up]) -> None:
 
 def test_a_killed_up_leaves_the_cluster_to_the_next_one(ups: Callable[..., Up]) -> None:
     up = ups(*FREE)
-    all_hello(up)
-    before = living(up.path)
+    wait_until_all_run(up)
+    before = running_pids(up.path)
     up.process.kill()
     up.process.wait(TIMEOUT_S)
-    assert living(up.path) == before
+    assert running_pids(up.path) == before
     again = ups()
     for _ in range(4):
         assert "adopted" in again.event("started")["why"]
-    assert living(up.path) == before
+    assert running_pids(up.path) == before
     assert again.end()[0] == 0
-    assert living(up.path) == []
+    assert running_pids(up.path) == []
 
 
 def test_killed_processes_are_started_again(ups: Callable[..., Up]) -> None:
     up = ups(*FREE)
-    all_hello(up)
-    for pid in living(up.path):
+    wait_until_all_run(up)
+    for pid in running_pids(up.path):
         os.kill(pid, signal.SIGKILL)
     assert {up.event("exited")["process"] for _ in range(4)} == {
         *("agent n1", "agent n2", "agent n3"),
         "gate",
     }
-    until("all four run", lambda: len(living(up.path)) == 4)
+    until("all four run", lambda: len(running_pids(up.path)) == 4)
     # They may not have installed their signal handlers yet.
     assert up.end()[0] == 0
     assert [up.event("exited")["why"] for _ in range(4)] == ["process stopped"] * 4
@@ -164,11 +164,11 @@ def test_killed_processes_are_started_again(ups: Callable[..., Up]) -> None:
 
 def test_agent_restart_replaces_one_agent(ups: Callable[..., Up]) -> None:
     up = ups(*FREE)
-    all_hello(up)
-    before = living(up.path)
+    wait_until_all_run(up)
+    before = running_pids(up.path)
     done = run("agent-restart", "n2", "-d", str(up.path))
     assert done.returncode == 0, done.stderr
-    after = living(up.path)
+    after = running_pids(up.path)
     assert len(after) == 4
     assert len(set(before) & set(after)) == 3
     wrong = run("agent-restart", "n22", "-d", str(up.path))
@@ -178,13 +178,13 @@ def test_agent_restart_replaces_one_agent(ups: Callable[..., Up]) -> None:
     file.write_text(f"{file.read_text()}\nconsul: {{host: x}}\n")
     refused = run("agent-restart", "n2", "-d", str(up.path))
     assert refused.returncode == 2 and "consul" in refused.stderr
-    assert living(up.path) == after
+    assert running_pids(up.path) == after
     assert up.end()[0] == 0
 
 
-def test_one_agent_that_refuses_is_told_and_all_that_refuse_end_up(ups: Callable[..., Up]) -> None:
+def test_up_reports_agents_that_cannot_start_and_exits(ups: Callable[..., Up]) -> None:
     up = ups(*FREE)
-    all_hello(up)
+    wait_until_all_run(up)
     assert up.end()[0] == 0
     cluster = open_cluster(up.path)
     for node in cluster.nodes:
@@ -194,12 +194,12 @@ def test_one_agent_that_refuses_is_told_and_all_that_refuse_end_up(ups: Callable
     stopped = again.event("stopped")
     assert "agent n3: the data directory belongs to another cluster" in stopped["why"]
     assert again.process.wait(TIMEOUT_S) == 2
-    assert living(up.path) == []
+    assert running_pids(up.path) == []
 
 
-def test_the_other_commands_say_what_the_agents_say(ups: Callable[..., Up]) -> None:
+def test_list_why_ps_and_dsn_show_the_agents_status(ups: Callable[..., Up]) -> None:
     up = ups(*FREE)
-    all_hello(up)
+    wait_until_all_run(up)
     cluster = open_cluster(up.path)
     directory = ("-d", str(up.path))
     agent = lock_holder(cluster.agent_lock("n3"))

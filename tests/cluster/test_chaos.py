@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.core.types import Incarnation, Register, Rule, Term
+from pgregent.core.types import Incarnation, Register, SyncSet, Term
 from pgregent.drill.history import Attempt
 from tests.cluster.chaos import leftovers, net, tally
 from tests.cluster.chaos.disks import Disk, make_base, remove_base
@@ -230,7 +230,7 @@ def test_the_longest_silence_is_the_one_after_the_fault() -> None:
 
 
 ONE, TWO = Incarnation("n1", "1"), Incarnation("n2", "2")
-RULE, WIDER = Rule(ONE, 0, ()), Rule(ONE, 1, (TWO,))
+RULE, WIDER = SyncSet(ONE, 0, ()), SyncSet(ONE, 1, (TWO,))
 REGISTER = Register(7, 3, 1, ONE, (RULE,), False, "42", (Term(1, ONE, 0, 0),))
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from pgregent.drill.history import Attempt, Outcome
-from pgregent.drill.timing import outage, percentile
+from pgregent.drill.timing import measure_downtime, percentile
 from pgregent.drill.verdict import lost_or_repeated
 from tests.cluster.checkers import (
     late_acknowledgements,
@@ -127,14 +127,16 @@ def test_progress_after_the_heal(acked: list[float], said: str) -> None:
 def test_the_outage_is_the_longest_gap_around_the_fault() -> None:
     times = [0.0, 3.0, 4.0, 4.1, 5.5, 5.6, 9.0]
     history = [attempt(number, start=start) for number, start in enumerate(times)]
-    measured = outage(history, "entry", fault=4.2, until=5.6)
+    measured = measure_downtime(history, "entry", fault=4.2, until=5.6)
     assert measured.gap == pytest.approx(1.4)
     assert measured.resumed_after == pytest.approx(1.31)
 
 
 def test_an_outage_that_did_not_end_is_an_error() -> None:
     with pytest.raises(ValueError, match="both sides"):
-        outage([attempt(1), attempt(2, "unknown", start=1.0)], "entry", fault=0.5, until=9.0)
+        measure_downtime(
+            [attempt(1), attempt(2, "unknown", start=1.0)], "entry", fault=0.5, until=9.0
+        )
 
 
 def test_percentile_is_a_measured_value() -> None:

@@ -35,7 +35,7 @@ from tests.cluster.processes import (
     send,
     wait_for,
 )
-from tests.cluster.production.page import DOCS, blocks, other_than_shown
+from tests.cluster.production.page import DOCS, blocks, output_differences
 from tests.places import make_directory
 
 pytestmark = pytest.mark.postgresql(15, 18)
@@ -103,7 +103,7 @@ def as_the_manual_says(cluster: Cluster, command: str) -> None:
     _, *arguments = shlex.split(command)
     done = cluster.cli(*arguments, timeout=60)
     assert done.code == 0, done.message
-    assert not other_than_shown(block.shown, done.out), done.out
+    assert not output_differences(block.shown, done.out), done.out
 
 
 # A running cluster

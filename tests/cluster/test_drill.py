@@ -12,7 +12,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from pgregent.adapters.postgres.process.liveness import stopped
+from pgregent.adapters.postgres.process.liveness import is_stopped
 from pgregent.drill.table import APPLICATION, MARK
 from tests.cluster.cluster import Cluster
 from tests.cluster.command import COMMAND, clean_environment, run_cli
@@ -113,7 +113,7 @@ def test_ctrl_c_thaws_what_is_frozen(
 ) -> None:
     postmaster = cluster.postmaster(cluster.wait_healthy())
     drill = start(cluster, started, "freeze")
-    frozen = lambda: alive(postmaster) and stopped(postmaster)  # noqa: E731
+    frozen = lambda: alive(postmaster) and is_stopped(postmaster)  # noqa: E731
     wait_for("the primary is frozen", frozen, timeout=LONG_S, every=0.01)
     drill.send_signal(signal.SIGINT)
     wait_for("the primary goes on, or is stopped", lambda: not frozen(), timeout=4)

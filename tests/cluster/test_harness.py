@@ -15,7 +15,7 @@ import pytest
 from pgregent.adapters.faults import frozen, locked
 from pgregent.drill.history import acknowledged
 from pgregent.drill.session import DefiniteError, InDoubtError, Session
-from pgregent.drill.timing import outage
+from pgregent.drill.timing import measure_downtime
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import ENTRY, Pace
 from tests.cluster.cluster import Cluster, password_in
@@ -56,7 +56,7 @@ def test_writers_record_a_crash_and_what_followed(plain: PlainCluster) -> None:
     history = writers.history
     keys = keys_of(server)
     assert lost_or_repeated(history, keys) == []
-    measured = outage(history, ENTRY, fault, up_again)
+    measured = measure_downtime(history, ENTRY, fault, up_again)
     assert 0.05 < measured.gap < 30.0
     assert measured.resumed_after <= measured.gap + 1.0
     assert {a.timeline for a in acknowledged(history)} == {1}

@@ -12,7 +12,7 @@ from tests.cluster.command import Finished
 from tests.cluster.faults import kill_node
 from tests.cluster.pair import Pair
 from tests.cluster.processes import wait_for
-from tests.cluster.production.page import DOCS, blocks, other_than_shown
+from tests.cluster.production.page import DOCS, blocks, output_differences
 
 pytestmark = pytest.mark.needs("haproxy", "zookeeper")
 
@@ -87,7 +87,7 @@ def test_the_way_out(pair: Pair) -> None:
     done = pair.cli_of(new, *command, typed="y\n")
     assert done.code == 0, f"{done.message}\n{pair.tail()}"
     said = done.out.replace("[y/N]: ", "[y/N]: y\n")
-    assert not other_than_shown(page.shown, said), said
+    assert not output_differences(page.shown, said), said
     tables = execute(pair, new, "SELECT relname FROM pg_class WHERE relname IN ('kept', 'lost')")
     assert tables == [("kept",)]
 

@@ -25,7 +25,7 @@ from tests.cluster.processes import wait_for
 from tests.cluster.test_etcd import EtcdPair
 from tests.cluster.vip_manager import VipManager
 from tests.conformance import etcd_servers, zookeeper_servers
-from tests.conformance.etcd_servers import EtcdServer, text
+from tests.conformance.etcd_servers import EtcdServer, to_base64
 from tests.suites.stores import each_store
 
 pytestmark = pytest.mark.needs("haproxy")
@@ -60,7 +60,7 @@ class Patronis:
                 return None
         server: Any = self.cluster.zookeeper
         assert isinstance(server, EtcdServer)
-        found = server.ask("kv/range", {"key": text(f"{BASE}/{name}")}).get("kvs", [])
+        found = server.ask("kv/range", {"key": to_base64(f"{BASE}/{name}")}).get("kvs", [])
         return b64decode(found[0]["value"]).decode() if found else None
 
     def ctl(self, command: str, *arguments: str) -> str:

@@ -22,7 +22,7 @@ from tests.cluster.processes import command_line, wait_for
 from tests.cluster.production import backup
 from tests.cluster.production.demo import DATA_DIR, Applications, Demo, agent
 from tests.cluster.production.hosts import NEEDS, Host, Hosts, what_is_missing
-from tests.cluster.production.page import DOCS, Block, blocks, other_than_shown
+from tests.cluster.production.page import DOCS, Block, blocks, output_differences
 
 INSTALL, OPERATIONS = DOCS / "install.md", DOCS / "operations.md"
 MEMBERS = {"db1": 11, "db2": 12, "db3": 13}
@@ -44,7 +44,7 @@ def manual() -> list[Block]:
     return [*blocks(INSTALL), *blocks(OPERATIONS)]
 
 
-def test_every_block_of_the_pages_says_what_it_is() -> None:
+def test_every_code_block_has_a_marker() -> None:
     assert {block.kind for block in manual()} == {"file", "on", "application", "not run"}
     left_out = [block for block in manual() if block.kind == "not run"]
     others = [b.where for b in left_out if not re.search("pip|apt-get install", b.text)]
@@ -57,7 +57,7 @@ def test_every_block_of_the_pages_says_what_it_is() -> None:
 
 
 @pytest.mark.parametrize("above", ["", "<!-- at db1 -->", "<!-- shows -->"])
-def test_a_block_that_says_nothing_is_found(above: str, tmp_path: Path) -> None:
+def test_a_block_without_a_valid_marker_is_rejected(above: str, tmp_path: Path) -> None:
     page = tmp_path / "page.md"
     page.write_text(
         f"## 1. One\n\n<!-- file a -->\n    date\n\n## Two\n\nThen\n{above}\n    reboot\n"
@@ -68,10 +68,10 @@ def test_a_block_that_says_nothing_is_found(above: str, tmp_path: Path) -> None:
 
 def test_what_a_page_shows_is_compared() -> None:
     said = "| db2 | 0/3000A8 |\n| db1 | 0/30 |\n 0.3 s  begun\ndone\n"
-    assert not other_than_shown("| db1 |   0/4C8 |\n| db3 | 0/1F |\n1.2 s  begun\ndone", said)
-    assert not other_than_shown("done\n…", said)
-    assert other_than_shown("gone\n…", said) == ["not said: gone"]
-    assert len(other_than_shown("done", said)) == 3
+    assert not output_differences("| db1 |   0/4C8 |\n| db3 | 0/1F |\n1.2 s  begun\ndone", said)
+    assert not output_differences("done\n…", said)
+    assert output_differences("gone\n…", said) == ["not said: gone"]
+    assert len(output_differences("done", said)) == 3
 
 
 @pytest.fixture
@@ -96,17 +96,17 @@ def steps() -> list[str]:
 @pytest.mark.needs(*NEEDS)
 @pytest.mark.timeout(900)
 def test_the_pages(demo: Demo) -> None:
-    demo.wait_whole()
-    promises_of_the_hosts(demo)
+    demo.wait_healthy()
+    check_hosts(demo)
     applications = Applications(demo)
     with applications.writing():
         for drill in (
-            planned_handover,
+            planned_switchover,
             power_of_the_primary_fails,
             power_of_a_standby_fails,
             agent_is_killed,
-            primary_leaves_in_good_order,
-            file_has_a_mistake,
+            primary_is_stopped_cleanly,
+            file_has_an_error,
             password_is_changed,
             release_is_changed_and_changed_back,
             member_comes_and_goes,
@@ -116,7 +116,7 @@ def test_the_pages(demo: Demo) -> None:
         ):
             began = time.monotonic()
             drill(demo, applications)
-            demo.wait_whole()
+            demo.wait_healthy()
             applications.wait_served(time.monotonic())
             print(f"{drill.__name__}: {time.monotonic() - began:.1f} s")
     assert len(acknowledged(applications.history)) > 100
@@ -128,18 +128,18 @@ def test_the_pages(demo: Demo) -> None:
 @pytest.mark.needs(*NEEDS, "pgbackrest")
 @pytest.mark.timeout(600)
 def test_a_backup_from_before_a_failover_is_restored(demo: Demo) -> None:
-    demo.wait_whole()
+    demo.wait_healthy()
     backup.back_up(demo)
     backup.insert(demo, 500)
     old = demo.primary()
     old.off()
     demo.wait_another_primary(old)
-    comes_back(demo, old)
+    boot_and_rejoin(demo, old)
     backup.insert(demo, 500)
     assert backup.restored_rows(demo) == backup.rows(demo) >= 1000
 
 
-def promises_of_the_hosts(demo: Demo) -> None:
+def check_hosts(demo: Demo) -> None:
     """Check that users, permissions and ports are as the page says."""
     user = "ps -o user= -p $(systemctl show -P MainPID %s)"
     for host in demo.hosts.values():
@@ -147,13 +147,13 @@ def promises_of_the_hosts(demo: Demo) -> None:
         assert host.sh("find /etc/pgregent -type f ! -perm 600") == ""
         assert host.sh(user % "haproxy").strip() == "haproxy"
         assert host.sh(user % "pgregent").strip() == "postgres"
-        firewall(host)
+        check_firewall(host)
     primary = demo.primary()
     watched = primary.sh("cat /var/log/pgregent-haproxy-watch.log")
     assert f"the primary is {primary.address}:5432" in watched
 
 
-def firewall(host: Host) -> None:
+def check_firewall(host: Host) -> None:
     """Check that a host outside the cluster reaches only HAProxy and the agents."""
     for port in (5435, 5436, 7000, 8008):
         assert reaches(host, port), f"{host.name}:{port}"
@@ -168,7 +168,7 @@ def reaches(host: Host, port: int) -> bool:
         return sock.connect_ex((host.address, port)) == 0
 
 
-def planned_handover(demo: Demo, _: Applications) -> None:
+def planned_switchover(demo: Demo, _: Applications) -> None:
     old = demo.primary()
     demo.follow("Switch over")
     demo.wait_another_primary(old)
@@ -185,9 +185,9 @@ def power_of_the_primary_fails(demo: Demo, applications: Applications) -> None:
     old, began = demo.primary(), time.monotonic()
     old.off()
     applications.wait_served(time.monotonic())
-    print(f"the power of {old.name}: {applications.silences(began)} s without an acknowledgement")
+    print(f"the power of {old.name}: {applications.downtimes(began)} s without an acknowledgement")
     demo.wait_another_primary(old)
-    comes_back(demo, old)
+    boot_and_rejoin(demo, old)
 
 
 def power_of_a_standby_fails(demo: Demo, applications: Applications) -> None:
@@ -195,15 +195,15 @@ def power_of_a_standby_fails(demo: Demo, applications: Applications) -> None:
     standby.off()
     applications.wait_served(time.monotonic())
     assert demo.primary() is primary
-    comes_back(demo, standby)
+    boot_and_rejoin(demo, standby)
 
 
-def comes_back(demo: Demo, host: Host) -> None:
+def boot_and_rejoin(demo: Demo, host: Host) -> None:
     """Boot the host, and check that it rejoins without manual steps."""
     host.on()
     host.wait_booted()
-    demo.wait_whole()
-    firewall(host)
+    demo.wait_healthy()
+    check_firewall(host)
 
 
 def agent_is_killed(demo: Demo, applications: Applications) -> None:
@@ -216,7 +216,7 @@ def agent_is_killed(demo: Demo, applications: Applications) -> None:
         wait_for("another agent", lambda: agent(host) not in (0, old), timeout=20)
         wait_for("its answer", lambda: demo.members(host), timeout=20)
         took = time.monotonic() - began
-        demo.wait_whole()
+        demo.wait_healthy()
         # If a busy machine starts the agent too slowly, the guard stops the primary.
         if took < LEASE_S - 2:
             assert session.intact()
@@ -225,7 +225,7 @@ def agent_is_killed(demo: Demo, applications: Applications) -> None:
             print(f"another agent after {took:.1f} s: too slow to check that sessions survive")
 
 
-def primary_leaves_in_good_order(demo: Demo, _: Applications) -> None:
+def primary_is_stopped_cleanly(demo: Demo, _: Applications) -> None:
     old = demo.primary()
     demo.run("Drills", "systemctl stop")
     left = [" ".join(command_line(pid)) for pid in old.processes()]
@@ -234,7 +234,7 @@ def primary_leaves_in_good_order(demo: Demo, _: Applications) -> None:
     demo.run("Drills", "systemctl start", old)
 
 
-def file_has_a_mistake(demo: Demo, _: Applications) -> None:
+def file_has_an_error(demo: Demo, _: Applications) -> None:
     host = demo.primary()
     old, file = agent(host), "/etc/pgregent/$(hostname).yml"
     host.sh(f"sed -i s/^scope:/scoop:/ {file}")
@@ -278,7 +278,7 @@ def member_comes_and_goes(demo: Demo, _: Applications) -> None:
     demo.follow("Add a member")
     demo.follow("Tell HAProxy of changed members")
     demo.hosts["db4"] = new
-    demo.wait_whole()
+    demo.wait_healthy()
     del demo.hosts["db4"]
     demo.follow("Remove a member")
 
@@ -286,7 +286,7 @@ def member_comes_and_goes(demo: Demo, _: Applications) -> None:
 def disk_is_lost(demo: Demo, _: Applications) -> None:
     timeline = demo.timeline()
     demo.follow("Replace a host")
-    demo.wait_whole()
+    demo.wait_healthy()
     assert demo.timeline() == timeline
 
 

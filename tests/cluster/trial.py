@@ -10,7 +10,7 @@ import psycopg
 from typing_extensions import TypeVar
 
 from pgregent.drill.history import Attempt, acknowledged
-from pgregent.drill.timing import Outage, outage
+from pgregent.drill.timing import Downtime, measure_downtime
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import ENTRY
 from tests.cluster.checkers import late_acknowledgements, shared_terms
@@ -74,9 +74,9 @@ class Trial(Generic[C]):
             last = [a for a in self.history if a.path == ENTRY][-1:]
             raise AssertionError(f"{error}; last attempt: {last}") from None
 
-    def outage(self, fault: float, path: str = ENTRY) -> Outage:
+    def outage(self, fault: float, path: str = ENTRY) -> Downtime:
         """Return the silence at the entry point around the fault."""
-        return outage(self.history, path, fault, time.monotonic())
+        return measure_downtime(self.history, path, fault, time.monotonic())
 
     def not_acknowledged(self, path: str = ENTRY) -> list[Attempt]:
         """Return the attempts on a path that were refused or are in doubt."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import psycopg
 
-from pgregent.drill.timing import outage
+from pgregent.drill.timing import measure_downtime
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import Pace
 from tests.cluster.checkers import late_acknowledgements
@@ -69,5 +69,5 @@ def load(first_number: int, port: int = ENTRY_PORT) -> Iterator[Load]:
 
 def outage_ms(running: Load) -> float:
     """The longest silence of the entry point around the fault."""
-    found = outage(running.writers.history, "entry", running.fault, float("inf"))
+    found = measure_downtime(running.writers.history, "entry", running.fault, float("inf"))
     return found.gap * 1000

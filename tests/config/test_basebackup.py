@@ -46,7 +46,7 @@ def test_a_list_and_a_mapping_say_the_same() -> None:
         ([5], "with a value"),
     ],
 )
-def test_what_would_make_another_copy_is_refused(given: Any, words: str) -> None:
+def test_options_that_change_the_clone_are_rejected(given: Any, words: str) -> None:
     assert words in options(given)
 
 

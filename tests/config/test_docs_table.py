@@ -4,14 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.config.docs_table import fill, rows, tables
+from pgregent.config.docs_table import fill_page, rows, tables
 
 PAGE = Path(__file__).parents[2] / "docs" / "configuration.md"
 
 
 def test_the_page_has_the_schemas_tables() -> None:
     page = PAGE.read_text(encoding="utf-8")
-    assert fill(page, tables()) == page, (
+    assert fill_page(page, tables()) == page, (
         "run: python -m pgregent.config.docs_table docs/configuration.md"
     )
 
@@ -32,6 +32,6 @@ def test_every_key_has_a_line() -> None:
 
 def test_parts_take_the_place_of_what_is_between_their_marks() -> None:
     page = "a\n<!-- x -->\nSTALE\n<!-- end of x -->\nb\n"
-    assert fill(page, {"x": "new"}) == page.replace("STALE", "new")
+    assert fill_page(page, {"x": "new"}) == page.replace("STALE", "new")
     with pytest.raises(ValueError, match="substring"):
-        fill("no marks", {"x": "new"})
+        fill_page("no marks", {"x": "new"})

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pgregent.config.downtime import outages
+from pgregent.config.downtime import estimate_downtime
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import Pgregent
 
@@ -10,7 +10,7 @@ WAITS = Dcs(synchronous_mode="on")
 
 
 def bounds(own: Pgregent, dcs: Dcs) -> dict[str, float | None]:
-    return {outage.fault: outage.seconds for outage in outages(own, dcs)}
+    return {outage.fault: outage.seconds for outage in estimate_downtime(own, dcs)}
 
 
 def test_silence_costs_suspect_after_and_a_kill_does_not() -> None:
@@ -27,7 +27,7 @@ def test_silence_costs_suspect_after_and_a_kill_does_not() -> None:
 
 def test_patronis_timers_change_nothing() -> None:
     timers = Dcs(synchronous_mode="on", ttl=3600, loop_wait=3600, retry_timeout=3600)
-    assert outages(Pgregent(), timers) == outages(Pgregent(), WAITS)
+    assert estimate_downtime(Pgregent(), timers) == estimate_downtime(Pgregent(), WAITS)
 
 
 def test_strict_mode_waits_for_the_only_standby() -> None:
@@ -36,7 +36,7 @@ def test_strict_mode_waits_for_the_only_standby() -> None:
     assert found["a standby fails while another one streams"] == 0
 
 
-def test_with_two_to_confirm_the_last_but_one_standby_costs_a_change_of_the_rule() -> None:
+def test_two_synchronous_standbys_need_a_sync_set_change_if_one_fails() -> None:
     found = bounds(Pgregent(), Dcs(synchronous_mode="on", synchronous_node_count=2))
     assert found["a standby fails while 2 others stream"] == 0
     assert found["one of the last 2 standbys freezes or is cut off"] == 1.5

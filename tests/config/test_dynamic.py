@@ -63,7 +63,7 @@ def test_no_dynamic_configuration_is_an_empty_document() -> None:
     assert document(config.bootstrap.dcs) == "{}"
 
 
-def test_mistakes_are_those_of_the_file() -> None:
+def test_errors_match_those_of_a_file() -> None:
     text = '{"ttl": "fast", "standby_cluster": {"port": 0}, "synchronus_mode": "on", '
     text += '"postgresql": {"x": 1}}'
     with pytest.raises(Refused) as refused:
@@ -82,7 +82,7 @@ HALF_A_CHARACTER = r'{"postgresql": {"parameters": {"search_path": "\ud800"}}}'
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", "5", "null", "[" * 100_000, HALF_A_CHARACTER])
-def test_what_is_no_dynamic_configuration_is_refused(text: str) -> None:
+def test_invalid_json_is_rejected(text: str) -> None:
     with pytest.raises(Refused, match="the DCS key"):
         parse_dynamic(text, WHERE)
 
@@ -113,7 +113,7 @@ def test_primary_stop_timeout_bounds_a_clean_stop(dynamic: str, expected: tuple[
     assert (config.stop_timeout(dcs), dcs.primary_stop_timeout) == expected
 
 
-def test_what_stands_in_a_text_counts_for_no_limit() -> None:
+def test_string_contents_do_not_count_towards_limits() -> None:
     parameters = {f"a.b{n}": '[{,"\\' * 200 for n in range(200)}
     loaded = parse_dynamic(json.dumps({"postgresql": {"parameters": parameters}}), WHERE)
     assert loaded.dcs.postgresql.parameters == parameters

@@ -9,14 +9,14 @@ from pgregent.config.docs_table import rows
 
 TESTS = Path(__file__).parents[1]
 
-AGENT = "conformance/test_agent_settings.py::test_where_it_is_found_and_what_it_logs"
-NO_EFFECT = "config/test_warnings.py::test_what_has_no_effect_is_checked_and_said"
+AGENT = "conformance/test_agent_settings.py::test_namespace_connect_addresses_and_log_level"
+NO_EFFECT = "config/test_warnings.py::test_keys_without_effect_are_validated_and_warned_about"
 CALLBACKS = "conformance/test_agent_callbacks.py::test_start_reload_promotion_and_stop"
 LIBPQ = (
     *("sslmode", "sslcert", "sslkey", "sslrootcert", "sslcrl", "sslcrldir"),
     *("gssencmode", "channel_binding"),
 )
-ROLES = "conformance/test_server_files.py::test_each_role_connects_as_it_is_told"
+ROLES = "conformance/test_server_files.py::test_each_role_connects_with_its_own_options"
 RELAYS = "cluster/test_cascading.py::test_standbys_get_their_wal_where_their_tags_say"
 FOLLOWS = "cluster/test_standby_cluster.py::test_the_second_site_follows_through_failovers"
 FROM_ARCHIVE = "cluster/test_standby_cluster.py::test_a_site_that_only_has_the_archive"
@@ -42,15 +42,15 @@ EFFECTS = {
     "restapi.verify_client": "api/test_tls.py::test_certificates_of_clients",
     "restapi.allowlist": "api/test_access.py::test_allowlist",
     "restapi.allowlist_include_members": "api/test_access.py::test_allowlist",
-    "restapi.http_extra_headers": "api/test_access.py::test_headers_of_every_answer",
+    "restapi.http_extra_headers": "api/test_access.py::test_every_response_has_the_extra_headers",
     "restapi.https_extra_headers": "api/test_tls.py::test_the_port_answers_with_tls_only",
-    "ctl.authentication.username": "config/test_rest.py::test_sections_that_are_right",
-    "ctl.authentication.password": "config/test_rest.py::test_sections_that_are_right",
-    "ctl.insecure": "api/test_tls.py::test_ctl_says_how_others_are_asked",
-    "ctl.cacert": "api/test_tls.py::test_ctl_says_how_others_are_asked",
-    "ctl.certfile": "api/test_tls.py::test_ctl_says_how_others_are_asked",
-    "ctl.keyfile": "api/test_tls.py::test_ctl_says_how_others_are_asked",
-    "ctl.keyfile_password": "api/test_tls.py::test_ctl_says_how_others_are_asked",
+    "ctl.authentication.username": "config/test_rest.py::test_valid_sections",
+    "ctl.authentication.password": "config/test_rest.py::test_valid_sections",
+    "ctl.insecure": "api/test_tls.py::test_ctl_configures_the_client_context",
+    "ctl.cacert": "api/test_tls.py::test_ctl_configures_the_client_context",
+    "ctl.certfile": "api/test_tls.py::test_ctl_configures_the_client_context",
+    "ctl.keyfile": "api/test_tls.py::test_ctl_configures_the_client_context",
+    "ctl.keyfile_password": "api/test_tls.py::test_ctl_configures_the_client_context",
     "postgresql.listen": "cluster/test_cli.py::test_ready_says_what_a_user_needs",
     "postgresql.connect_address": AGENT,
     "postgresql.proxy_address": "patroni/test_adopt_standby_cluster.py::test_over_and_back",
@@ -58,7 +58,7 @@ EFFECTS = {
     "postgresql.bin_dir": "conformance/test_postgres_tools.py::"
     "test_find_bin_dir_refuses_what_is_incomplete_or_of_another_version",
     "postgresql.pgpass": "conformance/test_operators_files.py::"
-    "test_pgpass_keeps_its_lines_and_opens_no_seal",
+    "test_pgpass_keeps_its_lines_and_does_not_break_a_seal",
     "postgresql.authentication.superuser.username": "conformance/test_postgres_port.py::"
     "test_an_initialised_primary_is_cloned_and_followed",
     "postgresql.authentication.superuser.password": "conformance/test_postgres_port.py::"
@@ -71,18 +71,18 @@ EFFECTS = {
     "postgresql.authentication.rewind.password": ROLES,
     **{
         f"postgresql.authentication.{role}.{option}": "conformance/test_server_files.py::"
-        "test_what_a_connection_is_told_counts"
+        "test_connection_options_take_effect"
         for role in ("superuser", "replication", "rewind")
         for option in LIBPQ
     },
     "postgresql.parameters": "conformance/test_settings.py::"
-    "test_parameters_of_the_member_win_except_the_clusters",
+    "test_member_parameters_win_except_cluster_wide_ones",
     "postgresql.pg_hba": "conformance/test_settings.py::test_pg_hba_is_the_first_that_is_given",
-    "postgresql.pg_ident": "conformance/test_server_files.py::test_pg_ident_says_who_may_be_whom",
+    "postgresql.pg_ident": "conformance/test_server_files.py::test_pg_ident_maps_users",
     "postgresql.config_dir": "conformance/test_server_files.py::"
     "test_config_dir_has_postgresqls_files",
     "postgresql.custom_conf": "conformance/test_server_files.py::"
-    "test_custom_conf_takes_the_place_of_the_original",
+    "test_custom_conf_replaces_the_base_file",
     "postgresql.basebackup": "conformance/test_server_files.py::"
     "test_basebackup_options_are_pg_basebackups",
     "postgresql.pg_ctl_timeout": "conformance/test_server_files.py::"
@@ -112,12 +112,12 @@ EFFECTS = {
     "test_another_member_is_used_when_one_does_not_answer",
     "etcd3.host": "conformance/test_dcs_etcd.py::test_each_way_to_name_members_opens_them",
     "etcd3.url": "conformance/test_dcs_etcd.py::test_each_way_to_name_members_opens_them",
-    "etcd3.protocol": "conformance/test_dcs_etcd.py::test_tls_with_an_authority_of_ones_own",
-    "etcd3.username": "conformance/test_dcs_etcd.py::test_user_writes_what_nobody_else_may",
-    "etcd3.password": "conformance/test_dcs_etcd.py::test_wrong_password_is_said_once",
-    "etcd3.cacert": "conformance/test_dcs_etcd.py::test_tls_checks_authority_name_and_certificate",
-    "etcd3.cert": "conformance/test_dcs_etcd.py::test_tls_checks_authority_name_and_certificate",
-    "etcd3.key": "conformance/test_dcs_etcd.py::test_tls_with_an_authority_of_ones_own",
+    "etcd3.protocol": "conformance/test_dcs_etcd.py::test_tls_with_a_private_ca",
+    "etcd3.username": "conformance/test_dcs_etcd.py::test_only_the_authorized_user_can_write",
+    "etcd3.password": "conformance/test_dcs_etcd.py::test_wrong_password_is_logged_once",
+    "etcd3.cacert": "conformance/test_dcs_etcd.py::test_tls_checks_ca_host_and_client_certificate",
+    "etcd3.cert": "conformance/test_dcs_etcd.py::test_tls_checks_ca_host_and_client_certificate",
+    "etcd3.key": "conformance/test_dcs_etcd.py::test_tls_with_a_private_ca",
     "local.path": "cluster/test_cli.py::test_corrupt_register",
     "bootstrap.dcs.ttl": "config/test_downtime.py::test_patronis_timers_change_nothing",
     "bootstrap.dcs.loop_wait": "config/test_downtime.py::test_patronis_timers_change_nothing",
@@ -150,13 +150,13 @@ EFFECTS = {
     "bootstrap.dcs.postgresql.use_slots": "conformance/test_settings.py::"
     "test_without_slots_a_standby_streams_and_none_is_kept",
     "bootstrap.dcs.postgresql.parameters": "conformance/test_settings.py::"
-    "test_parameters_of_the_member_win_except_the_clusters",
+    "test_member_parameters_win_except_cluster_wide_ones",
     "bootstrap.dcs.postgresql.pg_hba": "conformance/test_settings.py::"
     "test_pg_hba_is_the_first_that_is_given",
     "bootstrap.dcs.postgresql.pg_ident": "conformance/test_server_files.py::"
-    "test_pg_ident_says_who_may_be_whom",
+    "test_pg_ident_maps_users",
     "postgresql.create_replica_methods": "conformance/test_restore_command.py::"
-    "test_commands_of_ones_own_make_a_replica",
+    "test_custom_commands_create_a_replica",
     "postgresql.recovery_conf": "conformance/test_restore_command.py::"
     "test_a_standby_gets_from_the_archive_what_its_primary_has_removed",
     "bootstrap.dcs.postgresql.recovery_conf": "config/test_legacy_keys.py::"
@@ -174,9 +174,9 @@ EFFECTS = {
     "bootstrap.dcs.standby_cluster.recovery_min_apply_delay": FROM_ARCHIVE,
     "bootstrap.initdb": "conformance/test_settings.py::test_initdb_takes_options",
     "bootstrap.method": "conformance/test_from_backup.py::"
-    "test_a_cluster_is_created_as_it_was_at_a_moment",
+    "test_bootstrap_with_point_in_time_recovery",
     "bootstrap.post_bootstrap": "conformance/test_agent_post_bootstrap.py::"
-    "test_it_is_run_once_and_its_failure_is_no_cluster",
+    "test_post_bootstrap_runs_once_and_its_failure_creates_no_cluster",
     "bootstrap.pg_hba": "conformance/test_operators_files.py::test_the_first_file_of_a_new_cluster",
     "tags.nofailover": "stories/test_settings.py::"
     "test_member_tagged_nofailover_never_becomes_the_primary",
@@ -188,7 +188,7 @@ EFFECTS = {
     "tags.sync_priority": "cluster/test_sync_priority.py::"
     "test_commits_wait_for_the_preferred_standby",
     "tags.replicatefrom": RELAYS,
-    "tags.(any other)": "api/test_health.py::test_what_a_check_may_ask_for",
+    "tags.(any other)": "api/test_health.py::test_query_parameters_of_a_standby",
     "watchdog.mode": "conformance/test_watchdog.py::"
     "test_a_member_that_lacks_its_device_never_becomes_the_primary",
     "watchdog.device": "conformance/test_watchdog.py::"
@@ -200,12 +200,12 @@ EFFECTS = {
     "log.format": "agent/test_log.py::test_plain",
     "log.dateformat": "agent/test_log.py::test_plain",
     "log.traceback_level": "agent/test_log.py::test_tracebacks_at_the_level_debug_only",
-    "log.dir": "agent/test_log.py::test_a_file_that_is_begun_anew",
-    "log.mode": "agent/test_log.py::test_a_file_that_is_begun_anew",
-    "log.file_num": "agent/test_log.py::test_a_file_that_is_begun_anew",
-    "log.file_size": "agent/test_log.py::test_a_file_that_is_begun_anew",
-    "log.loggers": "agent/test_log.py::test_single_loggers_and_what_they_were_before",
-    "log.max_queue_size": "agent/test_log.py::test_nobody_waits_for_a_disk_that_hangs",
+    "log.dir": "agent/test_log.py::test_the_log_file_is_rotated",
+    "log.mode": "agent/test_log.py::test_the_log_file_is_rotated",
+    "log.file_num": "agent/test_log.py::test_the_log_file_is_rotated",
+    "log.file_size": "agent/test_log.py::test_the_log_file_is_rotated",
+    "log.loggers": "agent/test_log.py::test_logger_levels_are_set_and_reset",
+    "log.max_queue_size": "agent/test_log.py::test_logging_does_not_block_on_a_hung_disk",
     "log.deduplicate_heartbeat_logs": NO_EFFECT,
     "pgregent.suspect_after": "stories/test_settings.py::"
     "test_silence_is_suspicious_after_suspect_after",
@@ -215,7 +215,7 @@ EFFECTS = {
     "test_standby_grace_is_how_long_a_missing_standby_stays_in_the_rule",
     "pgregent.hold_timeout": "cli/test_hold_timeout.py::"
     "test_haproxy_holds_for_as_long_as_the_files_say",
-    "pgregent.drill": "api/test_drill.py::test_without_consent_nothing_is_hit",
+    "pgregent.drill": "api/test_drill.py::test_no_fault_is_injected_unless_drills_are_enabled",
     "pgregent.key": "cluster/test_new_key.py::test_a_key_is_introduced_in_a_running_cluster",
     "pgregent.peers": "conformance/test_agent_settings.py::test_members_find_each_other_by_peers",
 }

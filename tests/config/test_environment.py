@@ -72,7 +72,7 @@ def test_plain_settings_win_over_the_file() -> None:
     assert config.bootstrap.dcs.primary_start_timeout == 9
 
 
-def test_an_older_name_in_the_file_gives_way() -> None:
+def test_a_variable_overrides_an_older_key_name() -> None:
     text = MINIMAL + "bootstrap: {dcs: {master_start_timeout: 5}}\n"
     config = read(text, PATRONI_BOOTSTRAP_DCS_PRIMARY_START_TIMEOUT="6")
     assert config.bootstrap.dcs.primary_start_timeout == 6
@@ -165,7 +165,7 @@ def test_a_secret_is_the_content_of_a_file(file: Path, tmp_path: Path) -> None:
         ("PATRONI_TAGS_NOSTREAM", "x", "PATRONI_TAGS_NOSTREAM (tags.nostream): found"),
     ],
 )
-def test_mistakes_name_the_variable(file: Path, name: str, value: str, words: str) -> None:
+def test_errors_name_the_variable(file: Path, name: str, value: str, words: str) -> None:
     text = refused(file, **{name: value})
     assert words in text
     assert "\n" not in text
@@ -177,7 +177,7 @@ def test_a_secret_given_in_both_ways_is_refused(file: Path) -> None:
     assert "s3cret" not in text
 
 
-def test_mistakes_show_no_secret_of_the_environment(file: Path) -> None:
+def test_errors_show_no_secret_of_the_environment(file: Path) -> None:
     text = refused(
         file, PATRONI_SUPERUSER_PASSWORD="s3cret\nline", PATRONI_ZOOKEEPER_AUTH_DATA="s3"
     )
@@ -202,7 +202,7 @@ def test_misspelt_variables_get_a_warning_and_others_none(file: Path) -> None:
     assert loaded.variables == ()
 
 
-def test_a_whole_configuration_without_a_file(file: Path) -> None:
+def test_a_complete_configuration_without_a_file(file: Path) -> None:
     environ = {"PATRONI_CONFIGURATION": MINIMAL, "PATRONI_NAME": "other"}
     assert load(None, environ).config.name == "n1"
     warnings = load(file, environ).warnings

@@ -81,7 +81,7 @@ def test_tls_and_access() -> None:
         ("hosts: [a], ca_cert: /c", "ca_cert", 'did you mean "cacert"?'),
     ],
 )
-def test_mistakes(section: str, key: str, words: str) -> None:
+def test_errors(section: str, key: str, words: str) -> None:
     config, found = check_config(MINIMAL.replace(LOCAL, f"etcd3: {{{section}}}"))
     assert config is None
     assert [m.key for m in found] == [f"etcd3.{key}"]
@@ -97,7 +97,7 @@ def test_mistakes(section: str, key: str, words: str) -> None:
         ("etcd: {host: c}", {"PATRONI_ETCD_HOSTS": "a,b"}, ("etcd", "")),
     ],
 )
-def test_the_section_of_the_v2_api_is_read_with_one_remark(
+def test_the_v2_section_is_read_with_one_warning(
     text: str, environ: dict[str, str], where: tuple[str, str]
 ) -> None:
     config, found = check_config(MINIMAL.replace(LOCAL, text), environ)
@@ -108,7 +108,7 @@ def test_the_section_of_the_v2_api_is_read_with_one_remark(
     assert (remark.key, remark.variable) == where
 
 
-def test_of_several_ways_to_name_members_patronis_first_one_counts() -> None:
+def test_url_hosts_and_host_have_patronis_precedence() -> None:
     for section, counts in (
         ("host: b, hosts: [a]", "hosts"),
         ("hosts: [b], url: 'http://a'", "url"),

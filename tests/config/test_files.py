@@ -19,7 +19,7 @@ def directory(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_files_are_laid_over_each_other_in_the_order_of_their_names(directory: Path) -> None:
+def test_files_are_merged_in_name_order(directory: Path) -> None:
     tags = "tags: {rack: 1, nosync: true}\n"
     (directory / "05-first.yaml").write_text(f"{tags}name: n5\nlog: {{level: debug}}\n")
     (directory / "20-more.yml").write_text(
@@ -34,7 +34,7 @@ def test_files_are_laid_over_each_other_in_the_order_of_their_names(directory: P
     assert config.postgresql.listen.port == 5432
 
 
-def test_a_mistake_names_the_file_that_it_is_in(directory: Path) -> None:
+def test_an_error_names_its_file(directory: Path) -> None:
     (directory / "20-more.yml").write_text("\nname: 5\npgregent: {leas: 3}\n")
     (directory / "30-last.yml").write_text(
         "postgresql:\n  listen: '0'\npgregent: {lease: 3, lease: 4}\n"

@@ -11,15 +11,17 @@ import pytest
 import yaml
 
 from pgregent.config.docs_table import rows
-from pgregent.config.ignored_keys import IN_VAIN
+from pgregent.config.ignored_keys import IGNORED_KEYS
 from pgregent.config.load import check_config
 from pgregent.config.sections.base import NO_EFFECT
-from pgregent.config.unsupported_keys import LATER
+from pgregent.config.unsupported_keys import UNSUPPORTED_KEYS
 from tests.config.test_load import MINIMAL
 
 PAGE = Path(__file__).parents[2] / "docs" / "from-patroni.md"
 ROLES = ("superuser", "replication", "rewind")
-REFUSED = sorted(f"{section}.{key}".strip(".") for section, keys in LATER.items() for key in keys)
+REFUSED = sorted(
+    f"{section}.{key}".strip(".") for section, keys in UNSUPPORTED_KEYS.items() for key in keys
+)
 
 
 def named(heading: str) -> list[str]:
@@ -34,8 +36,8 @@ def test_all_refused_keys_are_named_once() -> None:
     assert sorted(named("Keys that are refused")) == REFUSED
 
 
-def test_all_keys_in_vain_are_named_once() -> None:
-    assert sorted(named("Keys without effect")) == sorted(IN_VAIN)
+def test_all_ignored_keys_are_named_once() -> None:
+    assert sorted(named("Keys without effect")) == sorted(IGNORED_KEYS)
 
 
 def test_the_keys_that_differ_are_accepted_and_have_an_effect() -> None:
@@ -56,9 +58,9 @@ def test_what_is_refused_is_refused_by_its_name(key: str) -> None:
     if parts[0] == "etcd3":
         del content["local"]
         section["host"] = "etcd1"
-    assert key in {found.key for found in mistakes(content)}
+    assert key in {found.key for found in errors(content)}
 
 
-def mistakes(content: dict[str, Any]) -> list[Any]:
+def errors(content: dict[str, Any]) -> list[Any]:
     config, found = check_config(yaml.safe_dump(content))
     return [] if config is not None else list(found)

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from pgregent.config.ignored_keys import IN_VAIN
-from pgregent.config.load import check_config, parse_patronis
+from pgregent.config.ignored_keys import IGNORED_KEYS
+from pgregent.config.load import check_config, parse_patroni_dynamic
 from pgregent.config.sections.base import NO_EFFECT
 from pgregent.config.yaml_document import Finding
 from pgregent.core.errors import Refused
@@ -19,10 +19,10 @@ def found(key: str, value: Any = "x") -> tuple[bool, Finding]:
     return config is not None, one
 
 
-@pytest.mark.parametrize("key", IN_VAIN)
-def test_what_is_in_vain_gets_one_remark(key: str) -> None:
+@pytest.mark.parametrize("key", IGNORED_KEYS)
+def test_an_ignored_key_gets_one_warning(key: str) -> None:
     accepted, remark = found(key)
-    assert (accepted, remark.key, remark.text) == (True, key, f"{NO_EFFECT}: {IN_VAIN[key]}")
+    assert (accepted, remark.key, remark.text) == (True, key, f"{NO_EFFECT}: {IGNORED_KEYS[key]}")
     assert remark.line
 
 
@@ -41,7 +41,7 @@ def test_what_is_in_vain_gets_one_remark(key: str) -> None:
         ("postgresql.listen_addresses", "; PostgreSQL parameters belong under `parameters`"),
     ],
 )
-def test_an_unknown_key_gets_one_remark(key: str, hint: str) -> None:
+def test_an_unknown_key_gets_one_warning(key: str, hint: str) -> None:
     accepted, remark = found(key)
     assert accepted
     assert (remark.key, remark.text) == (
@@ -81,7 +81,7 @@ def test_nothing_is_lost_if_the_right_key_is_given_too() -> None:
     assert remark.key == "bootstrap.synchronous_mode"
 
 
-def test_a_function_that_is_switched_off_is_not_missed() -> None:
+def test_a_disabled_unsupported_feature_is_accepted() -> None:
     text = "citus:\nbootstrap: {dcs: {standby_cluster: {}}}\n"
     config, said = check_config(MINIMAL + text)
     assert (config is not None, said) == (True, ())
@@ -95,17 +95,17 @@ def test_roles_of_the_environment_are_not_created() -> None:
     assert "no roles are created" in remark.text
 
 
-def test_a_dynamic_configuration_of_patronis_may_have_keys_in_vain() -> None:
+def test_patronis_dynamic_configuration_may_have_ignored_keys() -> None:
     """`pgregent adopt` finds it in the DCS, with all that its file had under `bootstrap.dcs`."""
     text = (
         '{"pg_shard": "a", "postgresql": {"create_replica_methods": ["basebackup"],'
         ' "remove_data_directory_on_rewind_failure": true}}'
     )
-    found = parse_patronis(text, "the DCS").warnings
+    found = parse_patroni_dynamic(text, "the DCS").warnings
     assert [line.split(": ")[:3] for line in found] == [
         ["the DCS", "postgresql.create_replica_methods", "no effect"],
         ["the DCS", "pg_shard", "no effect"],
         ["the DCS", "postgresql.remove_data_directory_on_rewind_failure", "no effect"],
     ]
     with pytest.raises(Refused):
-        parse_patronis('{"postgresql": {"callbacks": {"a": "b"}}}', "the DCS")
+        parse_patroni_dynamic('{"postgresql": {"callbacks": {"a": "b"}}}', "the DCS")

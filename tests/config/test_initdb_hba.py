@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres.server_config import DEFAULT_HBA, REMOTE_HBA
-from pgregent.agent.settings import dcs_of_new_cluster, server_of
+from pgregent.agent.settings import build_server_config, initial_dynamic_config
 from pgregent.config.dynamic import document
 from pgregent.config.load import check_config
 from tests.config.test_load import MINIMAL
@@ -30,7 +30,9 @@ def lines(text: str) -> tuple[tuple[str, ...], list[str]]:
     config, found = check_config(text)
     assert config is not None, found
     remarks = [one.key for one in found if "md5" not in one.text]
-    return server_of(config, dcs_of_new_cluster(config), Path("/"), None).first_hba, remarks
+    return build_server_config(
+        config, initial_dynamic_config(config), Path("/"), None
+    ).initial_hba, remarks
 
 
 @pytest.mark.parametrize(
@@ -65,7 +67,7 @@ def test_the_first_lines_do_not_become_part_of_the_configuration() -> None:
     config, _ = check_config(MINIMAL + f"bootstrap: {{pg_hba: [{OURS[0]}]}}\n")
     assert config is not None
     assert config.server_hba(config.bootstrap.dcs) == ()
-    assert json.loads(document(dcs_of_new_cluster(config))) == {
+    assert json.loads(document(initial_dynamic_config(config))) == {
         "postgresql": {
             "parameters": {"max_slot_wal_keep_size": "-1"},
         }

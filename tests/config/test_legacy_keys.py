@@ -40,7 +40,7 @@ def test_an_api_without_a_host_listens_everywhere() -> None:
     assert config.restapi.listen == HostPort("*", 8008)
 
 
-def test_the_other_section_tells_the_hosts_address() -> None:
+def test_connect_address_is_derived_from_the_other_section() -> None:
     text = MINIMAL.replace(LISTEN, "listen: '*:5433'").replace("127.0.0.1:8008", "db1:8008")
     config, said = read(text)
     assert config.postgresql.address == HostPort("db1", 5433)
@@ -181,7 +181,9 @@ def test_a_command_that_restores_a_backup() -> None:
         ),
     ],
 )
-def test_a_mistake_beside_that_command(command: str, recovery: str, key: str, text: str) -> None:
+def test_errors_in_the_bootstrap_method_section(
+    command: str, recovery: str, key: str, text: str
+) -> None:
     """Before hours are spent on a backup that would then be recovered to another moment."""
     config, found = check_config(MINIMAL + RESTORE.format(command, recovery))
     assert config is None
@@ -193,7 +195,7 @@ def test_keys_may_be_directly_below_the_root() -> None:
     assert read("namespace: /\n" + MINIMAL)[0].namespace == ""
 
 
-def test_the_last_of_two_equal_keys_counts() -> None:
+def test_the_last_duplicate_key_wins() -> None:
     config, said = read("scope: a\n" + MINIMAL)
     assert config.scope == "demo"
     assert said == ["scope: given twice, first in line 1: the last value is used, as in Patroni"]

@@ -70,14 +70,14 @@ log:
 """
 
 
-def mistakes(text: str) -> list[tuple[int, str, str]]:
+def errors(text: str) -> list[tuple[int, str, str]]:
     config, found = check_config(text)
     assert config is None or not found
     return [(m.line, m.key, m.text) for m in found]
 
 
-def one_mistake(text: str) -> tuple[int, str, str]:
-    found = mistakes(text)
+def one_error(text: str) -> tuple[int, str, str]:
+    found = errors(text)
     assert len(found) == 1, found
     return found[0]
 
@@ -113,7 +113,7 @@ def test_passwords_are_not_in_the_representation() -> None:
     assert "s3cret" not in repr(config)
 
 
-def test_all_mistakes_are_reported_at_once_with_their_lines(tmp_path: Path) -> None:
+def test_all_errors_are_reported_at_once_with_their_lines(tmp_path: Path) -> None:
     text = MINIMAL.replace("  data_dir:", "  data_dri:").replace("name: n1", "name: 5")
     text += "pgregent:\n  suspect_after: fast\n"
     file = tmp_path / "agent.yml"
@@ -253,19 +253,19 @@ def test_all_mistakes_are_reported_at_once_with_their_lines(tmp_path: Path) -> N
         ),
     ],
 )
-def test_each_mistake_says_where_and_what(
+def test_each_error_says_where_and_what(
     old: str, new: str, line: int, key: str, words: str
 ) -> None:
-    found = one_mistake(MINIMAL.replace(old, new, 1))
+    found = one_error(MINIMAL.replace(old, new, 1))
     assert found[:2] == (line, key)
     assert words in found[2]
 
 
 @pytest.mark.parametrize("name", ["consul", "kubernetes", "raft", "exhibitor"])
-def test_another_dcs_is_one_mistake_by_name(name: str) -> None:
+def test_an_unsupported_dcs_is_one_error(name: str) -> None:
     text = MINIMAL.replace("local: {path: /srv/demo/dcs.sqlite}", f"{name}: {{hosts: [a:2379]}}")
-    assert one_mistake(text)[1] == name
-    assert "not supported yet" in one_mistake(text)[2]
+    assert one_error(text)[1] == name
+    assert "not supported yet" in one_error(text)[2]
 
 
 def test_tags_of_ones_own_are_kept_beside_the_known_ones() -> None:
@@ -290,20 +290,20 @@ def test_tags_of_ones_own_are_kept_beside_the_known_ones() -> None:
     ],
 )
 def test_what_is_not_a_configuration_is_refused(text: str) -> None:
-    assert mistakes(text)
+    assert errors(text)
 
 
 @pytest.mark.parametrize("value", ["12345", "[s3cret-one]", "{s3cret-one: s3cret-one}"])
-def test_mistakes_never_show_passwords(value: str) -> None:
+def test_errors_never_show_passwords(value: str) -> None:
     text = MINIMAL.replace("password: s3cret-one", f"password: {value}")
-    for found in mistakes(text):
+    for found in errors(text):
         assert "s3cret" not in found[2]
         assert "12345" not in found[2]
 
 
-def test_a_blank_from_a_web_page_is_named() -> None:
+def test_a_no_break_space_is_reported() -> None:
     for text, line in (("scope:\xa0demo\nname: n1\n", 1), ("a: 1\nb:\xa02\nc: 3\n", 2)):
-        (found,) = mistakes(text)
+        (found,) = errors(text)
         assert f"line {line} has a no-break space" in found[2]
 
 
@@ -333,6 +333,6 @@ def test_addresses(text: str, host: str, port: int) -> None:
 
 
 @pytest.mark.parametrize("text", ["5432", ":5432", "a:", "a:0", "a:65536", "::1:5432x", "a b:1", 5])
-def test_what_is_no_address(text: object) -> None:
+def test_invalid_addresses(text: object) -> None:
     with pytest.raises(ValueError, match="port"):
         parse_host_port(text)

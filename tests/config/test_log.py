@@ -64,14 +64,14 @@ def test_patronis_section_is_read() -> None:
         ({"static_fields": {"a": []}}, "log.static_fields.a", "a string of one line"),
     ],
 )
-def test_mistakes(log: dict[str, Any], key: str, words: str) -> None:
+def test_errors(log: dict[str, Any], key: str, words: str) -> None:
     config, said = found(log)
     assert config is None
     assert [k for k, _ in said] == [key]
     assert words in said[0][1]
 
 
-def test_what_has_no_effect_is_said() -> None:
+def test_keys_without_effect_get_a_warning() -> None:
     config, said = found(
         {
             "static_fields": {"app": "db"},

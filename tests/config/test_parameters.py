@@ -6,7 +6,7 @@ from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.conf_format import OWNED_PARAMETERS
 from pgregent.adapters.postgres.server_config import FIXED_PARAMETERS
 from pgregent.config.load import check_config
-from pgregent.config.parameters import CLUSTER_WIDE, OWN, merge, parameter_warnings
+from pgregent.config.parameters import CLUSTER_WIDE, MANAGED, merge, parameter_warnings
 from tests.config.test_load import MINIMAL
 
 
@@ -37,7 +37,7 @@ def test_names_have_no_case() -> None:
     assert "once" in found[0].text
 
 
-def test_pgregents_own_are_dropped_and_said_when_they_differ() -> None:
+def test_managed_parameters_are_dropped_with_a_warning_if_they_differ() -> None:
     parameters, warnings = local("hot_standby: on, wal_log_hints: off, port: 5433")
     assert parameters == {}
     assert ["wal_log_hints" in w or "port" in w for w in warnings] == [True, True]
@@ -46,18 +46,18 @@ def test_pgregents_own_are_dropped_and_said_when_they_differ() -> None:
 
 def test_what_adapters_rely_on_is_dropped_here() -> None:
     settable = {"unix_socket_directories", "full_page_writes", "fsync", "synchronous_commit"}
-    assert conf_format.CLUSTER_WIDE == CLUSTER_WIDE - OWN
+    assert conf_format.CLUSTER_WIDE == CLUSTER_WIDE - MANAGED
     settable |= conf_format.CLUSTER_WIDE
-    assert set(OWNED_PARAMETERS) | set(FIXED_PARAMETERS) - settable <= OWN | settable
+    assert set(OWNED_PARAMETERS) | set(FIXED_PARAMETERS) - settable <= MANAGED | settable
 
 
-def test_a_members_own_win_except_the_clusters() -> None:
+def test_local_parameters_win_except_cluster_wide_ones() -> None:
     dynamic = {"work_mem": "4MB", "max_connections": "100", "shared_buffers": "1GB"}
     merged = merge(dynamic, {"work_mem": "8MB", "max_connections": "500", "wal_level": "logical"})
     assert merged == {"work_mem": "8MB", "max_connections": "100", "shared_buffers": "1GB"}
 
 
-@pytest.mark.parametrize("name", sorted(CLUSTER_WIDE - OWN))
+@pytest.mark.parametrize("name", sorted(CLUSTER_WIDE - MANAGED))
 def test_the_clusters_parameters_are_ignored_locally_with_a_warning(name: str) -> None:
     warnings = local(f"{name}: 7")[1]
     assert len(warnings) == 1
@@ -101,7 +101,7 @@ def test_the_first_pg_hba_that_is_given_counts() -> None:
 
 
 @pytest.mark.parametrize("value", ["off", "local", "remote_write", "'off'", "0"])
-def test_commits_are_worth_something_whatever_a_file_says(value: str) -> None:
+def test_weak_synchronous_commit_is_ignored(value: str) -> None:
     parameters, warnings = local(f"synchronous_commit: {value}")
     assert parameters == {}
     assert len(warnings) == 1

@@ -17,7 +17,7 @@ from pgregent.adapters.postgres.preflight import (
     check_replication,
 )
 from pgregent.adapters.postgres.sql import Server
-from pgregent.agent.settings import dcs_of_new_cluster, server_of
+from pgregent.agent.settings import build_server_config, initial_dynamic_config
 from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
 from pgregent.config.yaml_document import Finding
@@ -130,7 +130,7 @@ def short(finding: Finding) -> str:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_it_comes_out_as_before(name: str) -> None:
+def test_the_result_matches_the_table(name: str) -> None:
     rows = re.split(r"\n(?! )", TABLE.strip())
     assert outcome(name) in rows
 
@@ -140,7 +140,7 @@ def test_the_agent_and_the_members_get_in(name: str) -> None:
     """An agent would not start otherwise."""
     config, _ = read(name)
     if config is not None:
-        server = server_of(config, dcs_of_new_cluster(config), Path("/"), None)
+        server = build_server_config(config, initial_dynamic_config(config), Path("/"), None)
         check_own_login(server)
         check_members_login(server)
         check_replication(server)
@@ -150,7 +150,7 @@ def test_the_agent_and_the_members_get_in(name: str) -> None:
 def test_the_agent_connects_to_an_ipv6_address_in_a_list() -> None:
     config, _ = read("listen-ipv6-list")
     assert config is not None
-    server = server_of(config, config.bootstrap.dcs, Path("/"), None)
+    server = build_server_config(config, config.bootstrap.dcs, Path("/"), None)
     assert (server.listen_host, server.local) == ("::1,10.20.0.11", Server("::1", 5432))
 
 
@@ -159,7 +159,9 @@ def test_a_replication_password_that_pg_hba_asks_for_is_missed() -> None:
     config, _ = check_config(text)
     assert config is not None
     with pytest.raises(Refused, match="pg_hba asks replicator for a password"):
-        check_own_login(server_of(config, dcs_of_new_cluster(config), Path("/"), None))
+        check_own_login(
+            build_server_config(config, initial_dynamic_config(config), Path("/"), None)
+        )
 
 
 def test_the_table_has_no_other_files() -> None:

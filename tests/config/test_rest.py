@@ -16,7 +16,7 @@ def read(rest: str = "", ctl: str = "", **environ: str) -> AgentConfig | str:
     return config or "\n".join(f"{f.key}: {f.text}" for f in found)
 
 
-def test_sections_that_are_right() -> None:
+def test_valid_sections() -> None:
     config = read(
         "authentication: {username: admin, password: one}, certfile: /c, keyfile: /k, cafile: /a, "
         "keyfile_password: two, ciphers: HIGH, verify_client: required, "
@@ -82,7 +82,7 @@ def test_patronis_variables() -> None:
         ("allowlst: [a]", "", 'restapi.allowlst: unknown key; did you mean "allowlist"?'),
     ],
 )
-def test_what_does_not_go_together(rest: str, ctl: str, words: str) -> None:
+def test_inconsistent_keys_are_rejected(rest: str, ctl: str, words: str) -> None:
     found = read(rest, ctl)
     assert isinstance(found, str)
     assert words in found

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pgregent.agent.dynamic_config import merged
+from pgregent.agent.dynamic_config import merge_patch
 from pgregent.config.dynamic import document
 from pgregent.config.load import parse_dynamic
 from pgregent.config.sections.slots import ANY, ignored_names, physical_slots
@@ -33,9 +33,9 @@ def test_an_empty_value_is_a_physical_slot() -> None:
 
 def test_null_makes_a_slot_in_a_new_section_and_removes_it_from_an_existing_one() -> None:
     patch = {"slots": {"a": None}}
-    assert merged({}, patch) == patch
-    assert merged({"slots": {"a": None, "b": 0}}, patch) == {"slots": {"b": 0}}
-    assert merged({"slots": {}}, patch) == {"slots": {}}
+    assert merge_patch({}, patch) == patch
+    assert merge_patch({"slots": {"a": None, "b": 0}}, patch) == {"slots": {"b": 0}}
+    assert merge_patch({"slots": {}}, patch) == {"slots": {}}
 
 
 @pytest.mark.parametrize(
@@ -66,6 +66,6 @@ def test_which_physical_slots_are_ignored(ignored: list[dict[str, str]], names: 
         ('{"ignore_slots": [{"type": "other"}]}', "properties are name, type, database, plugin"),
     ],
 )
-def test_mistakes(content: Any, words: str) -> None:
+def test_errors(content: Any, words: str) -> None:
     with pytest.raises(Refused, match=words):
         parse_dynamic(content, "the DCS")

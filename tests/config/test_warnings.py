@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 import yaml
 
-from pgregent.agent.settings import settings_of
+from pgregent.agent.settings import build_settings
 from pgregent.config.load import check_config, parse_dynamic
 from tests.config.test_load import MINIMAL
 
@@ -30,7 +30,7 @@ def test_a_quorum_knows_no_priorities(mode: str, priority: int) -> None:
     more = f"tags: {{sync_priority: 10}}\nbootstrap: {{dcs: {{synchronous_mode: {mode}}}}}\n"
     config, said = check_config(MINIMAL + more)
     assert config is not None
-    assert settings_of(config, config.bootstrap.dcs).sync_priority == priority
+    assert build_settings(config, config.bootstrap.dcs).sync_priority == priority
     assert [remark.key for remark in said] == ["tags.sync_priority"] * (mode == "quorum")
 
 
@@ -45,7 +45,9 @@ def with_key(key: str, value: Any) -> str:
 
 
 @pytest.mark.parametrize(("key", "value", "wrong"), NO_EFFECT)
-def test_what_has_no_effect_is_checked_and_said(key: str, value: Any, wrong: Any) -> None:
+def test_keys_without_effect_are_validated_and_warned_about(
+    key: str, value: Any, wrong: Any
+) -> None:
     config, said = check_config(with_key(key, value))
     assert config is not None, said
     (remark,) = said
@@ -70,7 +72,7 @@ def test_a_flag_that_contradicts_a_priority_wins(tags: dict[str, Any], remarks: 
     assert [remark.key for remark in said] == remarks
 
 
-def test_it_is_said_of_what_is_in_the_dcs_too() -> None:
+def test_the_dynamic_configuration_gets_the_same_warnings() -> None:
     loaded = parse_dynamic('{"failsafe_mode": true, "check_timeline": true}', "the DCS")
     assert [warning.split(": ")[:2] for warning in loaded.warnings] == [
         ["the DCS", "check_timeline"],
@@ -78,5 +80,5 @@ def test_it_is_said_of_what_is_in_the_dcs_too() -> None:
     ]
 
 
-def test_nothing_is_said_of_what_is_not_given() -> None:
+def test_unset_keys_get_no_warning() -> None:
     assert check_config(MINIMAL)[1] == ()

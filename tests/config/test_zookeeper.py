@@ -72,7 +72,7 @@ def test_tls_and_access() -> None:
         ("hosts: [a], use_tls: true", "use_tls", 'did you mean "use_ssl"?'),
     ],
 )
-def test_mistakes(section: str, key: str, words: str) -> None:
+def test_errors(section: str, key: str, words: str) -> None:
     config, found = check_config(MINIMAL.replace(LOCAL, f"zookeeper: {{{section}}}"))
     assert config is None
     assert [m.key for m in found] == [f"zookeeper.{key}"]

@@ -16,7 +16,7 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from tests.conformance.zookeeper_servers import PR_SET_PDEATHSIG, Relay
+from tests.conformance.zookeeper_servers import PR_SET_PDEATHSIG, Proxy
 from tests.places import fast_parent
 from tests.ports import free_port
 from tests.suites import per_file
@@ -80,7 +80,7 @@ class EtcdServer:
     def is_ready(self) -> bool:
         """Whether it is part of a majority."""
         with suppress(OSError):
-            self.ask("kv/range", {"key": text("/"), "keys_only": True}, 1.0)
+            self.ask("kv/range", {"key": to_base64("/"), "keys_only": True}, 1.0)
             return True
         return False
 
@@ -133,20 +133,20 @@ class EtcdServer:
         shutil.copytree(self.folder / name, self.folder / "data")
 
 
-def text(key: str | bytes) -> str:
+def to_base64(key: str | bytes) -> str:
     """Encode as base64, as the gateway expects."""
     return base64.b64encode(key if isinstance(key, bytes) else key.encode()).decode()
 
 
 def put(server: EtcdServer, key: str, value: bytes = b"") -> int:
     """Store as an operator; returns the revision."""
-    answer = server.ask("kv/put", {"key": text(key), "value": text(value)})
+    answer = server.ask("kv/put", {"key": to_base64(key), "value": to_base64(value)})
     return int(answer["header"]["revision"])
 
 
 def delete_below(server: EtcdServer, path: str) -> None:
     """Delete all keys below the path, as an operator."""
-    below = {"key": text(f"{path}/"), "range_end": text(f"{path}0")}
+    below = {"key": to_base64(f"{path}/"), "range_end": to_base64(f"{path}0")}
     server.ask("kv/deleterange", below)
 
 
@@ -190,21 +190,21 @@ class Peers:
         self.ports[name] = listener.sockets[0].getsockname()[1]
         return listener
 
-    def know(self, servers: list[EtcdServer]) -> None:
+    def learn_ids(self, servers: list[EtcdServer]) -> None:
         """Learn the ids under which members introduce themselves."""
         self._ids = {server.name: server.member_id() for server in servers}
 
-    def part(self, one: str, others: list[str]) -> None:
+    def partition(self, one: str, others: list[str]) -> None:
         """Cut one off from the others, both ways."""
         self._parted = {frozenset((self._ids[one], self._ids[other])) for other in others}
         for task, (sender, to) in self._open.items():
-            if self._are_parted(sender, to):
+            if self._are_partitioned(sender, to):
                 task.cancel()
 
-    def join(self) -> None:
+    def heal(self) -> None:
         self._parted.clear()
 
-    def _are_parted(self, sender: int, to: str) -> bool:
+    def _are_partitioned(self, sender: int, to: str) -> bool:
         return frozenset((sender, self._ids.get(to, 0))) in self._parted
 
     async def _serve(
@@ -215,7 +215,7 @@ class Peers:
         try:
             head = await reader.readuntil(b"\r\n\r\n")
             sender = _sender(head)
-            if self._are_parted(sender, to):
+            if self._are_partitioned(sender, to):
                 return
             self._open[task] = sender, to
             await self._pass_on(head, self._targets[to], reader, writer)
@@ -278,7 +278,7 @@ async def ensemble(count: int = 3) -> AsyncGenerator[tuple[list[EtcdServer], Pee
                 servers[-1].start()
             for server in servers:
                 await asyncio.to_thread(server.wait_ready)
-            peers.know(servers)
+            peers.learn_ids(servers)
             yield servers, peers
         finally:
             for server in servers:
@@ -291,11 +291,11 @@ async def ensemble(count: int = 3) -> AsyncGenerator[tuple[list[EtcdServer], Pee
 def shared() -> EtcdServer:
     """One member for all tests of a file, emptied."""
     server = per_file.get(running)
-    server.ask("kv/deleterange", {"key": text(b"\0"), "range_end": text(b"\0")})
+    server.ask("kv/deleterange", {"key": to_base64(b"\0"), "range_end": to_base64(b"\0")})
     return server
 
 
-class LastingRelay(Relay):
+class LingeringProxy(Proxy):
     """A proxy that hides a client's disconnect: etcd would drop the client's pending requests."""
 
     def __init__(self, target_port: int) -> None:
@@ -322,9 +322,9 @@ class LastingRelay(Relay):
 
 
 @asynccontextmanager
-async def relay_to(server: EtcdServer) -> AsyncGenerator[Relay]:
+async def proxy_to(server: EtcdServer) -> AsyncGenerator[Proxy]:
     """A proxy for clients of this member, which can hold back either direction."""
-    relay = LastingRelay(server.port)
+    relay = LingeringProxy(server.port)
     listener = await asyncio.start_server(relay.serve, "127.0.0.1", 0)
     relay.port = listener.sockets[0].getsockname()[1]
     try:

@@ -137,12 +137,12 @@ class Pg:
         return conf_format.Upstream("127.0.0.1", other.port, SUPERUSER, self.passfile, self.name)
 
     def configure(self, **parameters: conf_format.Value) -> None:
-        conf_format.keep_base(self.data_dir, self.data_dir, self.owner)
+        conf_format.ensure_base_conf(self.data_dir, self.data_dir, self.owner)
         text = conf_format.postgresql_conf({**SMALL, "port": self.port, **parameters})
         write_file(self.data_dir / conf_format.POSTGRESQL_CONF, text, self.owner)
         hba = ["host all all 127.0.0.1/32 scram-sha-256"]
         hba.append("host replication all 127.0.0.1/32 scram-sha-256")
-        write_file(self.data_dir / "pg_hba.conf", conf_format.lines_conf(hba), self.owner)
+        write_file(self.data_dir / "pg_hba.conf", conf_format.records_conf(hba), self.owner)
 
     def set_role(self, role: conf_format.Role) -> None:
         path = self.data_dir / conf_format.ROLE_CONF

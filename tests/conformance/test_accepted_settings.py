@@ -39,7 +39,7 @@ def config(bin_dir: Path) -> Iterator[ServerConfig]:
         )
 
 
-async def refusal(config: ServerConfig, **changed: object) -> str:
+async def rejection(config: ServerConfig, **changed: object) -> str:
     with pytest.raises(Refused) as refused:
         await check_configuration(replace(config, **changed))  # pyright: ignore
     return str(refused.value)
@@ -62,7 +62,7 @@ async def test_combinations_that_the_parser_lets_through(config: ServerConfig) -
         ({"ssl_ca_file": "nowhere", "ssl": "on"}, "SSL" if is_wheel else "server.crt"),
         ({"shared_buffers": "7TB"}, "of shared memory, and this machine has"),
     ):
-        assert said in await refusal(config, parameters=parameters), parameters
+        assert said in await rejection(config, parameters=parameters), parameters
     assert sorted(config.data_dir.parent.iterdir()) == before
 
 
@@ -75,16 +75,16 @@ async def test_a_parameter_that_postgresql_does_not_know(config: ServerConfig) -
     await check_configuration(replace(unknown, parameters={"stats_temp_dir": "/x"}), unknown)
 
 
-async def test_records_that_postgresql_does_not_know(config: ServerConfig) -> None:
+async def test_invalid_pg_hba_lines_are_rejected(config: ServerConfig) -> None:
     good = "host all all all scram-sha-256"
     lines = ("host replication all all md5", good, "host all all all scram")
-    assert 'invalid authentication method "scram"; entry 3 of pg_hba' in await refusal(
+    assert 'invalid authentication method "scram"; entry 3 of pg_hba' in await rejection(
         config, pg_hba=lines
     )
     await check_configuration(replace(config, pg_hba=("host all, replication all all md5", good)))
 
 
-async def test_files_that_are_named_from_the_data_directory(config: ServerConfig) -> None:
+async def test_relative_includes_are_resolved(config: ServerConfig) -> None:
     """Relative paths resolve, and postgresql.conf is read with its includes."""
     data = config.data_dir
     (data / "names").write_text("admin\n")
@@ -92,12 +92,12 @@ async def test_files_that_are_named_from_the_data_directory(config: ServerConfig
     base = data / "postgresql.conf"
     base.write_text(base.read_text() + "include '../more.conf'\n")
     lines = ("host all @names all md5", "host replication all all md5")
-    assert "missing_one" in await refusal(config, pg_hba=lines)
+    assert "missing_one" in await rejection(config, pg_hba=lines)
     (data.parent / "more.conf").write_text("work_mem = '5MB'\n")
     await check_configuration(replace(config, pg_hba=lines))
 
 
-async def test_what_a_server_beside_it_uses_stays(config: ServerConfig) -> None:
+async def test_dry_run_leaves_external_pid_file_alone(config: ServerConfig) -> None:
     """Debian's postgresql.conf sets external_pid_file."""
     data, kept = config.data_dir, config.data_dir.parent / "main.pid"
     kept.write_text("7\n")
@@ -112,13 +112,13 @@ async def test_a_pg_hba_that_keeps_members_out(config: ServerConfig) -> None:
     hardened = "host shop shop 10.0.0.0/8 scram-sha-256"
     replication = "host replication admin 10.0.0.0/8 scram-sha-256"
     own = "host all admin 127.0.0.1/32 scram-sha-256"
-    said = await refusal(config, pg_hba=(hardened, replication))
+    said = await rejection(config, pg_hba=(hardened, replication))
     assert f"add the line `{own}`" in said
-    assert "`host replication admin ADDRESS" in await refusal(config, pg_hba=(own, hardened))
+    assert "`host replication admin ADDRESS" in await rejection(config, pg_hba=(own, hardened))
     await check_configuration(replace(config, pg_hba=(own, hardened, replication)))
 
 
-async def test_what_was_wrong_before_is_no_reason_to_refuse_something_else(
+async def test_existing_error_does_not_block_unrelated_change(
     config: ServerConfig,
 ) -> None:
     wrong = replace(config, parameters={"shared_preload_libraries": "no_such_library"})
@@ -127,12 +127,12 @@ async def test_what_was_wrong_before_is_no_reason_to_refuse_something_else(
         await check_configuration(wrong, config)
 
 
-async def test_where_nothing_is_known_nothing_is_said(config: ServerConfig) -> None:
-    assert await dry_run.complaint(replace(config, bin_dir=Path("/nowhere"))) == ""
-    assert await dry_run.complaint(replace(config, data_dir=Path("/nowhere/data"))) == ""
+async def test_dry_run_that_cannot_run_reports_nothing(config: ServerConfig) -> None:
+    assert await dry_run.find_start_error(replace(config, bin_dir=Path("/nowhere"))) == ""
+    assert await dry_run.find_start_error(replace(config, data_dir=Path("/nowhere/data"))) == ""
     wrong = {"superuser_reserved_connections": "200"}
     fresh = replace(config, data_dir=config.data_dir.parent / "fresh", parameters=wrong)
-    assert await dry_run.complaint(fresh), "without a data directory it can be tried, too"
+    assert await dry_run.find_start_error(fresh), "without a data directory it can be tried, too"
 
 
 @pytest.mark.needs("root")
@@ -142,16 +142,16 @@ async def test_a_full_disk_refuses_no_setting(config: ServerConfig, free_mb: int
     with pg.small_disk(config.data_dir.parent / "disk", free_mb) as disk:
         (disk / "data").mkdir()
         full = replace(config, data_dir=disk / "data")
-        assert await dry_run.complaint(full) == ""
+        assert await dry_run.find_start_error(full) == ""
         assert list(disk.iterdir()) == [disk / "data"]
 
 
-async def test_what_a_killed_trial_left_is_removed_by_a_later_one(config: ServerConfig) -> None:
+async def test_dry_run_removes_stale_trial_directories(config: ServerConfig) -> None:
     folder = config.data_dir.parent
     killed, runs = folder / ".data.trial-killed", folder / ".data.trial-runs"
     for left in (killed, runs):
         (left / "pg_wal").mkdir(parents=True)
     hour_ago = time.time() - 3600
     os.utime(killed, (hour_ago, hour_ago))
-    await dry_run.complaint(config)
+    await dry_run.find_start_error(config)
     assert (killed.exists(), runs.exists()) == (False, True)

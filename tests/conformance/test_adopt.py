@@ -16,7 +16,7 @@ import yaml
 from click.testing import CliRunner
 
 from pgregent.adapters.postgres.atomic_files import write_file
-from pgregent.agent.state_file import Store
+from pgregent.agent.state_file import StateFile
 from pgregent.cli import main as program
 from pgregent.config.lockfile import hold_lock
 from pgregent.core.codec import decode, encode
@@ -40,7 +40,7 @@ CONFIG = {
 THEIRS = {"api_url": "http://127.0.0.1:1/patroni", "state": "running"}
 
 
-def _at_once(*command: str) -> Finished:
+def _run_in_process(*command: str) -> Finished:
     """Run the command in this process, which is faster."""
     done = CliRunner().invoke(program.main, command)
     assert isinstance(done.exception, SystemExit | None), done.exc_info
@@ -83,10 +83,10 @@ class Host:
             etcd_servers.put(self.etcd, f"{BASE}/{key.replace('__', '/')}", text.encode())
 
     def remove(self, key: str) -> None:
-        self.etcd.ask("kv/deleterange", {"key": etcd_servers.text(f"{BASE}/{key}")})
+        self.etcd.ask("kv/deleterange", {"key": etcd_servers.to_base64(f"{BASE}/{key}")})
 
     def value(self, key: str) -> bytes | None:
-        message = {"key": etcd_servers.text(f"{BASE}/{key}")}
+        message = {"key": etcd_servers.to_base64(f"{BASE}/{key}")}
         found = self.etcd.ask("kv/range", message).get("kvs", [])
         return b64decode(found[0]["value"]) if found else None
 
@@ -96,16 +96,16 @@ class Host:
 
     def revision(self) -> str:
         """Return the DCS revision, which grows with every write."""
-        return self.etcd.ask("kv/range", {"key": etcd_servers.text("x")})["header"]["revision"]
+        return self.etcd.ask("kv/range", {"key": etcd_servers.to_base64("x")})["header"]["revision"]
 
     async def run(self, *command: str) -> Finished:
-        asked = run_cli if command == ("agent",) else _at_once
+        asked = run_cli if command == ("agent",) else _run_in_process
         done = await asyncio.to_thread(asked, *command, str(self.file))
         assert "Traceback" not in done.message
         assert pg.PASSWORD not in done.message
         return done
 
-    async def refused(self, command: str, why: str) -> None:
+    async def assert_refused(self, command: str, why: str) -> None:
         """Assert that the command fails with this reason and changes nothing."""
         before = self.revision(), self._files(), self.server.process and self.server.process.pid
         done = await self.run(command)
@@ -159,48 +159,58 @@ async def host(etcd: EtcdServer, servers: pg.Servers) -> Host:
 
 async def test_what_could_lose_commits_is_refused(host: Host) -> None:
     host.put(members__b=THEIRS)
-    await host.refused("adopt", f"keys under {BASE}: Patroni still runs in this scope: found the")
+    await host.assert_refused(
+        "adopt", f"keys under {BASE}: Patroni still runs in this scope: found the"
+    )
     host.remove("members/b")
     host.put(leader="a")
-    await host.refused("adopt", "found the keys of a, expected none")
+    await host.assert_refused("adopt", "found the keys of a, expected none")
     host.remove("leader")
     identifier = str((await host.server.status()).system_identifier)
     host.remove("initialize")
-    await host.refused("adopt", "no key `initialize` of Patroni's in this scope")
+    await host.assert_refused("adopt", "no key `initialize` of Patroni's in this scope")
     host.put(initialize="77")
-    await host.refused("adopt", f"has system identifier {identifier}, the cluster in this scope 77")
+    await host.assert_refused(
+        "adopt", f"has system identifier {identifier}, the cluster in this scope 77"
+    )
     host.put(initialize=identifier, sync={"leader": "b", "sync_standby": "a"})
-    await host.refused("adopt", "Patroni's last primary is b, by its key `sync`, and not a")
+    await host.assert_refused("adopt", "Patroni's last primary is b, by its key `sync`, and not a")
     host.put(sync={"leader": None, "sync_standby": None})
-    await host.refused("adopt", "Patroni's keys `leader` and `sync` name no primary, so another")
+    await host.assert_refused(
+        "adopt", "Patroni's keys `leader` and `sync` name no primary, so another"
+    )
     host.remove("sync")
-    await host.refused("adopt", "Patroni's keys `leader` and `sync` name no primary, so another")
+    await host.assert_refused(
+        "adopt", "Patroni's keys `leader` and `sync` name no primary, so another"
+    )
     host.put(sync={"leader": "a"}, history=[[1, 25000000, "no recovery target specified"]])
-    await host.refused("adopt", "on timeline 1, and Patroni's key `history` shows that timeline 2")
+    await host.assert_refused(
+        "adopt", "on timeline 1, and Patroni's key `history` shows that timeline 2"
+    )
     host.put(history=[], status={"optime": 1 << 40})
-    await host.refused("adopt", "before the position in Patroni's key `status`")
+    await host.assert_refused("adopt", "before the position in Patroni's key `status`")
 
 
 async def test_what_no_agent_could_run_with_is_refused(host: Host) -> None:
     host.put(config={**CONFIG, "slots": {"x": {"type": "logical"}}})
-    await host.refused("adopt", "slots")
+    await host.assert_refused("adopt", "slots")
     host.put(config={**CONFIG, "postgresql": {"parameters": {"work_mem": "much"}}})
-    await host.refused("adopt", "work_mem")
+    await host.assert_refused("adopt", "work_mem")
     host.put(config=CONFIG)
     host.write(consul={"host": "x"})
-    await host.refused("adopt", f"{host.file}:1: consul")
+    await host.assert_refused("adopt", f"{host.file}:1: consul")
     host.write(etcd3=None, local={"path": str(host.file.with_suffix(".sqlite"))})
-    await host.refused("adopt", "local: Patroni does not support this DCS")
+    await host.assert_refused("adopt", "local: Patroni does not support this DCS")
     assert not host.file.with_suffix(".sqlite").exists()
     host.write()
     host.server.stop()
     aside = host.data_dir.rename(host.data_dir.with_name("elsewhere"))
-    await host.refused("adopt", "no data directory to adopt")
+    await host.assert_refused("adopt", "no data directory to adopt")
     aside.rename(host.data_dir)
     host.server.signal_all(9)
 
 
-async def test_a_data_directory_that_no_clone_can_replace(
+async def test_warns_if_data_dir_is_a_mount_point(
     host: Host, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It is adopted, with a warning."""
@@ -215,7 +225,7 @@ async def test_callbacks_for_all_members_have_to_be_in_the_file(host: Host) -> N
     callbacks = {"on_role_change": "/a/script"}
     shared = {"postgresql": {"callbacks": callbacks}}
     host.put(config={**CONFIG, **shared})
-    await host.refused("adopt", 'did you mean "postgresql.callbacks"?')
+    await host.assert_refused("adopt", 'did you mean "postgresql.callbacks"?')
     host.write(bootstrap={"dcs": shared})
     done = await host.run("adopt")
     assert done.code == 0, done.message
@@ -224,14 +234,14 @@ async def test_callbacks_for_all_members_have_to_be_in_the_file(host: Host) -> N
 
 async def test_a_standby_waits_for_its_primary(host: Host, servers: pg.Servers) -> None:
     standby = Host(host.etcd, await servers.standby("b", host.server))
-    await standby.refused("adopt", "a standby's: adopt the primary first: it is a")
+    await standby.assert_refused("adopt", "a standby's: adopt the primary first: it is a")
     assert (await host.run("adopt")).code == 0
     done = await standby.run("adopt")
     assert done.code == 0 and "b is adopted as a standby" in done.out, done.message
     again = await standby.run("adopt")
     assert again.code == 0, again.message
     standby.server.stop()
-    await standby.refused("release", "release the primary's host first, which is a's")
+    await standby.assert_refused("release", "release the primary's host first, which is a's")
 
 
 async def test_adopted_released_and_adopted_again(host: Host) -> None:
@@ -239,7 +249,7 @@ async def test_adopted_released_and_adopted_again(host: Host) -> None:
     write_file(host.data_dir / "pg_hba.conf", hba, host.server.owner)
     done = await host.run("adopt")
     assert done.code == 0 and "a is adopted as the primary" in done.out, done.message
-    first, durable = host.register(), Store(host.state_dir).load("a")
+    first, durable = host.register(), StateFile(host.state_dir).load("a")
     assert first is not None and first.primary == durable.incarnation
     assert (first.term, durable.register, durable.promoted) == (1, first, 1)
     assert json.loads(host.value("config") or b"") == {
@@ -255,12 +265,12 @@ async def test_adopted_released_and_adopted_again(host: Host) -> None:
     assert again.code == 0 and "nothing to be done: a is the primary" in again.out, again.message
     assert host.register() == first
     with_agent = hold_lock(host.state_dir / "agent.lock")
-    await host.refused("adopt", f"an agent is running on this host (process {os.getpid()})")
+    await host.assert_refused("adopt", f"an agent is running on this host (process {os.getpid()})")
     with_agent.release()
-    await host.refused("release", "PostgreSQL is still running (process")
+    await host.assert_refused("release", "PostgreSQL is still running (process")
     host.server.stop()
     host.put(members__b={**THEIRS, "pgregent": "1"})
-    await host.refused("release", "agents of this cluster still run: b")
+    await host.assert_refused("release", "agents of this cluster still run: b")
     host.remove("members/b")
     held = replace(first, seq=first.seq + 1)
     host.put(pgregent__register=encode(held).decode())
@@ -269,7 +279,7 @@ async def test_adopted_released_and_adopted_again(host: Host) -> None:
     released = host.register()
     assert released is not None and released.released and released.seq == held.seq + 1
     (aside,) = host.state_dir.parent.glob("a.pgregent.released-*")
-    assert Store(aside).load("a") == durable and not host.state_dir.exists()
+    assert StateFile(aside).load("a") == durable and not host.state_dir.exists()
     assert (host.data_dir / "pg_hba.conf").read_text() == hba
     assert json.loads(host.value("sync") or b"")["sync_standby"] is None
     done = await host.run("release")
@@ -309,11 +319,11 @@ async def test_interrupted_before_the_register_was_written(host: Host) -> None:
     host.write(etcd3={"hosts": [host.etcd.host]})
     done = await host.run("adopt")
     assert done.code == 0, done.message
-    first = Store(host.state_dir).load("a")
+    first = StateFile(host.state_dir).load("a")
     host.remove("pgregent/register")
     for slot in host.state_dir.glob("state.*.json"):
         slot.unlink()
-    store = Store(host.state_dir)
+    store = StateFile(host.state_dir)
     store.save(type(first)(first.incarnation, promoted=1))
     agent = await host.run("agent")
     assert agent.code == 1 and "PostgreSQL runs in" in agent.message, agent.message
@@ -323,7 +333,7 @@ async def test_interrupted_before_the_register_was_written(host: Host) -> None:
     assert register is not None and register.primary == first.incarnation
 
 
-async def test_no_agent_ends_a_server_of_which_it_knows_no_cluster(host: Host) -> None:
+async def test_an_agent_does_not_stop_an_unmanaged_server(host: Host) -> None:
     """For example Patroni's server, when an agent is started before `adopt`."""
     for key in ("initialize", "sync", "status", "history"):
         host.remove(key)

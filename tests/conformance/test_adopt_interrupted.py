@@ -10,9 +10,9 @@ import pytest
 
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.atomic_files import write_file
-from pgregent.adapters.postgres.postmaster import postmaster_of, remember_pid_file
-from pgregent.adapters.postgres.process.guard_client import guard_runs
-from pgregent.agent.state_file import Store
+from pgregent.adapters.postgres.postmaster import postmaster_of, save_pid_file
+from pgregent.adapters.postgres.process.guard_client import is_guard_running
+from pgregent.agent.state_file import StateFile
 from pgregent.cli.patroni import adopt
 from pgregent.core.codec import encode
 from pgregent.core.types import NOBODY, Stage
@@ -27,7 +27,7 @@ __all__ = ["etcd", "host", "servers"]
 
 async def test_two_at_once_on_one_host(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     """The second command does not overwrite the state of the one that wrote the register."""
-    keep = adopt.keep_files
+    keep = adopt.back_up_files
 
     def after_another(*arguments: Any) -> None:
         done = run_cli("adopt", str(host.file))
@@ -37,7 +37,7 @@ async def test_two_at_once_on_one_host(host: Host, monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(adopt, keep.__name__, after_another)
     done = await host.run("adopt")
     assert done.code == 2 and "run this command again" in done.err, done.message
-    register, durable = host.register(), Store(host.state_dir).load("a")
+    register, durable = host.register(), StateFile(host.state_dir).load("a")
     assert register is not None and register.primary == durable.incarnation
     assert durable.register == register
 
@@ -46,7 +46,7 @@ async def test_interrupted_after_the_register_was_written(
     host: Host, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The members' keys are still created, which keeps the standbys' slots."""
-    introduce = adopt.introduce
+    introduce = adopt.create_member_keys
 
     async def killed(*_: object) -> None:
         raise SystemExit(9)
@@ -59,7 +59,7 @@ async def test_interrupted_after_the_register_was_written(
     done = await host.run("adopt")
     assert done.code == 0 and "a is adopted as the primary" in done.out, done.message
     assert host.value("pgregent/members/a") is not None
-    assert host.register() == first == Store(host.state_dir).load("a").register
+    assert host.register() == first == StateFile(host.state_dir).load("a").register
     done = await host.run("adopt")
     assert done.code == 0 and "nothing to be done" in done.out, done.message
 
@@ -71,7 +71,7 @@ async def test_a_standby_that_was_being_cloned_is_released(host: Host, servers: 
     assert (await host.run("adopt")).code == 0
     assert (await standby.run("adopt")).code == 0
     host.server.stop()
-    store = Store(standby.state_dir)
+    store = StateFile(standby.state_dir)
     store.save(replace(store.load("b"), stage=Stage.CLONE))
     there = standby.data_dir.rename(standby.data_dir.with_name("moved"))
     assert (await host.run("release")).code == 0
@@ -93,8 +93,8 @@ async def test_a_server_whose_guard_was_killed_is_not_given_back_while_it_runs(
     text = f"{conf_format.HEADER}{(server.data_dir / 'postgresql.conf').read_text()}"
     write_file(server.data_dir / "postgresql.conf", text, server.owner)
     assert server.process is not None
-    remember_pid_file(server.data_dir, standby.state_dir, server.process.pid)
-    await standby.refused("release", "PostgreSQL is still running (process")
+    save_pid_file(server.data_dir, standby.state_dir, server.process.pid)
+    await standby.assert_refused("release", "PostgreSQL is still running (process")
     server.stop()
     done = await standby.run("release")
     assert done.code == 0, done.message
@@ -121,7 +121,7 @@ def spawn_agent(host: Host) -> subprocess.Popen[bytes]:
     return subprocess.Popen(command, env=clean_environment(), stderr=subprocess.DEVNULL)
 
 
-async def test_an_agent_killed_before_the_release_still_ends_its_server(host: Host) -> None:
+async def test_release_needs_a_killed_agent_to_stop_its_server(host: Host) -> None:
     """The guard keeps PostgreSQL running, so `release` asks for the agent to be started again."""
     assert (await host.run("adopt")).code == 0
     agent = spawn_agent(host)
@@ -144,11 +144,11 @@ async def test_an_agent_killed_before_the_release_still_ends_its_server(host: Ho
         register, seq=register.seq + 1, term=0, primary=NOBODY, rules=(), terms=(), released=True
     )
     host.put(pgregent__register=encode(released).decode())
-    assert guard_runs(host.state_dir)
+    assert is_guard_running(host.state_dir)
     asked = await host.run("release")
     assert asked.code == 2 and "PostgreSQL still runs under its guard" in asked.err, asked.message
     ended = await host.run("agent")
     assert ended.code == 0, ended.message
-    assert not guard_runs(host.state_dir) and postmaster_of(host.data_dir) is None
+    assert not is_guard_running(host.state_dir) and postmaster_of(host.data_dir) is None
     done = await host.run("release")
     assert done.code == 0 and "a is released to Patroni" in done.out, done.message

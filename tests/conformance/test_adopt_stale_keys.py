@@ -19,11 +19,11 @@ def key(port: int, postgres: str = "127.0.0.1") -> dict[str, str]:
     return {"api_url": rest, "conn_url": f"postgres://{postgres}:5432/postgres"}
 
 
-async def test_adopted_once_all_have_ended(host: Host) -> None:
+async def test_adopted_once_all_patronis_are_stopped(host: Host) -> None:
     async with await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1") as rest:
         port = rest.sockets[0].getsockname()[1]
         host.put(leader="a", members__a=key(free_port()), members__b=key(port))
-        await host.refused("adopt", "Patroni still runs in this scope: found the keys of b,")
+        await host.assert_refused("adopt", "Patroni still runs in this scope: found the keys of b,")
     done = await host.run("adopt")
     assert done.code == 0 and "a is adopted as the primary" in done.out, done.message
     assert [host.value(k) for k in ("leader", "members/a", "members/b")] == [None] * 3
@@ -31,14 +31,14 @@ async def test_adopted_once_all_have_ended(host: Host) -> None:
 
 async def test_an_address_that_leads_to_this_machine_proves_nothing(host: Host) -> None:
     host.put(members__b=key(free_port(), postgres="10.0.0.2"))
-    await host.refused("adopt", "Patroni still runs in this scope: found the keys of b,")
+    await host.assert_refused("adopt", "Patroni still runs in this scope: found the keys of b,")
 
 
 async def test_a_standby_with_another_members_file(host: Host, servers: pg.Servers) -> None:
     standby = Host(host.etcd, await servers.standby("b", host.server))
     assert (await host.run("adopt")).code == 0
     standby.write(name="c")
-    await standby.refused("adopt", "belongs to member b, according to its primary_conninfo")
+    await standby.assert_refused("adopt", "belongs to member b, according to its primary_conninfo")
 
 
 async def test_what_changes_at_a_standby_is_shown_before_the_primary_is_adopted(
@@ -64,4 +64,4 @@ async def test_what_changes_is_shown_while_patroni_runs(host: Host) -> None:
     assert {"  work_mem: 4MB -> 8MB", "  shared_buffers: 16MB -> 128MB"} < set(shown), done.out
     assert "failsave_mode" in shown[shown.index("settings that will be ignored:") + 1], done.out
     host.put(sync={"leader": "b"})
-    await host.refused("adopt", "Patroni's last primary is b")
+    await host.assert_refused("adopt", "Patroni's last primary is b")

@@ -44,7 +44,7 @@ def start(agents: Agents, name: str, *actions: str) -> Agent:
     )
 
 
-async def said(agents: Agents, name: str, *expected: str) -> None:
+async def wait_for_calls(agents: Agents, name: str, *expected: str) -> None:
     told = agents.root / f"{name}.told"
 
     async def so() -> bool:
@@ -58,15 +58,15 @@ async def said(agents: Agents, name: str, *expected: str) -> None:
 
 async def test_a_restart_is_neither_stop_nor_start(agents: Agents) -> None:
     first = start(agents, "n1")
-    await said(agents, "n1", "on_start primary demo")
+    await wait_for_calls(agents, "n1", "on_start primary demo")
     assert await first.post("/restart") == (200, "restarted successfully")
-    await said(agents, "n1", "on_start primary demo", "on_restart primary demo")
+    await wait_for_calls(agents, "n1", "on_start primary demo", "on_restart primary demo")
     first.process.send_signal(signal.SIGINT)
     before = ("on_start primary demo", "on_restart primary demo")
-    await said(agents, "n1", *before, "on_stop primary demo")
+    await wait_for_calls(agents, "n1", *before, "on_stop primary demo")
 
 
-async def answers(agent: Agent, path: str) -> Any:
+async def wait_for_check(agent: Agent, path: str) -> Any:
     async def so() -> bool:
         await agent.status()
         return (await agent.get(path))[0] == 200
@@ -76,19 +76,19 @@ async def answers(agent: Agent, path: str) -> Any:
 
 async def test_start_reload_promotion_and_stop(agents: Agents) -> None:
     first = start(agents, "n1")
-    await said(agents, "n1", "on_start primary demo")
+    await wait_for_calls(agents, "n1", "on_start primary demo")
     second = start(agents, "n2")
-    await said(agents, "n2", "on_start replica demo")
+    await wait_for_calls(agents, "n2", "on_start replica demo")
     second.process.send_signal(signal.SIGHUP)
-    await said(agents, "n2", "on_start replica demo", "on_reload replica demo")
-    await answers(second, "/sync")
+    await wait_for_calls(agents, "n2", "on_start replica demo", "on_reload replica demo")
+    await wait_for_check(second, "/sync")
     first.process.send_signal(signal.SIGTERM)
-    await said(agents, "n1", "on_start primary demo", "on_stop primary demo")
+    await wait_for_calls(agents, "n1", "on_start primary demo", "on_stop primary demo")
     before = ("on_start replica demo", "on_reload replica demo", "on_role_change primary demo")
-    await said(agents, "n2", *before)
+    await wait_for_calls(agents, "n2", *before)
     assert await asyncio.to_thread(first.process.wait, 15) == 0
     second.process.send_signal(signal.SIGINT)
-    await said(agents, "n2", *before, "on_stop primary demo")
+    await wait_for_calls(agents, "n2", *before, "on_stop primary demo")
     environ = (agents.root / "n2.environ").read_text()
     assert "PATRONI_LOG_LEVEL=debug" in environ
     assert "PASSWORD" not in environ
@@ -97,8 +97,8 @@ async def test_start_reload_promotion_and_stop(agents: Agents) -> None:
 async def test_a_killed_primary_that_cannot_start_is_demoted(agents: Agents) -> None:
     """A script that takes a virtual address away has to hear of it."""
     first = start(agents, "n1", "on_start", "on_role_change")
-    await said(agents, "n1", "on_start primary demo")
+    await wait_for_calls(agents, "n1", "on_start primary demo")
     with (first.file.parent / "data" / "postgresql.auto.conf").open("a") as file:
         file.write("foo = bar\n")
     os.kill((await first.status())["processes"]["postmaster"], signal.SIGKILL)
-    await said(agents, "n1", "on_start primary demo", "on_role_change demoted demo")
+    await wait_for_calls(agents, "n1", "on_start primary demo", "on_role_change demoted demo")

@@ -39,7 +39,9 @@ async def serves(agent: Agent) -> bool:
     return (await agent.get("/primary"))[0] == 200
 
 
-async def test_it_is_run_once_and_its_failure_is_no_cluster(bin_dir: Path, agents: Agents) -> None:
+async def test_post_bootstrap_runs_once_and_its_failure_creates_no_cluster(
+    bin_dir: Path, agents: Agents
+) -> None:
     port, place = free_port(), agents.root / "script"
     place.mkdir()
     place.chmod(0o777)  # PostgreSQL's user writes into it.

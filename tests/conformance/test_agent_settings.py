@@ -168,7 +168,7 @@ async def agents(bin_dir: Path) -> AsyncIterator[Agents]:
             await asyncio.gather(*(agent.stop() for agent in made.made))
 
 
-async def test_where_it_is_found_and_what_it_logs(agents: Agents) -> None:
+async def test_namespace_connect_addresses_and_log_level(agents: Agents) -> None:
     """In the DCS under the namespace; others are told the connect_addresses."""
     file, rest, port = agents.root / "dcs.sqlite", free_port(), free_port()
     agent = agents.start(
@@ -308,7 +308,7 @@ async def test_members_find_each_other_by_peers(agents: Agents) -> None:
         assert quiet.levels() <= {"ERROR", "CRITICAL"}
 
 
-async def test_a_directory_of_files_that_is_read_again(agents: Agents) -> None:
+async def test_a_configuration_directory_is_reloaded(agents: Agents) -> None:
     """A file is added to it, and the log goes elsewhere; one with a mistake changes nothing."""
     with closed_port() as sock:
         agent = agents.start(
@@ -345,7 +345,7 @@ async def test_a_directory_of_files_that_is_read_again(agents: Agents) -> None:
 
 
 @pytest.mark.needs("root")
-async def test_a_data_dir_that_is_a_mount_point_is_told_at_once(agents: Agents) -> None:
+async def test_a_data_dir_that_is_a_mount_point_is_reported_at_start(agents: Agents) -> None:
     """And not only when the member has to be cloned."""
     with pg.small_disk(agents.root / "disk", 1) as disk:
         local = {"path": str(agents.root / "dcs.sqlite")}

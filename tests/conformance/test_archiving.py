@@ -27,7 +27,7 @@ from pgregent.core.errors import Unavailable
 from pgregent.core.types import ARCHIVE_GAP
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE
-from tests.conformance.test_clone import NOBODY, directory, follow, give, member
+from tests.conformance.test_clone import NOBODY, configure, directory, follow, member
 from tests.conformance.test_settings import shown
 from tests.conformance.trio import RealTrio, real_trio
 from tests.ports import free_port
@@ -53,24 +53,24 @@ async def until(server: LocalServer, what: str, check: Callable[[], object]) -> 
     await pg.eventually(what, holds, timeout=30, every=0.05)
 
 
-async def switch(server: LocalServer) -> str:
+async def switch_wal(server: LocalServer) -> str:
     """Complete a segment, and return its name."""
     await shown(server, "INSERT INTO public.writes VALUES (1) RETURNING 1")
     return str((await shown(server, "SELECT pg_walfile_name(pg_switch_wal())"))[0][0])
 
 
-async def backlog(trio: RealTrio, command: str, segments: int) -> tuple[Path, list[str]]:
+async def kill_with_backlog(trio: RealTrio, command: str, segments: int) -> tuple[Path, list[str]]:
     """Kill n1 while these segments wait for the archive; n2 has them, and has made restartpoints.
     Returns the archive, which works again, and their names."""
     n1, n2, archive = member(trio, "n1"), member(trio, "n2"), directory(trio, "archive")
     command = f"test ! -e {archive}/down && {command.format(archive)}"
     for server in (n1, n2):
-        give(server, {"archive_mode": "on", "archive_command": command, "wal_keep_size": "0"})
+        configure(server, {"archive_mode": "on", "archive_command": command, "wal_keep_size": "0"})
     await trio.make_primary("n1")
     await n1.keep_slots(("n2",))
     await n2.clone(trio.upstream("n1"))
     await follow(trio, "n2", "n1")
-    after = segment_number(await switch(n1), SEGMENT_SIZE) + 1
+    after = segment_number(await switch_wal(n1), SEGMENT_SIZE) + 1
 
     async def slot_follows() -> bool:
         await n2.observe()
@@ -79,7 +79,7 @@ async def backlog(trio: RealTrio, command: str, segments: int) -> tuple[Path, li
 
     await pg.eventually("the slot follows the archiver", slot_follows)
     (archive / "down").touch()
-    names = [await switch(n1) for _ in range(segments)]
+    names = [await switch_wal(n1) for _ in range(segments)]
     await n1.checkpoint()
     await trio.acknowledged("n1", 1)
     await trio.has_all_of("n2", "n1")
@@ -105,7 +105,7 @@ async def promote(server: LocalServer, term: int) -> None:
 @pytest.mark.slow
 @pytest.mark.postgresql(15, 18)
 async def test_a_new_primary_archives_the_backlog_and_skipped_timelines(trio: RealTrio) -> None:
-    archive, names = await backlog(trio, COPY, 3)
+    archive, names = await kill_with_backlog(trio, COPY, 3)
     lost = b"1\t0/9000000\ta primary that no member has heard of\n"
     (archive / "00000003.history").write_bytes(lost)
     n2 = member(trio, "n2")
@@ -127,10 +127,8 @@ async def test_a_new_primary_archives_the_backlog_and_skipped_timelines(trio: Re
 
 @pytest.mark.slow
 @pytest.mark.parametrize("can_check", [True, False])
-async def test_a_file_that_the_archive_refuses_blocks_no_other(
-    trio: RealTrio, can_check: bool
-) -> None:
-    archive, (there, lacking) = await backlog(trio, REFUSING, 2)
+async def test_a_rejected_file_does_not_block_archiving(trio: RealTrio, can_check: bool) -> None:
+    archive, (there, lacking) = await kill_with_backlog(trio, REFUSING, 2)
     n2 = member(trio, "n2")
     shutil.copyfile(n2.config.data_dir / "pg_wal" / there, archive / there)
     n2.config = replace(n2.config, restore_command=f"cp {archive}/%f %p" if can_check else "")
@@ -147,7 +145,7 @@ async def test_a_promoted_standby_that_crashed_archives_its_backlog_as_a_standby
     trio: RealTrio,
 ) -> None:
     """The agent lives through both roles, and never stops the server itself."""
-    archive, _ = await backlog(trio, COPY, 1)
+    archive, _ = await kill_with_backlog(trio, COPY, 1)
     n2, n3 = member(trio, "n2"), member(trio, "n3")
     await until(n2, "it is observed as a standby", lambda: True)
     await promote(n2, 2)
@@ -155,7 +153,7 @@ async def test_a_promoted_standby_that_crashed_archives_its_backlog_as_a_standby
     await n3.clone(trio.upstream("n2"))
     await follow(trio, "n3", "n2")
     (archive / "down").touch()
-    name = await switch(n2)
+    name = await switch_wal(n2)
     await trio.acknowledged("n2", 1)
     await trio.has_all_of("n3", "n2")
     _, postmaster = n2.processes()
@@ -169,7 +167,7 @@ async def test_a_promoted_standby_that_crashed_archives_its_backlog_as_a_standby
 
 @pytest.mark.slow
 async def test_what_follows_a_switch_record_makes_no_gap(trio: RealTrio) -> None:
-    archive, (name, _) = await backlog(trio, "test ! -f {0}/%f && " + COPY, 2)
+    archive, (name, _) = await kill_with_backlog(trio, "test ! -f {0}/%f && " + COPY, 2)
     n2 = member(trio, "n2")
     own = n2.config.data_dir / "pg_wal" / name
     content = own.read_bytes()
@@ -185,7 +183,7 @@ async def test_what_follows_a_switch_record_makes_no_gap(trio: RealTrio) -> None
 @pytest.mark.slow
 async def test_a_walsender_sees_a_segment_that_comes_from_the_archive(trio: RealTrio) -> None:
     """It keeps the file open in which its standby's WAL has ended."""
-    _, (name, _) = await backlog(trio, COPY, 2)
+    _, (name, _) = await kill_with_backlog(trio, COPY, 2)
     config = member(trio, "n2").config
     segment, fetched = (config.data_dir / "pg_wal" / n for n in (name, "RECOVERYXLOG"))
     content = segment.read_bytes()
@@ -193,7 +191,7 @@ async def test_a_walsender_sees_a_segment_that_comes_from_the_archive(trio: Real
     segment.write_bytes(content[:64].ljust(len(content), b"\0"))
     system_id = controldata(config.bin_dir, config.data_dir).system_identifier
     with segment.open("rb") as walsenders:
-        restore_command.place(
+        restore_command.install(
             config, fetched, name, restore_command.Lineage(system_id, 1, b"", SEGMENT_SIZE)
         )
         assert walsenders.read() == content
@@ -203,7 +201,7 @@ async def test_a_walsender_sees_a_segment_that_comes_from_the_archive(trio: Real
 async def test_a_truncated_segment_is_a_gap_and_a_hanging_probe_keeps_no_wal(
     trio: RealTrio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    archive, (short, _) = await backlog(trio, "test ! -f {0}/%f && " + COPY, 2)
+    archive, (short, _) = await kill_with_backlog(trio, "test ! -f {0}/%f && " + COPY, 2)
     (archive / short).write_bytes(b"cp was killed")
     n2 = member(trio, "n2")
     last = segment_name(1, segment_number(short, SEGMENT_SIZE) + 2, SEGMENT_SIZE)
@@ -212,7 +210,7 @@ async def test_a_truncated_segment_is_a_gap_and_a_hanging_probe_keeps_no_wal(
     async def times_out(*_: object) -> bool:
         raise Unavailable("postgres", "the command hangs")
 
-    monkeypatch.setattr(old_timelines, "_lacks", times_out)
+    monkeypatch.setattr(old_timelines, "_needs_archiving", times_out)
     await n2.seal(1, NOBODY)
     await n2.promote(3, "")
 
@@ -220,7 +218,7 @@ async def test_a_truncated_segment_is_a_gap_and_a_hanging_probe_keeps_no_wal(
         problems = (await n2.observe()).problems
         gap = any(one.kind == ARCHIVE_GAP and short in one.text for one in problems)
         slots = await shown(n2, "SELECT slot_name FROM pg_replication_slots")
-        return gap and not slots and not archive_status.waiting(n2.config)
+        return gap and not slots and not archive_status.ready_files(n2.config)
 
     await pg.eventually("the gap is reported, and no WAL is kept", done, timeout=40, every=0.05)
 
@@ -229,13 +227,13 @@ async def test_a_truncated_segment_is_a_gap_and_a_hanging_probe_keeps_no_wal(
 async def test_a_stub_does_not_replace_a_history_file_that_cannot_be_read_for_a_moment(
     trio: RealTrio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    archive, _ = await backlog(trio, COPY, 1)
+    archive, _ = await kill_with_backlog(trio, COPY, 1)
     lost = b"1\t0/9000000\ta primary that no member has heard of\n"
     (archive / "00000002.history").write_bytes(lost)
     n2 = member(trio, "n2")
     monkeypatch.setattr(old_timelines, "HISTORY_RETRY_S", 2.0)
     with monkeypatch.context() as patch:
-        patch.setattr(lookup, "reverse", lambda _: "false")
+        patch.setattr(lookup, "derive_restore_command", lambda _: "false")
         await n2.seal(1, NOBODY)
         await n2.promote(4, "")
 
@@ -248,14 +246,14 @@ async def test_a_stub_does_not_replace_a_history_file_that_cannot_be_read_for_a_
 
 
 @pytest.mark.slow
-async def test_a_standby_that_cannot_ask_what_is_archived_says_so(
+async def test_a_standby_reports_an_unknown_upstream_archive_status(
     trio: RealTrio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(standby_slot, "STREAMED_PATIENCE", 0.2)
+    monkeypatch.setattr(standby_slot, "STREAMED_TIMEOUT", 0.2)
     n1, n2 = member(trio, "n1"), member(trio, "n2")
     for server in (n1, n2):
         command = COPY.format(directory(trio, f"archive-{server.config.name}"))
-        give(server, {"archive_mode": "on", "archive_command": command})
+        configure(server, {"archive_mode": "on", "archive_command": command})
     await trio.make_primary("n1")
     await n1.keep_slots(("n2",))
     await n2.clone(trio.upstream("n1"))
@@ -263,7 +261,7 @@ async def test_a_standby_that_cannot_ask_what_is_archived_says_so(
     await n2.keep_slots(("n1",), primary=replace(trio.upstream("n1"), port=free_port()))
 
     async def warns() -> bool:
-        await switch(n1)
+        await switch_wal(n1)
         return (await n2.observe()).problems == (completeness.UNKNOWN,)
 
     await pg.eventually("the standby warns", warns, timeout=30, every=0.3)
@@ -276,7 +274,7 @@ async def test_a_standby_that_cannot_ask_what_is_archived_says_so(
 async def test_a_gap_and_a_failing_archive_are_reported(
     trio: RealTrio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    archive, (gone, kept) = await backlog(trio, COPY, 2)
+    archive, (gone, kept) = await kill_with_backlog(trio, COPY, 2)
     n2 = member(trio, "n2")
     (n2.config.data_dir / "pg_wal" / gone).unlink()
     await promote(n2, 2)
@@ -293,15 +291,15 @@ async def test_a_gap_and_a_failing_archive_are_reported(
     for name in ("FAILING_AFTER", "RETRY_EVERY"):
         monkeypatch.setattr(completeness, name, 0.2)
     (archive / "down").touch()
-    await switch(n2)
+    await switch_wal(n2)
     await reports(completeness.FAILING)
     (archive / "down").unlink()
     await reports()
     monkeypatch.setattr(completeness, "STALLED_AFTER", 0.5)
-    give(n2, {"archive_command": "no-such-command %p"})
+    configure(n2, {"archive_command": "no-such-command %p"})
     await n2.reconfigure(n2.config)
-    await switch(n2)
-    await switch(n2)
+    await switch_wal(n2)
+    await switch_wal(n2)
     await reports(completeness.STALLED)
 
 
@@ -318,4 +316,4 @@ async def test_a_gap_and_a_failing_archive_are_reported(
     ],
 )
 def test_the_restore_command_of_an_archive_command(push: str, get: str) -> None:
-    assert lookup.reverse(push) == get
+    assert lookup.derive_restore_command(push) == get

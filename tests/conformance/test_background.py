@@ -12,13 +12,13 @@ from pgregent.core.divergence import diverged_at
 from pgregent.core.types import PgState, Postgres
 from pgregent.ports.postgres import Upstream
 
-THERE = Upstream("the other cluster", "db1", 5432)
+UPSTREAM = Upstream("the other cluster", "db1", 5432)
 
 
 class Config:
     """What the comparison reads of the configuration."""
 
-    followed = THERE
+    upstream_cluster = UPSTREAM
     restore_command = ""
 
 
@@ -33,35 +33,35 @@ async def test_a_standby_that_seems_to_stream_is_compared_too(
     """A walreceiver mostly shows as streaming while it receives, over and over, the last segment of
     a timeline that the upstream cluster has left."""
 
-    async def compare(*_: object) -> divergence.Finding:
-        return divergence.Finding(4711)
+    async def compare(*_: object) -> divergence.Comparison:
+        return divergence.Comparison(4711)
 
     monkeypatch.setattr(divergence, "compare", compare)
     monkeypatch.setattr(background, "COMPARE_AFTER", 0.0)
-    work = background.SideWork(cast(Any, None), cast(Any, no_files))
+    work = background.BackgroundTasks(cast(Any, None), cast(Any, no_files))
     seen = Postgres(PgState.STANDBY, streaming=streaming)
     for _ in range(10):
-        work.begin(cast(ServerConfig, Config), seen, THERE)
+        work.start_due_tasks(cast(ServerConfig, Config), seen, UPSTREAM)
         await asyncio.sleep(0)
     assert diverged_at(Postgres(divergence=work.divergence)) == 4711
-    work.end()
+    work.cancel_all()
     assert work.divergence is None
 
 
-async def test_one_comparison_alone_replaces_no_data(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_single_comparison_does_not_trigger_reclone(monkeypatch: pytest.MonkeyPatch) -> None:
     """The upstream cluster may just have changed its primary."""
     answers = iter([-1, 0, 4711, 0])
 
-    async def compare(*_: object) -> divergence.Finding:
-        return divergence.Finding(next(answers, 0))
+    async def compare(*_: object) -> divergence.Comparison:
+        return divergence.Comparison(next(answers, 0))
 
     monkeypatch.setattr(divergence, "compare", compare)
     monkeypatch.setattr(background, "COMPARE_AFTER", 0.0)
     monkeypatch.setattr(background, "COMPARE_EVERY", 0.0)
-    work = background.SideWork(cast(Any, None), cast(Any, no_files))
+    work = background.BackgroundTasks(cast(Any, None), cast(Any, no_files))
     for _ in range(20):
-        work.begin(cast(ServerConfig, Config), Postgres(PgState.STANDBY), THERE)
+        work.start_due_tasks(cast(ServerConfig, Config), Postgres(PgState.STANDBY), UPSTREAM)
         await asyncio.sleep(0)
         assert diverged_at(Postgres(divergence=work.divergence)) == 0
     assert next(answers, None) is None
-    work.end()
+    work.cancel_all()

@@ -5,13 +5,13 @@ from pathlib import Path
 import pytest
 
 from pgregent.core.errors import Unavailable
-from pgregent.core.synchronous_standbys import standby_names
+from pgregent.core.synchronous_standbys import placeholder_names
 from tests.conformance.trio import any_of, real_standbys, real_trio
 
-NOBODY = standby_names()
+NOBODY = placeholder_names()
 
 
-async def test_a_sealed_standby_gets_the_rest_and_confirms_nothing(
+async def test_sealed_standby_catches_up_without_confirming_commits(
     bin_dir: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -16,11 +16,11 @@ from pgregent.adapters.postgres.datadir import clone
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Refused
-from pgregent.core.synchronous_standbys import standby_names
+from pgregent.core.synchronous_standbys import placeholder_names
 from tests.conformance import pg
 from tests.conformance.trio import RealTrio, label, real_trio
 
-NOBODY = standby_names()
+NOBODY = placeholder_names()
 
 
 @pytest.fixture
@@ -36,7 +36,7 @@ def member(trio: RealTrio, name: str) -> LocalServer:
     return server
 
 
-def give(server: LocalServer, parameters: Mapping[str, str], *basebackup: str) -> None:
+def configure(server: LocalServer, parameters: Mapping[str, str], *basebackup: str) -> None:
     """Set parameters for the member's next start, and options for its next clone."""
     given = {**server.config.parameters, **parameters}
     server.config = replace(server.config, parameters=given, basebackup=basebackup)
@@ -91,18 +91,18 @@ async def load(trio: RealTrio, name: str, megabytes: float) -> AsyncIterator[Non
     await sql.close(conn)
 
 
-async def test_a_copy_under_load_keeps_its_wal_and_streams(trio: RealTrio) -> None:
+async def test_a_clone_under_load_keeps_its_wal_and_streams(trio: RealTrio) -> None:
     """pg_basebackup reports progress every 10 s, in which more WAL is written than is kept."""
     n1, n2 = member(trio, "n1"), member(trio, "n2")
     small = {"max_slot_wal_keep_size": "48MB", "wal_keep_size": "0", "max_wal_size": "64MB"}
-    give(n1, {**small, "min_wal_size": "32MB"})
-    give(n2, {}, "--max-rate=2M")
+    configure(n1, {**small, "min_wal_size": "32MB"})
+    configure(n2, {}, "--max-rate=2M")
     await trio.make_primary("n1")
     async with load(trio, "n1", 17):
         began = time.monotonic()
-        await n2.copy(trio.upstream("n1"))
+        await n2.prepare_clone(trio.upstream("n1"))
         assert time.monotonic() - began > 10
-        assert clone.complete(n2.config) is not None
+        assert clone.completed_clone(n2.config) is not None
         await n2.clone(trio.upstream("n1"))
         await n1.keep_slots(("n2",))
         await follow(trio, "n2", "n1")
@@ -110,23 +110,23 @@ async def test_a_copy_under_load_keeps_its_wal_and_streams(trio: RealTrio) -> No
 
 def label_of(server: LocalServer, *, fresh: bool = False) -> str:
     """Return what distinguishes the data directory, or the clone next to it, from other clones."""
-    folder = clone.fresh_dir(server.config) if fresh else server.config.data_dir
+    folder = clone.new_data_dir(server.config) if fresh else server.config.data_dir
     return (folder / clone.BACKUP_LABEL).read_text()
 
 
-async def test_a_copy_that_was_cut_short_is_not_taken_for_a_complete_one(trio: RealTrio) -> None:
-    n2, record = member(trio, "n2"), member(trio, "n2").config.state_dir / clone.RECORD
+async def test_an_interrupted_clone_does_not_count_as_complete(trio: RealTrio) -> None:
+    n2, record = member(trio, "n2"), member(trio, "n2").config.state_dir / clone.INFO_FILE
     await trio.make_primary("n1")
-    await n2.copy(trio.upstream("n1"))
+    await n2.prepare_clone(trio.upstream("n1"))
     complete, earlier = record.read_bytes(), label_of(n2, fresh=True)
-    await n2.copy(trio.upstream("n1"))
+    await n2.prepare_clone(trio.upstream("n1"))
     assert label_of(n2, fresh=True) == earlier, "a complete one is not made again"
-    await n2.copy(trio.upstream("n1"), basebackup=True)
+    await n2.prepare_clone(trio.upstream("n1"), basebackup=True)
     assert label_of(n2, fresh=True) != earlier, "unless the operator asks for the primary's"
     complete, earlier = record.read_bytes(), label_of(n2, fresh=True)
     record.unlink()
-    give(n2, {}, "--max-rate=1M")
-    copying = asyncio.create_task(n2.copy(trio.upstream("n1")))
+    configure(n2, {}, "--max-rate=1M")
+    copying = asyncio.create_task(n2.prepare_clone(trio.upstream("n1")))
 
     async def begun() -> bool:
         try:
@@ -137,18 +137,18 @@ async def test_a_copy_that_was_cut_short_is_not_taken_for_a_complete_one(trio: R
     await pg.eventually("another copy has begun", begun)
     copying.cancel()
     await asyncio.wait({copying})
-    assert clone.complete(n2.config) is None
+    assert clone.completed_clone(n2.config) is None
     record.write_bytes(complete)
-    assert clone.complete(n2.config) is None, "the record is of another copy"
+    assert clone.completed_clone(n2.config) is None, "the record is of another copy"
     cut_short = label_of(n2, fresh=True)
-    give(n2, {})
+    configure(n2, {})
     await n2.clone(trio.upstream("n1"))
     assert label_of(n2) not in (earlier, cut_short)
     await follow(trio, "n2", "n1")
 
 
 @pytest.mark.parametrize("diverged", [False, True])
-async def test_a_copy_of_the_primary_before_follows_the_next_one_unless_it_has_more(
+async def test_a_clone_of_the_old_primary_is_reused_unless_it_has_diverged(
     trio: RealTrio, diverged: bool
 ) -> None:
     n1, n2, n3 = (member(trio, name) for name in ("n1", "n2", "n3"))
@@ -159,7 +159,7 @@ async def test_a_copy_of_the_primary_before_follows_the_next_one_unless_it_has_m
     if diverged:
         await n2.seal(1, NOBODY)
         await trio.write("n1")
-    await n3.copy(trio.upstream("n1"))
+    await n3.prepare_clone(trio.upstream("n1"))
     copied = label_of(n3, fresh=True)
     kept = await trio.write("n1")
     if not diverged:
@@ -196,7 +196,7 @@ async def has_old(trio: RealTrio, name: str) -> list[int]:
         await sql.close(conn)
 
 
-async def test_a_member_with_a_tablespace_is_copied_and_its_old_one_stays_whole(
+async def test_cloning_leaves_the_old_tablespace_intact(
     trio: RealTrio,
 ) -> None:
     n1, n2, n3 = (member(trio, name) for name in ("n1", "n2", "n3"))
@@ -208,7 +208,7 @@ async def test_a_member_with_a_tablespace_is_copied_and_its_old_one_stays_whole(
     await sql.close(conn)
     content = sorted(there.rglob("*"))
     with pytest.raises(Refused, match=r"members on one machine cannot share a tablespace"):
-        await n3.copy(trio.upstream("n1"))
+        await n3.prepare_clone(trio.upstream("n1"))
     assert sorted(there.rglob("*")) == content
 
     passfile, owner = n2.config.state_dir / "by-hand.pgpass", n2.config.owner
@@ -225,7 +225,7 @@ async def test_a_member_with_a_tablespace_is_copied_and_its_old_one_stays_whole(
         await follow(trio, "n2", "n1")
         assert await has_old(trio, "n2") == [1]
         before = sorted(p for p in here.rglob("*") if p.is_file())
-        await n2.copy(trio.upstream("n1"))
+        await n2.prepare_clone(trio.upstream("n1"))
         await n2.stop(False)
         await n2.clone(trio.upstream("n1"))
         assert set(before) <= set(here.rglob("*")), "what was there is still there"
@@ -243,7 +243,7 @@ async def test_a_member_with_a_tablespace_is_copied_and_its_old_one_stays_whole(
     assert list(link.resolve().iterdir()), "the one that was set aside has its tablespace"
 
 
-async def test_what_is_on_a_volume_by_a_link_is_there_again(trio: RealTrio) -> None:
+async def test_symlinks_to_other_volumes_survive_a_clone(trio: RealTrio) -> None:
     n1, n2 = member(trio, "n1"), member(trio, "n2")
     fast, big = directory(trio, "fast"), directory(trio, "big")
     await trio.make_primary("n1")
@@ -256,7 +256,7 @@ async def test_what_is_on_a_volume_by_a_link_is_there_again(trio: RealTrio) -> N
     data.symlink_to(big / "pg")
     for _ in range(3):
         await follow(trio, "n2", "n1")
-        await n2.copy(trio.upstream("n1"))
+        await n2.prepare_clone(trio.upstream("n1"))
         await n2.stop(False)
         await n2.clone(trio.upstream("n1"))
         assert data.readlink() == big / "pg"

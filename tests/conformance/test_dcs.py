@@ -21,7 +21,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.dcs.etcd.store import EtcdDcs, EtcdOptions
-from pgregent.adapters.dcs.local import LINE_MAX, WAL_MAX_BYTES, LocalDcs
+from pgregent.adapters.dcs.local import QUEUE_MAX, WAL_MAX_BYTES, LocalDcs
 from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs, ZookeeperOptions
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs, Versioned
@@ -102,7 +102,7 @@ async def next_of(changes: AsyncIterator[None]) -> None:
         await anext(changes)
 
 
-async def must(dcs: Dcs, key: str, expected_version: int, value: bytes) -> int:
+async def cas_must_succeed(dcs: Dcs, key: str, expected_version: int, value: bytes) -> int:
     result = await dcs.cas(key, expected_version, value)
     assert isinstance(result, CasDone), result
     return result.version
@@ -117,10 +117,10 @@ async def test_nothing_is_under_an_unknown_prefix(connect: Connect) -> None:
 
 async def test_cas_creates_once_then_needs_the_version(connect: Connect) -> None:
     dcs = await connect()
-    first = await must(dcs, KEY, 0, b"one")
+    first = await cas_must_succeed(dcs, KEY, 0, b"one")
     assert first >= 1
     assert await dcs.cas(KEY, 0, b"again") == CasConflict()
-    second = await must(dcs, KEY, first, b"two")
+    second = await cas_must_succeed(dcs, KEY, first, b"two")
     assert second > first
     assert await dcs.cas(KEY, first, b"late") == CasConflict()
     assert await dcs.read(KEY) == {KEY: Versioned(b"two", second)}
@@ -135,7 +135,7 @@ async def test_cas_of_an_absent_key_with_a_version_conflicts(connect: Connect) -
 async def test_a_prefix_is_a_path_not_a_string(connect: Connect) -> None:
     dcs = await connect()
     for key in ("/s/a", "/s/a/1", "/s/a/1/deep", "/s/ab/1", "/s/a-b", "/s/b"):
-        await must(dcs, key, 0, key.encode())
+        await cas_must_succeed(dcs, key, 0, key.encode())
     assert set(await dcs.read("/s/a")) == {"/s/a", "/s/a/1", "/s/a/1/deep"}
     assert set(await dcs.read("/s/a/")) >= {"/s/a/1", "/s/a/1/deep"}
     assert not set(await dcs.read("/s/a/")) & {"/s/ab/1", "/s/a-b", "/s/b"}
@@ -145,7 +145,7 @@ async def test_a_prefix_is_a_path_not_a_string(connect: Connect) -> None:
 @pytest.mark.parametrize("value", [b"", bytes(range(256)), os.urandom(100_000)], ids=len)
 async def test_values_are_any_bytes(connect: Connect, value: bytes) -> None:
     dcs = await connect()
-    version = await must(dcs, KEY, 0, value)
+    version = await cas_must_succeed(dcs, KEY, 0, value)
     assert await dcs.read(KEY) == {KEY: Versioned(value, version)}
 
 
@@ -158,10 +158,10 @@ async def test_put_is_unconditional_and_moves_the_version(connect: Connect) -> N
     assert (first.value, second.value) == (b"one", b"two")
     assert second.version > first.version
     assert await dcs.cas(KEY, first.version, b"three") == CasConflict()
-    await must(dcs, KEY, second.version, b"three")
+    await cas_must_succeed(dcs, KEY, second.version, b"three")
 
 
-async def test_what_was_put_is_removed_and_put_again(connect: Connect) -> None:
+async def test_a_key_can_be_removed_and_put_again(connect: Connect) -> None:
     one, two = await connect(), await connect()
     key = f"{KEY}-of-a-member"
     await one.remove(key)
@@ -173,7 +173,7 @@ async def test_what_was_put_is_removed_and_put_again(connect: Connect) -> None:
     assert (await two.read(key))[key].value == b"two"
 
 
-async def test_every_success_is_the_next_link_of_one_chain(connect: Connect) -> None:
+async def test_successful_cas_calls_form_one_chain(connect: Connect) -> None:
     links: list[tuple[int, int]] = []
 
     async def append(dcs: Dcs, count: int) -> None:
@@ -279,7 +279,7 @@ async def test_memory_late_cas_is_settled_by_a_later_successful_one() -> None:
     dcs = MemoryDcs()
     dcs.lose_next_reply(Landing.LATER)
     await dcs.cas(KEY, 0, b"lost")
-    await must(dcs, KEY, 0, b"mine")
+    await cas_must_succeed(dcs, KEY, 0, b"mine")
     assert dcs.land() == [CasConflict()]
     assert (await dcs.read(KEY))[KEY].value == b"mine"
 
@@ -298,7 +298,7 @@ async def test_memory_unavailable_for_one_client_and_back() -> None:
     assert not waiting.done()
     dcs.set_unavailable(False)
     await waiting
-    await must(dcs, KEY, 0, b"x")
+    await cas_must_succeed(dcs, KEY, 0, b"x")
 
 
 async def test_memory_freeze_leaves_writes_in_flight_until_the_thaw() -> None:
@@ -313,12 +313,12 @@ async def test_memory_freeze_leaves_writes_in_flight_until_the_thaw() -> None:
     assert (await other.read(KEY))[KEY].value == b"x"
 
 
-async def test_memory_comes_back_older_or_empty() -> None:
+async def test_memory_can_be_restored_or_emptied() -> None:
     store = MemoryStore()
     dcs = MemoryDcs(store)
-    version = await must(dcs, KEY, 0, b"old")
+    version = await cas_must_succeed(dcs, KEY, 0, b"old")
     past = store.snapshot()
-    await must(dcs, KEY, version, b"new")
+    await cas_must_succeed(dcs, KEY, version, b"new")
     changes = dcs.watch("/")
     await next_of(changes)
     store.restore(past)
@@ -437,14 +437,14 @@ def held_write_lock(path: Path) -> Generator[subprocess.Popen[bytes]]:
 async def event_loop_stays_free(bound_s: float = 0.5) -> AsyncGenerator[None]:
     longest = 0.0
 
-    async def beat() -> None:
+    async def measure() -> None:
         nonlocal longest
         while True:
             before = time.monotonic()
             await asyncio.sleep(0.01)
             longest = max(longest, time.monotonic() - before)
 
-    beating = asyncio.create_task(beat())
+    beating = asyncio.create_task(measure())
     yield
     beating.cancel()
     assert longest < bound_s
@@ -475,7 +475,7 @@ async def cas_once_free(dcs: LocalDcs, key: str, expected_version: int, value: b
 
 
 async def test_local_file_is_private(local: LocalDcs, path: Path) -> None:
-    await must(local, KEY, 0, b"x")
+    await cas_must_succeed(local, KEY, 0, b"x")
     for file in path.parent.iterdir():
         assert file.stat().st_mode & 0o777 == 0o600, file
     assert {f.name for f in path.parent.iterdir()} == {
@@ -489,14 +489,14 @@ async def test_local_file_is_private(local: LocalDcs, path: Path) -> None:
 async def test_local_file_belongs_to_the_owner_of_the_directory(path: Path) -> None:
     os.chown(path.parent, 65534, 65534)
     dcs = await LocalDcs.open(path)
-    await must(dcs, KEY, 0, b"x")
+    await cas_must_succeed(dcs, KEY, 0, b"x")
     assert {f.stat().st_uid for f in path.parent.iterdir()} == {65534}
     await dcs.close()
 
 
 async def test_local_keeps_everything_when_all_close(path: Path) -> None:
     dcs = await LocalDcs.open(path)
-    version = await must(dcs, KEY, 0, b"x")
+    version = await cas_must_succeed(dcs, KEY, 0, b"x")
     await dcs.close()
     dcs = await LocalDcs.open(path)
     assert await dcs.read("/") == {KEY: Versioned(b"x", version)}
@@ -528,7 +528,7 @@ def make_other_format(path: Path) -> None:
     connection.close()
 
 
-def make_log_alone(path: Path) -> None:
+def make_orphaned_wal(path: Path) -> None:
     Path(f"{path}-wal").write_bytes(b"an old log")
 
 
@@ -544,10 +544,10 @@ async def open_and_close(path: Path) -> None:
         (make_directory, "not a file"),
         (make_foreign, "not a DCS file"),
         (make_other_format, "has format 99"),
-        (make_log_alone, "without dcs.sqlite"),
+        (make_orphaned_wal, "without dcs.sqlite"),
     ],
 )
-def test_local_refuses_what_is_not_its_own(
+def test_local_rejects_a_file_that_is_no_dcs_file(
     path: Path, make: Callable[[Path], None], message: str
 ) -> None:
     make(path)
@@ -564,12 +564,12 @@ async def test_local_refuses_a_missing_directory(tmp_path: Path) -> None:
 
 
 async def test_local_versions_do_not_go_back_after_a_delete(local: LocalDcs, path: Path) -> None:
-    version = await must(local, KEY, 0, b"x")
+    version = await cas_must_succeed(local, KEY, 0, b"x")
     connection = sqlite3.connect(path)
     with connection:
         connection.execute("DELETE FROM entries")
     connection.close()
-    assert await must(local, KEY, 0, b"y") > version
+    assert await cas_must_succeed(local, KEY, 0, b"y") > version
 
 
 async def test_local_chain_over_processes_that_create_the_file_together(path: Path) -> None:
@@ -617,7 +617,7 @@ async def test_local_survives_sigkill_at_any_moment(path: Path) -> None:
     assert len(set(acknowledged)) == len(acknowledged)
     assert set(acknowledged) <= set(range(1, int(entry.value) + 1))
     assert set(range(1, int(entry.value) + 1)) - set(acknowledged) <= set(unknown)
-    await must(dcs, KEY, entry.version, b"usable")
+    await cas_must_succeed(dcs, KEY, entry.version, b"usable")
     await dcs.close()
     connection = sqlite3.connect(path)
     assert connection.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
@@ -626,7 +626,7 @@ async def test_local_survives_sigkill_at_any_moment(path: Path) -> None:
 
 @pytest.mark.parametrize("stopped", [False, True], ids=["waiting", "SIGSTOP"])
 async def test_local_write_lock_held_elsewhere(local: LocalDcs, path: Path, stopped: bool) -> None:
-    version = await must(local, KEY, 0, b"x")
+    version = await cas_must_succeed(local, KEY, 0, b"x")
     with held_write_lock(path) as holder:
         if stopped:
             holder.send_signal(signal.SIGSTOP)
@@ -640,14 +640,14 @@ async def test_local_write_lock_held_elsewhere(local: LocalDcs, path: Path, stop
     await cas_once_free(local, KEY, version, b"z")
 
 
-async def test_local_line_of_callers_is_bounded(local: LocalDcs, path: Path) -> None:
+async def test_local_request_queue_is_bounded(local: LocalDcs, path: Path) -> None:
     with held_write_lock(path), takes_at_most(1.8):
         async with event_loop_stays_free():
-            calls = [local.cas(f"/k{i}", 0, b"x") for i in range(10 * LINE_MAX)]
+            calls = [local.cas(f"/k{i}", 0, b"x") for i in range(10 * QUEUE_MAX)]
             results = await asyncio.gather(*calls, return_exceptions=True)
     assert all(isinstance(result, Unavailable) for result in results)
     at_once = [result for result in results if "are already in progress" in str(result)]
-    assert len(at_once) >= 8 * LINE_MAX
+    assert len(at_once) >= 8 * QUEUE_MAX
     await cas_once_free(local, KEY, 0, b"z")
     assert set(await local.read("/")) == {KEY}
 
@@ -666,7 +666,7 @@ def everything_locked(path: Path) -> Generator[None]:
 
 
 async def test_local_everything_locked(local: LocalDcs, path: Path) -> None:
-    version = await must(local, KEY, 0, b"x")
+    version = await cas_must_succeed(local, KEY, 0, b"x")
     changes = local.watch("/")
     await next_of(changes)
     with everything_locked(path):
@@ -690,7 +690,7 @@ async def test_local_full_disk(path: Path) -> None:
     await dcs.close()
 
 
-async def test_local_log_does_not_grow_for_ever(local: LocalDcs, path: Path) -> None:
+async def test_local_wal_size_is_bounded(local: LocalDcs, path: Path) -> None:
     other = await LocalDcs.open(path)
     log = Path(f"{path}-wal")
     largest = 0
@@ -767,7 +767,7 @@ async def test_local_idle_watch_costs_next_to_nothing(local: LocalDcs) -> None:
 
 
 async def test_local_replaced_file_is_noticed(local: LocalDcs, path: Path, tmp_path: Path) -> None:
-    await must(local, KEY, 0, b"old")
+    await cas_must_succeed(local, KEY, 0, b"old")
     changes = local.watch("/")
     await next_of(changes)
     aside = tmp_path / "aside"
@@ -781,7 +781,7 @@ async def test_local_replaced_file_is_noticed(local: LocalDcs, path: Path, tmp_p
     other = await LocalDcs.open(path)
     await next_of(changes)
     assert await local.read("/") == {}
-    await must(local, KEY, 0, b"new")
+    await cas_must_succeed(local, KEY, 0, b"new")
     assert (await other.read(KEY))[KEY].value == b"new"
     await other.close()
 
@@ -789,7 +789,7 @@ async def test_local_replaced_file_is_noticed(local: LocalDcs, path: Path, tmp_p
 async def test_local_file_replaced_in_one_step(local: LocalDcs, path: Path) -> None:
     newer = path.with_name("newer.sqlite")
     other = await LocalDcs.open(newer)
-    await must(other, KEY, 0, b"new")
+    await cas_must_succeed(other, KEY, 0, b"new")
     await other.close()
     # Two connections that end at once may each leave it to the other.
     with closing(sqlite3.connect(newer)) as last:
@@ -797,7 +797,7 @@ async def test_local_file_replaced_in_one_step(local: LocalDcs, path: Path) -> N
     changes = local.watch("/")
     await next_of(changes)
     other = await LocalDcs.open(path)
-    await must(other, KEY, 0, b"old")
+    await cas_must_succeed(other, KEY, 0, b"old")
     await next_of(changes)
     await other.close()
     for suffix in ("-wal", "-shm"):

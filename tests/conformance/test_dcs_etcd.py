@@ -22,7 +22,7 @@ from aiohttp.test_utils import TestServer
 from pgregent.adapters.dcs.etcd.connection import Link
 from pgregent.adapters.dcs.etcd.options import Login
 from pgregent.adapters.dcs.etcd.store import EtcdDcs, EtcdOptions
-from pgregent.adapters.dcs.etcd.watch import PULSE_S
+from pgregent.adapters.dcs.etcd.watch import POLL_S
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, CALLS_MAX, CONNECT_TIMEOUT_S
 from pgregent.agent.open_dcs import open_dcs
 from pgregent.config.load import check_config
@@ -31,7 +31,7 @@ from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Versioned
 from tests.config.test_etcd import LOCAL
 from tests.config.test_load import MINIMAL
 from tests.conformance import etcd_servers
-from tests.conformance.etcd_servers import EtcdServer, Peers, delete_below, put, text
+from tests.conformance.etcd_servers import EtcdServer, Peers, delete_below, put, to_base64
 from tests.ports import free_port
 
 pytestmark = pytest.mark.needs("etcd")
@@ -40,7 +40,7 @@ PREFIX = "/service/demo/pgregent"
 KEY = f"{PREFIX}/register"
 BOUND_S = 15.0
 CALL_BOUND_S = CALL_TIMEOUT_S + 0.3
-SILENCE_BOUND_S = 2 * PULSE_S + CALL_TIMEOUT_S + CONNECT_TIMEOUT_S + 1.0
+SILENCE_BOUND_S = 2 * POLL_S + CALL_TIMEOUT_S + CONNECT_TIMEOUT_S + 1.0
 PASSWORD = "s3cret-w0rd"
 
 
@@ -64,7 +64,7 @@ async def next_of(changes: AsyncIterator[None], bound_s: float = BOUND_S) -> Non
         await anext(changes)
 
 
-async def must(dcs: EtcdDcs, key: str, expected_version: int, value: bytes) -> int:
+async def cas_must_succeed(dcs: EtcdDcs, key: str, expected_version: int, value: bytes) -> int:
     result = await dcs.cas(key, expected_version, value)
     assert isinstance(result, CasDone), result
     return result.version
@@ -79,7 +79,7 @@ async def once_available(read: Callable[[], Awaitable[object]]) -> None:
             await asyncio.sleep(0.02)
 
 
-async def shown(dcs: EtcdDcs) -> bytes:
+async def read_value(dcs: EtcdDcs) -> bytes:
     """Return the key's value, as soon as it can be read: members may elect a leader meanwhile."""
     found: list[bytes] = []
 
@@ -131,7 +131,7 @@ async def bounded_without_blocking(seconds: float = CALL_BOUND_S) -> AsyncGenera
 # --- faults ---
 
 
-Strike = Callable[[EtcdServer, list[EtcdServer], Peers], AbstractContextManager[None]]
+Fault = Callable[[EtcdServer, list[EtcdServer], Peers], AbstractContextManager[None]]
 
 
 @contextmanager
@@ -147,15 +147,15 @@ def frozen(leader: EtcdServer, others: list[EtcdServer], peers: Peers) -> Genera
 
 
 @contextmanager
-def parted(leader: EtcdServer, others: list[EtcdServer], peers: Peers) -> Generator[None]:
-    peers.part(leader.name, [server.name for server in others])
+def partitioned(leader: EtcdServer, others: list[EtcdServer], peers: Peers) -> Generator[None]:
+    peers.partition(leader.name, [server.name for server in others])
     yield
 
 
 # --- unavailable servers ---
 
 
-async def test_open_without_a_server_then_it_comes(tmp_path: Path) -> None:
+async def test_open_before_the_server_starts(tmp_path: Path) -> None:
     server = EtcdServer(tmp_path / "etcd")
     async with bounded_without_blocking():
         dcs = await EtcdDcs.open(EtcdOptions(hosts=(server.host,)), "node1")
@@ -168,7 +168,7 @@ async def test_open_without_a_server_then_it_comes(tmp_path: Path) -> None:
     try:
         server.start()
         await next_of(changes)
-        await must(dcs, KEY, 0, b"x")
+        await cas_must_succeed(dcs, KEY, 0, b"x")
     finally:
         await dcs.close()
         server.kill()
@@ -176,7 +176,7 @@ async def test_open_without_a_server_then_it_comes(tmp_path: Path) -> None:
 
 async def test_stopped_and_started_again_with_its_data(server: EtcdServer) -> None:
     async with client(server.host) as dcs:
-        version = await must(dcs, KEY, 0, b"x")
+        version = await cas_must_succeed(dcs, KEY, 0, b"x")
         changes = dcs.watch(PREFIX)
         await next_of(changes)
         server.kill()
@@ -189,12 +189,12 @@ async def test_stopped_and_started_again_with_its_data(server: EtcdServer) -> No
         server.start()
         await waiting
         assert await dcs.read(PREFIX) == {KEY: Versioned(b"x", version)}
-        await must(dcs, KEY, version, b"y")
+        await cas_must_succeed(dcs, KEY, version, b"y")
 
 
 async def test_frozen_and_thawed(server: EtcdServer) -> None:
     async with client(server.host) as dcs:
-        version = await must(dcs, KEY, 0, b"x")
+        version = await cas_must_succeed(dcs, KEY, 0, b"x")
         changes = dcs.watch(PREFIX)
         await next_of(changes)
         with server.frozen():
@@ -228,7 +228,7 @@ async def test_close_does_not_wait_for_a_frozen_server(server: EtcdServer) -> No
                 await reading
 
 
-async def test_line_of_callers_is_bounded(server: EtcdServer) -> None:
+async def test_concurrent_calls_are_bounded(server: EtcdServer) -> None:
     async with client(server.host) as dcs:
         with server.frozen():
             async with bounded_without_blocking():
@@ -249,11 +249,11 @@ async def test_another_member_is_used_when_one_does_not_answer(server: EtcdServe
 
 async def test_cas_that_lands_after_a_read_showed_the_old_value(server: EtcdServer) -> None:
     async with (
-        etcd_servers.relay_to(server) as relay,
+        etcd_servers.proxy_to(server) as relay,
         client(relay.host) as dcs,
         client(server.host, name="node2") as other,
     ):
-        version = await must(dcs, KEY, 0, b"old")
+        version = await cas_must_succeed(dcs, KEY, 0, b"old")
         relay.up.clear()
         assert isinstance(await dcs.cas(KEY, version, b"late"), CasUnknown)
         assert await other.read(PREFIX) == {KEY: Versioned(b"old", version)}
@@ -266,11 +266,11 @@ async def test_cas_that_lands_after_a_read_showed_the_old_value(server: EtcdServ
 
 async def test_cas_that_was_stored_while_its_reply_was_lost(server: EtcdServer) -> None:
     async with (
-        etcd_servers.relay_to(server) as relay,
+        etcd_servers.proxy_to(server) as relay,
         client(relay.host) as dcs,
         client(server.host, name="node2") as other,
     ):
-        version = await must(dcs, KEY, 0, b"old")
+        version = await cas_must_succeed(dcs, KEY, 0, b"old")
         relay.down.clear()
         assert isinstance(await dcs.cas(KEY, version, b"new"), CasUnknown)
         assert (await other.read(PREFIX))[KEY].value == b"new"
@@ -314,7 +314,7 @@ async def test_cas_is_sent_once_even_when_the_server_hangs_up(server: EtcdServer
 async def test_cas_that_is_refused_for_lack_of_space_is_unknown() -> None:
     with etcd_servers.running({"quota-backend-bytes": "200000"}) as server:
         async with client(server.host) as dcs:
-            version, number = await must(dcs, KEY, 0, b"0"), 0
+            version, number = await cas_must_succeed(dcs, KEY, 0, b"0"), 0
             result = CasDone(version)
             async with asyncio.timeout(BOUND_S):
                 while isinstance(result, CasDone):
@@ -341,10 +341,10 @@ def fill_until(server: EtcdServer, last: int) -> None:
     assert found == last, "no revision is left to repeat"
 
 
-async def test_nothing_of_an_emptied_server_is_taken_for_the_new(server: EtcdServer) -> None:
+async def test_versions_from_before_a_wipe_conflict(server: EtcdServer) -> None:
     async with client(server.host) as dcs:
         fill_until(server, 20)
-        old = await must(dcs, KEY, 0, b"old")
+        old = await cas_must_succeed(dcs, KEY, 0, b"old")
         changes = dcs.watch(PREFIX)
         await next_of(changes)
         server.kill()
@@ -355,18 +355,18 @@ async def test_nothing_of_an_emptied_server_is_taken_for_the_new(server: EtcdSer
         assert await dcs.cas(KEY, old, b"x") == CasConflict()
         fill_until(server, old - 1)
         async with client(server.host, name="node2") as other:
-            assert await must(other, KEY, 0, b"old") == old
+            assert await cas_must_succeed(other, KEY, 0, b"old") == old
         assert await dcs.cas(KEY, old, b"x") == CasConflict()
         found = (await dcs.read(PREFIX))[KEY]
         assert found.version > old
         assert await dcs.cas(KEY, old, b"x") == CasConflict()
-        await must(dcs, KEY, found.version, b"x")
+        await cas_must_succeed(dcs, KEY, found.version, b"x")
 
 
-async def test_old_version_that_came_again_before_anybody_noticed(server: EtcdServer) -> None:
+async def test_reused_revision_conflicts_before_the_wipe_is_detected(server: EtcdServer) -> None:
     async with client(server.host) as dcs:
         fill_until(server, 20)
-        old = await must(dcs, KEY, 0, b"old")
+        old = await cas_must_succeed(dcs, KEY, 0, b"old")
         server.kill()
         server.wipe()
         server.start()
@@ -378,15 +378,15 @@ async def test_old_version_that_came_again_before_anybody_noticed(server: EtcdSe
         assert (await dcs.read(PREFIX))[KEY].value == b"new"
 
 
-async def test_nothing_of_a_restored_server_is_taken_for_the_newer(server: EtcdServer) -> None:
+async def test_versions_from_before_a_restore_conflict(server: EtcdServer) -> None:
     async with client(server.host) as dcs:
-        first = await must(dcs, KEY, 0, b"first")
+        first = await cas_must_succeed(dcs, KEY, 0, b"first")
         server.kill()
         server.copy_data("past")
         server.start()
         await once_available(lambda: dcs.read(PREFIX))
         fill_until(server, 20)
-        old = await must(dcs, KEY, first, b"lost")
+        old = await cas_must_succeed(dcs, KEY, first, b"lost")
         server.kill()
         server.restore_data("past")
         server.start()
@@ -396,23 +396,23 @@ async def test_nothing_of_a_restored_server_is_taken_for_the_newer(server: EtcdS
         assert await dcs.cas(KEY, old, b"x") == CasConflict()
         found = (await dcs.read(PREFIX))[KEY]
         assert found.version > old
-        await must(dcs, KEY, found.version, b"x")
+        await cas_must_succeed(dcs, KEY, found.version, b"x")
 
 
 @pytest.mark.parametrize("is_written_again", [False, True])
-async def test_restored_server_whose_revisions_went_on_can_be_written(
+async def test_restore_with_bumped_revision_can_be_written(
     server: EtcdServer, is_written_again: bool
 ) -> None:
     """As after `etcdutl snapshot restore --bump-revision`: nothing shows a lower revision."""
     async with client(server.host) as dcs, client(server.host, name="node2") as other:
-        first = await must(dcs, KEY, 0, b"first")
+        first = await cas_must_succeed(dcs, KEY, 0, b"first")
         server.kill()
         server.copy_data("past")
         server.start()
         await once_available(lambda: dcs.read(PREFIX))
         await once_available(lambda: other.read(PREFIX))
         fill_until(server, 20)
-        old = await must(dcs, KEY, first, b"lost")
+        old = await cas_must_succeed(dcs, KEY, first, b"lost")
         assert (await other.read(PREFIX))[KEY].version == old
         server.kill()
         server.restore_data("past")
@@ -427,15 +427,15 @@ async def test_restored_server_whose_revisions_went_on_can_be_written(
             assert await node.cas(KEY, old, b"x") == CasConflict()
             found = (await node.read(PREFIX))[KEY]
             assert found.version > old
-            await must(node, KEY, found.version, b"x")
+            await cas_must_succeed(node, KEY, found.version, b"x")
 
 
-async def test_key_deleted_and_made_again_is_another_one(server: EtcdServer) -> None:
+async def test_recreated_key_has_a_new_version(server: EtcdServer) -> None:
     async with client(server.host) as dcs, client(server.host, name="node2") as other:
-        version = await must(dcs, KEY, 0, b"same")
+        version = await cas_must_succeed(dcs, KEY, 0, b"same")
         delete_below(server, "/service")
         assert await dcs.cas(KEY, version, b"x") == CasConflict()
-        again = await must(other, KEY, 0, b"same")
+        again = await cas_must_succeed(other, KEY, 0, b"same")
         assert again > version
         assert await dcs.cas(KEY, version, b"x") == CasConflict()
         assert await dcs.read(PREFIX) == {KEY: Versioned(b"same", again)}
@@ -477,7 +477,7 @@ async def test_a_watch_ends_if_cancelled_in_the_moment_it_is_complete(server: Et
 
 async def test_deletions_are_changes(server: EtcdServer) -> None:
     async with client(server.host) as dcs:
-        await must(dcs, KEY, 0, b"x")
+        await cas_must_succeed(dcs, KEY, 0, b"x")
         changes = dcs.watch(PREFIX)
         await next_of(changes)
         delete_below(server, "/service")
@@ -490,19 +490,19 @@ async def test_large_values_do_not_stop_a_watch(server: EtcdServer) -> None:
         await next_of(changes)
         for size in (1_000_000, 1, 1_000_000):
             await dcs.put(KEY, bytes(size))
-            await next_of(changes, PULSE_S)
+            await next_of(changes, POLL_S)
 
 
 async def test_reading_wakes_nobody_and_idle_costs_next_to_nothing(server: EtcdServer) -> None:
     async with client(server.host) as dcs, client(server.host, name="node2") as other:
-        await must(dcs, KEY, 0, b"x")
+        await cas_must_succeed(dcs, KEY, 0, b"x")
         changes = dcs.watch("/")
         await next_of(changes)
         waiting = asyncio.ensure_future(next_of(changes))
         for reader in (dcs, other, dcs):
             assert set(await reader.read("/")) == {KEY}
         before = time.process_time()
-        await asyncio.sleep(2 * PULSE_S)
+        await asyncio.sleep(2 * POLL_S)
         assert time.process_time() - before < 0.06
         assert not waiting.done()
         waiting.cancel()
@@ -528,7 +528,7 @@ async def test_what_a_watch_needs_cannot_be_compacted(server: EtcdServer) -> Non
 
 
 @pytest.mark.parametrize("struck", [killed, frozen])
-async def test_lost_member_is_noticed_by_a_watch_alone(struck: Strike) -> None:
+async def test_lost_member_is_noticed_by_a_watch_alone(struck: Fault) -> None:
     async with (
         etcd_servers.ensemble() as (servers, peers),
         client(*(server.host for server in servers)) as dcs,
@@ -545,10 +545,10 @@ async def test_lost_member_is_noticed_by_a_watch_alone(struck: Strike) -> None:
             await waiting
 
 
-async def test_watch_gone_silent_is_noticed(
+async def test_stalled_watch_is_detected(
     server: EtcdServer, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async with deaf_proxy_to(server) as (host, deaf), client(host) as dcs:
+    async with stalling_proxy_to(server) as (host, deaf), client(host) as dcs:
         changes = dcs.watch(PREFIX)
         await next_of(changes)
         for change in (lambda: put(server, KEY, b"x"), lambda: delete_below(server, PREFIX)):
@@ -557,15 +557,15 @@ async def test_watch_gone_silent_is_noticed(
             await next_of(changes, SILENCE_BOUND_S)
             deaf.clear()
             # The replacement stream reports changes at once.
-            await asyncio.sleep(PULSE_S)
+            await asyncio.sleep(POLL_S)
         assert "missed a change" in caplog.text
-        waiting = asyncio.ensure_future(next_of(changes, PULSE_S / 2))
+        waiting = asyncio.ensure_future(next_of(changes, POLL_S / 2))
         await asyncio.to_thread(put, server, KEY)
         await waiting
 
 
 @asynccontextmanager
-async def deaf_proxy_to(server: EtcdServer) -> AsyncGenerator[tuple[str, asyncio.Event]]:
+async def stalling_proxy_to(server: EtcdServer) -> AsyncGenerator[tuple[str, asyncio.Event]]:
     """A proxy that, while the event is set, drops the responses of watches that began earlier."""
     deaf, tasks = asyncio.Event(), set[asyncio.Task[None]]()
 
@@ -659,7 +659,7 @@ class Writer:
             await self._task
 
 
-async def assert_told_the_truth(writers: list[Writer], server: EtcdServer) -> None:
+async def assert_outcomes_were_true(writers: list[Writer], server: EtcdServer) -> None:
     for writer in writers:
         await writer.stop()
     async with client(server.host, name="reader") as reader:
@@ -685,15 +685,15 @@ async def freeze_leader(servers: list[EtcdServer], peers: Peers, writers: list[W
             await writer.progress()
 
 
-async def part_leader(servers: list[EtcdServer], peers: Peers, writers: list[Writer]) -> None:
+async def partition_leader(servers: list[EtcdServer], peers: Peers, writers: list[Writer]) -> None:
     leader = await leader_of(servers)
-    peers.part(leader.name, [server.name for server in servers if server is not leader])
+    peers.partition(leader.name, [server.name for server in servers if server is not leader])
     for writer in writers:
         await writer.progress()
-    peers.join()
+    peers.heal()
 
 
-@pytest.mark.parametrize("fault", [kill_leader, freeze_leader, part_leader])
+@pytest.mark.parametrize("fault", [kill_leader, freeze_leader, partition_leader])
 async def test_outcomes_are_true_whatever_happens_to_the_leader(
     fault: Callable[[list[EtcdServer], Peers, list[Writer]], Awaitable[None]],
 ) -> None:
@@ -707,21 +707,21 @@ async def test_outcomes_are_true_whatever_happens_to_the_leader(
                 await fault(servers, peers, writers)
             for server in servers:
                 await asyncio.to_thread(server.wait_ready)
-            await assert_told_the_truth(writers, servers[0])
+            await assert_outcomes_were_true(writers, servers[0])
 
 
-@pytest.mark.parametrize("struck", [killed, frozen, parted])
+@pytest.mark.parametrize("struck", [killed, frozen, partitioned])
 @pytest.mark.parametrize("is_stored", [True, False], ids=["stored", "not stored"])
-async def test_leader_struck_in_the_middle_of_a_cas(struck: Strike, is_stored: bool) -> None:
+async def test_leader_fails_during_a_cas(struck: Fault, is_stored: bool) -> None:
     async with etcd_servers.ensemble() as (servers, peers):
         leader = await leader_of(servers)
         others = [server for server in servers if server is not leader]
         async with (
-            etcd_servers.relay_to(leader) as relay,
+            etcd_servers.proxy_to(leader) as relay,
             client(relay.host) as dcs,
             client(*(server.host for server in others), name="b") as other,
         ):
-            version = await must(dcs, KEY, 0, b"old")
+            version = await cas_must_succeed(dcs, KEY, 0, b"old")
             changes = other.watch(PREFIX)
             await next_of(changes)
             (relay.down if is_stored else relay.up).clear()
@@ -731,11 +731,11 @@ async def test_leader_struck_in_the_middle_of_a_cas(struck: Strike, is_stored: b
             with struck(leader, others, peers):
                 async with bounded_without_blocking():
                     assert isinstance(await writing, CasUnknown)
-                assert await shown(other) == (b"new" if is_stored else b"old")
+                assert await read_value(other) == (b"new" if is_stored else b"old")
                 await settle(other, b"settled")
             relay.release()
-            peers.join()
-            assert await shown(other) == b"settled"
+            peers.heal()
+            assert await read_value(other) == b"settled"
 
 
 async def test_leader_cut_off_in_the_middle_of_a_cas() -> None:
@@ -743,32 +743,32 @@ async def test_leader_cut_off_in_the_middle_of_a_cas() -> None:
         leader = await leader_of(servers)
         others = [server for server in servers if server is not leader]
         async with client(leader.host) as dcs, client(others[0].host, name="b") as other:
-            version = await must(dcs, KEY, 0, b"x")
+            version = await cas_must_succeed(dcs, KEY, 0, b"x")
             await other.read(PREFIX)
-            peers.part(leader.name, [server.name for server in others])
+            peers.partition(leader.name, [server.name for server in others])
             async with bounded_without_blocking():
                 assert isinstance(await dcs.cas(KEY, version, b"lost"), CasUnknown)
             # It is not taken for a member of the majority, so nothing more is sent to it.
             for _ in range(5):
                 with pytest.raises(Unavailable):
                     await dcs.cas(KEY, version, b"never")
-            assert await shown(other) == b"x"
+            assert await read_value(other) == b"x"
             await settle(other, b"mine")
-            peers.join()
-            assert await shown(dcs) == b"mine"
+            peers.heal()
+            assert await read_value(dcs) == b"mine"
 
 
 async def test_member_cut_off_from_the_majority_answers_no_read() -> None:
     async with etcd_servers.ensemble() as (servers, peers):
         alone = servers[0]
         async with client(alone.host) as dcs:
-            await must(dcs, KEY, 0, b"x")
-            peers.part(alone.name, [server.name for server in servers[1:]])
+            await cas_must_succeed(dcs, KEY, 0, b"x")
+            peers.partition(alone.name, [server.name for server in servers[1:]])
             async with bounded_without_blocking():
                 with pytest.raises(Unavailable):
                     await dcs.read(PREFIX)
             # The member itself would go on to answer.
-            stale = {"key": text(KEY), "serializable": True}
+            stale = {"key": to_base64(KEY), "serializable": True}
             assert (await asyncio.to_thread(alone.ask, "kv/range", stale))["count"] == "1"
             async with client(*(server.host for server in servers), name="b") as other:
                 await once_available(lambda: other.read(PREFIX))
@@ -824,7 +824,7 @@ def secure(secure_server: EtcdServer, tmp_path: Path) -> EtcdOptions:
 
 
 @pytest.mark.needs("openssl")
-async def test_tls_with_an_authority_of_ones_own(secure: EtcdOptions, tmp_path: Path) -> None:
+async def test_tls_with_a_private_ca(secure: EtcdOptions, tmp_path: Path) -> None:
     both = tmp_path / "both.pem"
     both.write_text((tmp_path / "agent.pem").read_text() + (tmp_path / "agent.key").read_text())
     for options in (secure, replace(secure, cert=both, key=None)):
@@ -834,7 +834,7 @@ async def test_tls_with_an_authority_of_ones_own(secure: EtcdOptions, tmp_path: 
         await dcs.put(KEY, bytes(200_000))
         await next_of(changes)
         version = (await dcs.read(PREFIX))[KEY].version
-        await must(dcs, KEY, version, b"x")
+        await cas_must_succeed(dcs, KEY, version, b"x")
         await dcs.close()
 
 
@@ -853,7 +853,7 @@ async def test_renewed_files_need_no_new_client(secure: EtcdOptions, tmp_path: P
 
 
 @pytest.mark.needs("openssl")
-async def test_tls_checks_authority_name_and_certificate(secure: EtcdOptions) -> None:
+async def test_tls_checks_ca_host_and_client_certificate(secure: EtcdOptions) -> None:
     named = replace(secure, hosts=(secure.hosts[0].replace("127.0.0.1", "localhost"),))
     for options, words in (
         (named, "certificate"),
@@ -879,7 +879,7 @@ async def test_with_passwords_a_certificate_must_have_no_common_name(
     await dcs.close()
     nameless = {"cert": tmp_path / "nameless.pem", "key": tmp_path / "nameless.key"}
     dcs = await EtcdDcs.open(replace(named, **nameless), "node1")  # pyright: ignore
-    await must(dcs, KEY, 0, b"x")
+    await cas_must_succeed(dcs, KEY, 0, b"x")
     await dcs.close()
 
 
@@ -904,7 +904,7 @@ async def test_token_that_a_keep_alive_finds_expired_is_renewed(code: str) -> No
         link = Link(str(stand_in.make_url("")), tls=None, login=Login("agent", PASSWORD))
         deadline = time.monotonic() + BOUND_S
         await link._authenticate("", deadline)
-        answer = await link.ask("lease/keepalive", {"ID": "7"}, deadline)
+        answer = await link.request("lease/keepalive", {"ID": "7"}, deadline)
         assert answer["TTL"] == "30" and not link.ended.is_set()
         await link.close()
 
@@ -915,7 +915,7 @@ def enable_users(server: EtcdServer, prefix: str = "/service/") -> None:
         server.ask("auth/user/add", {"name": user, "password": PASSWORD})
     for role in ("root", "ha"):
         server.ask("auth/role/add", {"name": role})
-    key, end = text(prefix), text(f"{prefix[:-1]}0")
+    key, end = to_base64(prefix), to_base64(f"{prefix[:-1]}0")
     permission = {"permType": "READWRITE", "key": key, "range_end": end}
     server.ask("auth/role/grant", {"name": "ha", "perm": permission})
     server.ask("auth/user/grant", {"user": "root", "role": "root"})
@@ -923,7 +923,7 @@ def enable_users(server: EtcdServer, prefix: str = "/service/") -> None:
     server.ask("auth/enable", {})
 
 
-async def test_user_writes_what_nobody_else_may(
+async def test_only_the_authorized_user_can_write(
     server: EtcdServer, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.DEBUG)
@@ -932,7 +932,7 @@ async def test_user_writes_what_nobody_else_may(
     dcs = await EtcdDcs.open(options, "node1")
     changes = dcs.watch(PREFIX)
     await next_of(changes)
-    version = await must(dcs, KEY, 0, b"x")
+    version = await cas_must_succeed(dcs, KEY, 0, b"x")
     await next_of(changes)
     for call in (dcs.read("/other"), dcs.cas("/other", 0, b"x"), dcs.put("/other", b"x")):
         with pytest.raises(Unavailable, match="permission denied: agent needs readwrite"):
@@ -945,7 +945,7 @@ async def test_user_writes_what_nobody_else_may(
     server.start()
     await next_of(changes)
     await once_available(lambda: dcs.read(PREFIX))
-    await must(dcs, KEY, version, b"y")
+    await cas_must_succeed(dcs, KEY, version, b"y")
     await next_of(changes)
     await dcs.close()
     assert PASSWORD not in repr(options)
@@ -957,7 +957,7 @@ async def test_expired_token_is_renewed_and_no_cas_sent_twice() -> None:
         enable_users(server)
         options = {"username": "agent", "password": PASSWORD}
         async with client(server.host, **options) as dcs:
-            version = await must(dcs, KEY, 0, b"x")
+            version = await cas_must_succeed(dcs, KEY, 0, b"x")
 
             async def refused() -> bool:
                 link = dcs._link
@@ -969,22 +969,22 @@ async def test_expired_token_is_renewed_and_no_cas_sent_twice() -> None:
 
             assert await refused()
             assert (await dcs.read(PREFIX))[KEY] == Versioned(b"x", version)
-            await must(dcs, KEY, version, b"y")
+            await cas_must_succeed(dcs, KEY, version, b"y")
             # etcd forgets a token that was not used for its time to live, checked once a second.
             await asyncio.sleep(3.5)
             assert (await dcs.read(PREFIX))[KEY].value == b"y"
             await dcs.put(KEY, b"z")
 
 
-async def test_passwords_are_switched_on_while_it_runs(server: EtcdServer) -> None:
+async def test_authentication_enabled_while_connected(server: EtcdServer) -> None:
     async with client(server.host, username="agent", password=PASSWORD) as dcs:
-        version = await must(dcs, KEY, 0, b"x")
+        version = await cas_must_succeed(dcs, KEY, 0, b"x")
         enable_users(server)
         assert await dcs.read(PREFIX) == {KEY: Versioned(b"x", version)}
-        await must(dcs, KEY, version, b"y")
+        await cas_must_succeed(dcs, KEY, version, b"y")
 
 
-async def test_wrong_password_is_said_once(
+async def test_wrong_password_is_logged_once(
     server: EtcdServer, caplog: pytest.LogCaptureFixture
 ) -> None:
     enable_users(server)
@@ -1007,7 +1007,7 @@ async def test_each_way_to_name_members_opens_them(section: str) -> None:
     config, found = check_config(MINIMAL.replace(LOCAL, f"etcd3: {{{section.format(host)}}}"))
     assert config is not None, found
     dcs = await open_dcs(config, "node1")
-    await must(dcs, KEY, 0, b"x")
+    await cas_must_succeed(dcs, KEY, 0, b"x")
     await dcs.close()
 
 
@@ -1017,14 +1017,14 @@ async def test_user_in_the_url(server: EtcdServer) -> None:
     config, found = check_config(MINIMAL.replace(LOCAL, f"etcd3: {{url: '{url}'}}"))
     assert config is not None, found
     dcs = await open_dcs(config, "node1")
-    await must(dcs, KEY, 0, b"x")
+    await cas_must_succeed(dcs, KEY, 0, b"x")
     await dcs.close()
 
 
 # --- invalid servers and options ---
 
 
-async def test_what_is_no_etcd_is_named() -> None:
+async def test_server_that_is_not_etcd_is_reported() -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]")
@@ -1037,7 +1037,7 @@ async def test_what_is_no_etcd_is_named() -> None:
     listener.close()
 
 
-async def test_server_without_the_gateway_is_named() -> None:
+async def test_missing_gateway_is_reported() -> None:
     options = {"enable-grpc-gateway": "false"}
     with etcd_servers.running(options, wait=False) as server:
         async with client(server.host) as dcs:

@@ -61,7 +61,7 @@ async def next_of(changes: AsyncIterator[None]) -> None:
         await anext(changes)
 
 
-async def must(dcs: ZookeeperDcs, key: str, expected_version: int, value: bytes) -> int:
+async def cas_must_succeed(dcs: ZookeeperDcs, key: str, expected_version: int, value: bytes) -> int:
     result = await dcs.cas(key, expected_version, value)
     assert isinstance(result, CasDone), result
     return result.version
@@ -106,7 +106,7 @@ async def bounded_without_blocking(seconds: float = CALL_BOUND_S) -> AsyncGenera
 # --- unavailable servers ---
 
 
-async def test_open_without_a_server_then_it_comes(tmp_path: Path) -> None:
+async def test_open_before_the_server_starts(tmp_path: Path) -> None:
     server = ZookeeperServer(tmp_path / "zookeeper", {})
     async with bounded_without_blocking():
         dcs = await ZookeeperDcs.open(ZookeeperOptions(hosts=(server.host,)), "node1")
@@ -119,7 +119,7 @@ async def test_open_without_a_server_then_it_comes(tmp_path: Path) -> None:
     try:
         server.start()
         await next_of(changes)
-        await must(dcs, KEY, 0, b"x")
+        await cas_must_succeed(dcs, KEY, 0, b"x")
     finally:
         await dcs.close()
         server.kill()
@@ -127,7 +127,7 @@ async def test_open_without_a_server_then_it_comes(tmp_path: Path) -> None:
 
 async def test_stopped_and_started_again_with_its_data(server: ZookeeperServer) -> None:
     async with client(server.host) as dcs:
-        version = await must(dcs, KEY, 0, b"x")
+        version = await cas_must_succeed(dcs, KEY, 0, b"x")
         changes = dcs.watch(PREFIX)
         await next_of(changes)
         server.kill()
@@ -141,12 +141,12 @@ async def test_stopped_and_started_again_with_its_data(server: ZookeeperServer) 
         await waiting
         assert await dcs.cas(KEY, version, b"y") == CasConflict()
         assert await dcs.read(PREFIX) == {KEY: Versioned(b"x", version)}
-        await must(dcs, KEY, version, b"y")
+        await cas_must_succeed(dcs, KEY, version, b"y")
 
 
 async def test_frozen_and_thawed(server: ZookeeperServer) -> None:
     async with client(server.host) as dcs:
-        version = await must(dcs, KEY, 0, b"x")
+        version = await cas_must_succeed(dcs, KEY, 0, b"x")
         changes = dcs.watch(PREFIX)
         await next_of(changes)
         with server.frozen():
@@ -177,7 +177,7 @@ async def test_close_does_not_wait_for_a_frozen_server(server: ZookeeperServer) 
             await dcs.close()
 
 
-async def test_line_of_callers_is_bounded(server: ZookeeperServer) -> None:
+async def test_concurrent_calls_are_bounded(server: ZookeeperServer) -> None:
     async with client(server.host) as dcs:
         with server.frozen():
             async with bounded_without_blocking():
@@ -199,11 +199,11 @@ async def test_another_server_is_used_when_one_does_not_answer(server: Zookeeper
 
 async def test_cas_that_lands_after_a_read_showed_the_old_value(server: ZookeeperServer) -> None:
     async with (
-        zookeeper_servers.relay_to(server) as relay,
+        zookeeper_servers.proxy_to(server) as relay,
         client(relay.host) as dcs,
         client(server.host, name="node2") as other,
     ):
-        version = await must(dcs, KEY, 0, b"old")
+        version = await cas_must_succeed(dcs, KEY, 0, b"old")
         relay.up.clear()
         assert isinstance(await dcs.cas(KEY, version, b"late"), CasUnknown)
         assert await other.read(PREFIX) == {KEY: Versioned(b"old", version)}
@@ -216,15 +216,15 @@ async def test_cas_that_lands_after_a_read_showed_the_old_value(server: Zookeepe
 
 async def test_late_cas_is_settled_by_a_later_successful_one(server: ZookeeperServer) -> None:
     async with (
-        zookeeper_servers.relay_to(server) as relay,
+        zookeeper_servers.proxy_to(server) as relay,
         client(relay.host) as dcs,
         client(server.host, name="node2") as other,
     ):
-        version = await must(dcs, KEY, 0, b"old")
+        version = await cas_must_succeed(dcs, KEY, 0, b"old")
         relay.up.clear()
         assert isinstance(await dcs.cas(KEY, version, b"late"), CasUnknown)
         await other.read(PREFIX)
-        newer = await must(other, KEY, version, b"mine")
+        newer = await cas_must_succeed(other, KEY, version, b"mine")
         relay.release()
         await once_available(lambda: dcs.read(PREFIX))
         # What lands comes before what is read on a later connection through the same relay.
@@ -233,11 +233,11 @@ async def test_late_cas_is_settled_by_a_later_successful_one(server: ZookeeperSe
 
 async def test_cas_that_was_stored_while_its_reply_was_lost(server: ZookeeperServer) -> None:
     async with (
-        zookeeper_servers.relay_to(server) as relay,
+        zookeeper_servers.proxy_to(server) as relay,
         client(relay.host) as dcs,
         client(server.host, name="node2") as other,
     ):
-        version = await must(dcs, KEY, 0, b"old")
+        version = await cas_must_succeed(dcs, KEY, 0, b"old")
         relay.down.clear()
         assert isinstance(await dcs.cas(KEY, version, b"new"), CasUnknown)
         assert (await other.read(PREFIX))[KEY].value == b"new"
@@ -248,11 +248,11 @@ async def test_cas_that_was_stored_while_its_reply_was_lost(server: ZookeeperSer
 
 async def test_lost_creation_under_a_new_parent_is_unknown(server: ZookeeperServer) -> None:
     async with (
-        zookeeper_servers.relay_to(server) as relay,
+        zookeeper_servers.proxy_to(server) as relay,
         client(relay.host) as dcs,
         client(server.host, name="node2") as other,
     ):
-        await must(dcs, KEY, 0, b"x")
+        await cas_must_succeed(dcs, KEY, 0, b"x")
         relay.down.clear()
         assert isinstance(await dcs.cas(f"{PREFIX}/second", 0, b"y"), CasUnknown)
         assert (await other.read(PREFIX))[f"{PREFIX}/second"].value == b"y"
@@ -275,7 +275,7 @@ async def test_nothing_is_sent_on_a_later_connection(server: ZookeeperServer) ->
     # A busy event loop notices the loss late.
     time.sleep(0.3)  # noqa: ASYNC251
     assert not link.ended.is_set()
-    late = link.ask(lambda c: c.create_async("/late", b""))
+    late = link.send(lambda c: c.create_async("/late", b""))
     time.sleep(0.2)  # noqa: ASYNC251
     async with asyncio.timeout(BOUND_S):
         await link.ended.wait()
@@ -302,11 +302,11 @@ def fill_until(shell: KazooClient, last: int) -> None:
     assert found == last
 
 
-async def test_nothing_of_an_emptied_server_is_taken_for_the_new(server: ZookeeperServer) -> None:
+async def test_versions_from_before_a_wipe_conflict(server: ZookeeperServer) -> None:
     async with client(server.host) as dcs:
         with operator(server.host) as shell:
             fill(shell, 50)
-        old = await must(dcs, KEY, 0, b"old")
+        old = await cas_must_succeed(dcs, KEY, 0, b"old")
         changes = dcs.watch(PREFIX)
         await next_of(changes)
         server.kill()
@@ -319,18 +319,18 @@ async def test_nothing_of_an_emptied_server_is_taken_for_the_new(server: Zookeep
             with operator(server.host) as shell:
                 shell.ensure_path(PREFIX)
                 fill_until(shell, old - 1)
-                await must(other, KEY, 0, b"new")
+                await cas_must_succeed(other, KEY, 0, b"new")
                 assert shell.get(KEY)[1].mzxid == old
         assert await dcs.cas(KEY, old, b"x") == CasConflict()
         found = (await dcs.read(PREFIX))[KEY]
         assert found.version > old
         assert await dcs.cas(KEY, old, b"x") == CasConflict()
-        await must(dcs, KEY, found.version, b"x")
+        await cas_must_succeed(dcs, KEY, found.version, b"x")
 
 
-async def test_nothing_of_a_restored_server_is_taken_for_the_newer(server: ZookeeperServer) -> None:
+async def test_versions_from_before_a_restore_conflict(server: ZookeeperServer) -> None:
     async with client(server.host) as dcs, client(server.host, name="node2") as other:
-        first = await must(dcs, KEY, 0, b"first")
+        first = await cas_must_succeed(dcs, KEY, 0, b"first")
         await other.read(PREFIX)
         server.kill()
         server.copy_data("past")
@@ -338,7 +338,7 @@ async def test_nothing_of_a_restored_server_is_taken_for_the_newer(server: Zooke
         await once_available(lambda: dcs.read(PREFIX))
         with operator(server.host) as shell:
             fill(shell, 50)
-        old = await must(dcs, KEY, first, b"lost")
+        old = await cas_must_succeed(dcs, KEY, first, b"lost")
         server.kill()
         server.restore_data("past")
         server.start()
@@ -354,20 +354,20 @@ async def test_nothing_of_a_restored_server_is_taken_for_the_newer(server: Zooke
         found = (await dcs.read(PREFIX))[KEY]
         assert found.value == b"other"
         assert await dcs.cas(KEY, old, b"x") == CasConflict()
-        await must(dcs, KEY, found.version, b"x")
+        await cas_must_succeed(dcs, KEY, found.version, b"x")
 
 
-async def test_key_deleted_and_made_again_is_another_one(server: ZookeeperServer) -> None:
+async def test_recreated_key_has_a_new_version(server: ZookeeperServer) -> None:
     async with client(server.host) as dcs, client(server.host, name="node2") as other:
-        version = await must(dcs, KEY, 0, b"old")
+        version = await cas_must_succeed(dcs, KEY, 0, b"old")
         with operator(server.host) as shell:
             shell.delete("/service", recursive=True)
-        await must(other, KEY, 0, b"new")
+        await cas_must_succeed(other, KEY, 0, b"new")
         assert await dcs.cas(KEY, version, b"x") == CasConflict()
         assert (await dcs.read(PREFIX))[KEY].value == b"new"
 
 
-async def test_key_made_by_hand_can_be_written(server: ZookeeperServer) -> None:
+async def test_manually_created_key_can_be_written(server: ZookeeperServer) -> None:
     async with client(server.host) as dcs:
         with operator(server.host) as shell:
             shell.create(KEY, b"by hand", makepath=True)
@@ -375,7 +375,7 @@ async def test_key_made_by_hand_can_be_written(server: ZookeeperServer) -> None:
         assert await dcs.cas(KEY, version, b"x") == CasConflict()
         again = (await dcs.read(KEY))[KEY]
         assert again == Versioned(b"by hand", version)
-        await must(dcs, KEY, version, b"x")
+        await cas_must_succeed(dcs, KEY, version, b"x")
 
 
 # --- watching ---
@@ -384,7 +384,7 @@ async def test_key_made_by_hand_can_be_written(server: ZookeeperServer) -> None:
 async def test_changes_of_another_client_are_seen_soon(server: ZookeeperServer) -> None:
     async with client(server.host) as dcs, client(server.host, name="node2") as other:
         member = f"{PREFIX}/members/node2"
-        await must(other, KEY, 0, b"x")
+        await cas_must_succeed(other, KEY, 0, b"x")
         await other.put(member, b"0")
         changes = dcs.watch(PREFIX)
         await next_of(changes)
@@ -423,7 +423,7 @@ async def test_deleted_and_made_again_under_a_watch(server: ZookeeperServer) -> 
 
 async def test_reading_wakes_nobody_and_idle_costs_next_to_nothing(server: ZookeeperServer) -> None:
     async with client(server.host) as dcs, client(server.host, name="node2") as other:
-        await must(dcs, KEY, 0, b"x")
+        await cas_must_succeed(dcs, KEY, 0, b"x")
         changes = dcs.watch("/")
         await next_of(changes)
         waiting = asyncio.ensure_future(next_of(changes))
@@ -529,7 +529,7 @@ async def test_server_cut_off_from_the_majority_answers_no_read(prefix: str) -> 
         leader = leader_of(servers)
         others = [server for server in servers if server is not leader]
         async with client(leader.host) as dcs:
-            await must(dcs, KEY, 0, b"x")
+            await cas_must_succeed(dcs, KEY, 0, b"x")
             with operator(leader.host) as shell, others[0].frozen(), others[1].frozen():
                 # The server itself would go on to answer.
                 assert shell.get(KEY)[0] == b"x"
@@ -599,7 +599,7 @@ async def test_tls(secure: tuple[ZookeeperServer, ZookeeperOptions], tmp_path: P
         await dcs.read(PREFIX)
     authority.write_bytes((tmp_path / "ca.pem").read_bytes())
     await once_available(lambda: dcs.read(PREFIX))
-    await must(dcs, KEY, 0, bytes(200_000))
+    await cas_must_succeed(dcs, KEY, 0, bytes(200_000))
     changes = dcs.watch(PREFIX)
     await next_of(changes)
     await asyncio.gather(*(dcs.put(f"{PREFIX}/members/{i}", bytes(5000)) for i in range(20)))
@@ -644,7 +644,7 @@ async def test_nobody_writes_without_the_credentials(
         auth_data={"digest": f"agent:{PASSWORD}"},
     )
     dcs = await ZookeeperDcs.open(options, "node1")
-    version = await must(dcs, KEY, 0, b"x")
+    version = await cas_must_succeed(dcs, KEY, 0, b"x")
     async with client(server.host, name="stranger") as stranger:
         found = await stranger.read(PREFIX)
         assert found == {KEY: Versioned(b"x", version)}
@@ -657,11 +657,11 @@ async def test_nobody_writes_without_the_credentials(
             with pytest.raises(Unavailable, match="permission denied"):
                 await call
     assert await dcs.read("/") == found
-    version = await must(dcs, KEY, version, b"z")
+    version = await cas_must_succeed(dcs, KEY, version, b"z")
     server.kill()
     server.start()
     await once_available(lambda: dcs.read(PREFIX))
-    await must(dcs, KEY, version, b"again")
+    await cas_must_succeed(dcs, KEY, version, b"again")
     await dcs.close()
     assert PASSWORD not in repr(options)
     assert PASSWORD not in caplog.text
@@ -674,7 +674,7 @@ async def test_root_need_not_be_writable_where_the_namespace_is(server: Zookeepe
         shell.create("/service")
         shell.set_acls("/", [make_acl("world", "anyone", read=True)])
     async with client(server.host) as dcs:
-        await must(dcs, KEY, 0, b"x")
+        await cas_must_succeed(dcs, KEY, 0, b"x")
         with pytest.raises(Unavailable, match="permission denied for /elsewhere"):
             await dcs.put("/elsewhere/key", b"x")
 
@@ -691,7 +691,7 @@ async def test_root_need_not_be_readable(
         shell.set_acls("/", [make_digest_acl("admin", PASSWORD, all=True)])
     async with client(server.host) as dcs:
         assert await dcs.read(PREFIX) == {}
-        version = await must(dcs, KEY, 0, b"x")
+        version = await cas_must_succeed(dcs, KEY, 0, b"x")
         assert await dcs.read(PREFIX) == {KEY: Versioned(b"x", version)}
         for prefix in ("/", "/secret"):
             with pytest.raises(Unavailable, match=f"permission denied for {prefix}:"):
@@ -701,7 +701,7 @@ async def test_root_need_not_be_readable(
 async def test_hard_quota_is_a_refusal() -> None:
     with zookeeper_servers.running(java=("-Dzookeeper.enforceQuota=true",)) as server:
         async with client(server.host) as dcs:
-            version = await must(dcs, KEY, 0, b"x")
+            version = await cas_must_succeed(dcs, KEY, 0, b"x")
             with operator(server.host) as shell:
                 limits = b"count=-1,bytes=-1=;byteHardLimit=100;countHardLimit=-1"
                 shell.create("/zookeeper/quota/service/zookeeper_limits", limits, makepath=True)
@@ -713,7 +713,7 @@ async def test_hard_quota_is_a_refusal() -> None:
             ):
                 with pytest.raises(Unavailable, match="over a hard quota"):
                     await write
-            await must(dcs, KEY, version, b"y")
+            await cas_must_succeed(dcs, KEY, version, b"y")
 
 
 async def test_session_is_known_after_its_end(server: ZookeeperServer) -> None:
@@ -743,7 +743,7 @@ async def test_credentials_that_are_not_accepted(
 # --- SASL ---
 
 
-async def test_sasl_user_writes_what_nobody_else_may(
+async def test_only_the_sasl_user_can_write(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.DEBUG)
@@ -755,18 +755,18 @@ async def test_sasl_user_writes_what_nobody_else_may(
             auth_data={"sasl": f"agent:{SASL_PASSWORD}"},
         )
         dcs = await ZookeeperDcs.open(options, "node1")
-        version = await must(dcs, KEY, 0, b"x")
+        version = await cas_must_succeed(dcs, KEY, 0, b"x")
         for auth_data in ({}, {"sasl": f"other:{PASSWORD}"}):
             async with client(server.host, name="stranger", auth_data=auth_data) as stranger:
                 assert await stranger.read(PREFIX) == {KEY: Versioned(b"x", version)}
                 for call in (stranger.cas(KEY, version, b"y"), stranger.put(KEY, b"y")):
                     with pytest.raises(Unavailable, match="permission denied"):
                         await call
-        version = await must(dcs, KEY, version, b"y")
+        version = await cas_must_succeed(dcs, KEY, version, b"y")
         server.kill()
         server.start()
         await once_available(lambda: dcs.read(PREFIX))
-        await must(dcs, KEY, version, b"again")
+        await cas_must_succeed(dcs, KEY, version, b"again")
         await dcs.close()
     assert SASL_PASSWORD not in repr(options)
     assert SASL_PASSWORD not in caplog.text

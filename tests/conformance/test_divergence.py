@@ -2,7 +2,7 @@
 
 import pytest
 
-from pgregent.adapters.postgres.standby.divergence import left_at
+from pgregent.adapters.postgres.standby.divergence import divergence_point
 from pgregent.core.types import Position
 
 
@@ -25,12 +25,12 @@ def _history(*forks: int) -> bytes:
         (Position(2, 150), b"", 3, _history(100, 160), 0),
     ],
 )
-def test_where_a_log_leaves_the_other_cluster(
+def test_the_point_of_divergence_from_the_upstream_cluster(
     end: Position, ours: bytes, timeline: int, theirs: bytes, left: int
 ) -> None:
-    assert left_at(end, ours, timeline, theirs) == left
+    assert divergence_point(end, ours, timeline, theirs) == left
 
 
 def test_timelines_of_the_same_number_may_be_different_ones() -> None:
     theirs = b"1\t0/64\tno reason\n17\t0/96\tno reason\n"
-    assert left_at(Position(2, 150), _history(100), 18, theirs) == 100
+    assert divergence_point(Position(2, 150), _history(100), 18, theirs) == 100

@@ -13,7 +13,7 @@ import pytest
 from pgregent.adapters import dns as adapters_dns
 from pgregent.adapters import http
 from pgregent.adapters.dcs.etcd.connection import Link as EtcdLink
-from pgregent.adapters.dcs.etcd.connection import Unsure
+from pgregent.adapters.dcs.etcd.connection import OutcomeUnknown
 from pgregent.adapters.dcs.zookeeper.connection import Link as ZookeeperLink
 from pgregent.adapters.entry.sockets import dial
 from pgregent.adapters.peers.channel import PeerChannel
@@ -21,8 +21,8 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.monitor.probe import probe
 from pgregent.api.access import _is_among
 from pgregent.api.client import TIMEOUT_S, fetch_statuses
-from pgregent.api.forward import Forward
-from pgregent.api.signed.wal import FetchWal
+from pgregent.api.forward import SignedClient
+from pgregent.api.signed.wal import WalClient
 from pgregent.core.errors import Unavailable
 from tests.api.members import node, primary, served
 
@@ -110,9 +110,9 @@ async def connect(kind: str, host: str, to: Listener) -> None:
             finally:
                 await channel.close()
         case "forward":
-            await Forward(KEY, None).ask(url, "/", {})
+            await SignedClient(KEY, None).start(url, "/", {})
         case "wal":
-            await FetchWal(KEY, None).part(url, 1, 0, 1)
+            await WalClient(KEY, None).fetch(url, 1, 0, 1)
         case "commands":
             await fetch_statuses({"b": (host, to.port)})
         case "probe":
@@ -129,7 +129,7 @@ async def connect(kind: str, host: str, to: Listener) -> None:
 async def test_a_known_host_is_reached_while_look_ups_hang(
     dns: NameService, listener: Listener, kind: str
 ) -> None:
-    await adapters_dns.learn([dns.host])
+    await adapters_dns.resolve_first([dns.host])
     dns.answering.clear()
     async with asyncio.timeout(BOUND_S):
         # On a busy machine an attempt may exceed its own time limit.
@@ -148,7 +148,7 @@ async def test_the_first_look_up_is_outside_the_time_limit(
         await listener.reached.wait()
 
 
-async def test_a_look_up_outlives_those_who_gave_up(dns: NameService) -> None:
+async def test_a_look_up_continues_after_its_callers_time_out(dns: NameService) -> None:
     dns.answering.clear()
     patient = asyncio.create_task(adapters_dns.addresses(dns.host, first_s=BOUND_S))
     for _ in range(50):
@@ -160,7 +160,7 @@ async def test_a_look_up_outlives_those_who_gave_up(dns: NameService) -> None:
 
 async def test_changes_of_a_name(dns: NameService, monkeypatch: pytest.MonkeyPatch) -> None:
     """A deleted name still resolves for outgoing connections, but no longer grants access."""
-    monkeypatch.setattr(adapters_dns, "AGAIN_S", BOUND_S)
+    monkeypatch.setattr(adapters_dns, "REFRESH_WAIT_S", BOUND_S)
     for dns.address, dns.error, found, allowed in (
         ("127.0.0.2", 0, "127.0.0.2", True),
         ("127.0.0.3", 0, "127.0.0.3", True),
@@ -194,6 +194,6 @@ async def test_a_cancellation_within_aiohttp_is_an_error_of_the_link(
 
     monkeypatch.setattr(adapters_dns, "addresses", cancelled)
     link = EtcdLink("http://localhost:1", tls=None, login=None)
-    with pytest.raises(Unsure, match="closed"):
-        await link.ask("kv/range", {}, asyncio.get_running_loop().time() + BOUND_S)
+    with pytest.raises(OutcomeUnknown, match="closed"):
+        await link.request("kv/range", {}, asyncio.get_running_loop().time() + BOUND_S)
     await link.close()

@@ -10,11 +10,11 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.conf_format import BASE_CONF
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core.synchronous_standbys import standby_names
+from pgregent.core.synchronous_standbys import placeholder_names
 from pgregent.core.types import Position
 from tests.conformance.trio import Trio, label, real_trio
 
-NOBODY = standby_names()
+NOBODY = placeholder_names()
 DELAY = "recovery_min_apply_delay = '1h'\n"
 
 
@@ -48,7 +48,7 @@ async def _streamed(trio: Trio) -> Position:
     return seen.position
 
 
-async def test_what_recovery_reads_between_two_looks_is_in_the_vote(
+async def test_vote_includes_wal_replayed_between_two_polls(
     trio: Trio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After a restart the standby has received nothing, so its WAL ends where recovery runs out of
@@ -60,7 +60,7 @@ async def test_what_recovery_reads_between_two_looks_is_in_the_vote(
     await n2.start(label("n2"), NOBODY, None, True, trio.deadline)
     seen = await n2.observe()
     assert seen.position is None and 0 < seen.replay_lsn < end.lsn
-    waits = status_queries.startup_waits_for_wal
+    waits = status_queries.is_waiting_for_wal
 
     async def goes_on_first(conn: sql.Connection, *, timeout: float = 1.0) -> bool:
         base = n2.config.data_dir / BASE_CONF
@@ -72,7 +72,7 @@ async def test_what_recovery_reads_between_two_looks_is_in_the_vote(
 
         return await trio.eventually("recovery has read all", done)
 
-    monkeypatch.setattr(status_queries, "startup_waits_for_wal", goes_on_first)
+    monkeypatch.setattr(status_queries, "is_waiting_for_wal", goes_on_first)
     async with asyncio.timeout(20.0):
         sealed = await n2.seal(1, NOBODY)
     assert sealed.position == end, "the vote is behind the end of WAL"

@@ -31,7 +31,7 @@ async def a_commit(server: Pg) -> None:
     await server.execute("CREATE TABLE t (i int)")
 
 
-async def the_next_segment_begun_early(server: Pg) -> None:
+async def a_segment_switch(server: Pg) -> None:
     await a_commit(server)
     await server.execute("SELECT pg_switch_wal()")
 
@@ -60,12 +60,14 @@ async def a_timeline_without_a_checkpoint(server: Pg) -> None:
     "ends_with",
     [
         a_commit,
-        the_next_segment_begun_early,
+        a_segment_switch,
         a_record_without_its_last_segment,
         a_timeline_without_a_checkpoint,
     ],
 )
-async def test_the_end(servers: Servers, ends_with: Callable[[Pg], Awaitable[None]]) -> None:
+async def test_the_end_of_wal_on_disk_matches_recovery(
+    servers: Servers, ends_with: Callable[[Pg], Awaitable[None]]
+) -> None:
     server = await servers.primary("a")
     await ends_with(server)
     server.signal_all(signal.SIGCONT)
@@ -84,10 +86,10 @@ async def test_the_end(servers: Servers, ends_with: Callable[[Pg], Awaitable[Non
     )
     config.state_dir.mkdir(mode=0o711)
     assert controldata(config.bin_dir, config.data_dir).timeline == 1
-    found = await end_of_wal.log_end(config)
+    found = await end_of_wal.read_end_of_wal(config)
     conf_format.set_standby_signal(server.data_dir, True, server.owner)
     await server.start()
     async with server.session() as conn:
-        await eventually("it has read all", lambda: status_queries.startup_waits_for_wal(conn))
+        await eventually("it has read all", lambda: status_queries.is_waiting_for_wal(conn))
         assert found.lsn == (await status_queries.observe(conn)).replay_lsn
     assert found.timeline == (2 if ends_with is a_timeline_without_a_checkpoint else 1)

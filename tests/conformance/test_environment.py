@@ -37,7 +37,7 @@ def names_in(file: Path) -> set[str]:
     return {line.partition("=")[0] for line in file.read_text().splitlines()}
 
 
-async def test_what_commands_see(trio: RealTrio) -> None:
+async def test_commands_inherit_filtered_environment(trio: RealTrio) -> None:
     await trio.make_primary("n1")
     config = member(trio, "n1").config
     of_server, of_agent = config.data_dir / "server.env", config.data_dir / "agent.env"
@@ -45,7 +45,7 @@ async def test_what_commands_see(trio: RealTrio) -> None:
     await conn.execute(f"COPY (SELECT) TO PROGRAM 'cat; env > {of_server}'".encode())
     await sql.close(conn)
     words = ["/bin/sh", "-c", f"env > {of_agent}"]
-    await tools.run_command(words, {}, config.owner, last_words=config.state_dir / "out")
+    await tools.run_command(words, {}, config.owner, output_file=config.state_dir / "out")
     for file in (of_server, of_agent):
         assert names_in(file) & {*GIVEN, "HOME"} == {*INHERITED, "HOME"}
 

@@ -78,7 +78,7 @@ async def backup(servers: pg.Servers) -> AsyncIterator[Backup]:
     yield made
 
 
-def bootstraps(heading: str, places: Mapping[str, object]) -> list[Any]:
+def documented_bootstraps(heading: str, places: Mapping[str, object]) -> list[Any]:
     """The YAML below a heading of the page, with other places than there."""
     text = PAGE.read_text().partition(f"## {heading}\n")[2].partition("\n## ")[0]
     found = "".join(re.findall(r"^(?: {4}.*)?\n", text, re.MULTILINE))
@@ -104,7 +104,9 @@ def start(agents: Agents, name: str, bootstrap: dict[str, Any], **postgresql: An
     )
 
 
-async def ask(agent: Agent, query: LiteralString, role: sql.Credentials = ROOT) -> list[object]:
+async def run_query(
+    agent: Agent, query: LiteralString, role: sql.Credentials = ROOT
+) -> list[object]:
     listen = yaml.safe_load(agent.file.read_text())["postgresql"]["listen"]
     address = sql.Server("127.0.0.1", int(listen.partition(":")[2]))
     conn = await sql.connect(address, role, timeout=5)
@@ -134,23 +136,23 @@ async def fail_over(first: Agent, second: Agent) -> None:
         return "would take over" in str(status and status["if_dies"].get("n1"))
 
     await pg.eventually("the second confirms commits", confirms, timeout=LIMIT)
-    await ask(first, "INSERT INTO public.t VALUES (4)")
+    await run_query(first, "INSERT INTO public.t VALUES (4)")
     await first.status()
     kill([*first.pids, first.process.pid])
     await pg.eventually("the second serves", lambda: serves(second), timeout=LIMIT)
 
 
-async def test_a_cluster_is_created_as_it_was_at_a_moment(agents: Agents, backup: Backup) -> None:
+async def test_bootstrap_with_point_in_time_recovery(agents: Agents, backup: Backup) -> None:
     places = {
         "/backup/monday": backup.base,
         "--archive /archive": f"--archive {backup.archive}",
         "/opt/pgregent/bin/pgregent": backup.program,
         "2026-12-18 16:52:00+00": backup.at,
     }
-    said = bootstraps("A new cluster from a backup", places)[0]
+    said = documented_bootstraps("A new cluster from a backup", places)[0]
     first = start(agents, "n1", said)
     await pg.eventually("n1 serves", lambda: serves(first), timeout=LIMIT)
-    assert await ask(first, ROWS) == [1, 2]
+    assert await run_query(first, ROWS) == [1, 2]
     assert "recovered the backup; recovery stopping before commit" in first.log.read_text()
     data = first.file.parent / "data"
     assert "restore_command = ''" in (data / "pgregent.role.conf").read_text()
@@ -158,10 +160,10 @@ async def test_a_cluster_is_created_as_it_was_at_a_moment(agents: Agents, backup
 
     second = start(agents, "n2", {})
     await fail_over(first, second)
-    assert await ask(second, ROWS) == [1, 2, 4]
+    assert await run_query(second, ROWS) == [1, 2, 4]
 
 
-async def test_what_fails_is_told_and_leaves_no_data_directory(
+async def test_a_failed_bootstrap_is_reported_and_leaves_no_data_directory(
     agents: Agents, backup: Backup
 ) -> None:
     script = agents.root / "restore.sh"

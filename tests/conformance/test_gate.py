@@ -415,7 +415,7 @@ async def test_holds_while_the_primary_refuses(stage: Staging) -> None:
 
 
 @pytest.mark.parametrize("behaviour", ["closes", "starting"])
-async def test_many_held_clients_knock_one_at_a_time(stage: Staging, behaviour: str) -> None:
+async def test_many_held_clients_retry_one_at_a_time(stage: Staging, behaviour: str) -> None:
     s = await stage()
     primary = await s.fake("primary", behaviour)
     s.gate.set_routes(Routes(primary.address, 1))
@@ -652,7 +652,7 @@ async def test_cancel_of_a_tls_session_reaches_its_standby(
     assert other.connections == 1
 
 
-async def test_who_begins_tls_goes_where_such_sessions_are(stage: Staging) -> None:
+async def test_tls_clients_go_to_the_standby_with_tls_sessions(stage: Staging) -> None:
     """It may be a cancel request, and nobody on the way can read whose it is."""
     s = await stage()
     one, two = [await s.fake(name, "takes TLS") for name in ("one", "two")]
@@ -866,7 +866,7 @@ async def test_accept_survives_running_out_of_descriptors(stage: Staging) -> Non
     writer.close()
 
 
-def go_deaf(sock: socket.socket) -> None:
+def drop_incoming_packets(sock: socket.socket) -> None:
     """Drop all that arrives before TCP sees it, as when the machine has vanished."""
     drop_all = ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0))
     program = struct.pack("HL", 1, ctypes.addressof(drop_all))
@@ -885,7 +885,7 @@ async def test_a_vanished_client_is_noticed_and_a_slow_one_left_alone(stage: Sta
     flood = list(primary.writers)
     for writer in flood:
         writer.write(bytes(30_000_000))
-    go_deaf(vanished.writer.get_extra_info("socket"))
+    drop_incoming_packets(vanished.writer.get_extra_info("socket"))
     for writer in flood:
         writer.write(b"X")
     await eventually(lambda: s.gate.counters().dead_peers == 1, seconds=20)

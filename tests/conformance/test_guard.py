@@ -24,16 +24,16 @@ import psycopg
 import pytest
 
 from pgregent.adapters.postgres.postmaster import (
-    empty_data_directory,
-    remember_pid_file,
+    kill_data_dir_processes,
     remove_stale_pid_file,
+    save_pid_file,
 )
 from pgregent.adapters.postgres.process import guard_client
 from pgregent.adapters.postgres.process.guard_client import (
     DeadlinePassed,
     Emptied,
-    Ended,
     Exited,
+    ExitStatus,
     Guard,
     GuardEvent,
     GuardLost,
@@ -196,7 +196,7 @@ class Site:
             self.state_dir, self.server.data_dir, user=USER, on_event=self.on_event, **options
         )
 
-    def ended(self) -> Ended | None:
+    def ended(self) -> ExitStatus | None:
         return next((event.ended for event in self.events if isinstance(event, Exited)), None)
 
     def empty(self) -> bool:
@@ -217,7 +217,7 @@ async def site(server: Server, tmp_path: Path) -> AsyncIterator[Site]:
         if pid is not None and b"guard.py" in Path(f"/proc/{pid}/cmdline").read_bytes():
             os.kill(pid, signal.SIGKILL)
             await until(lambda: state_of(pid) in (None, "Z"))
-    await empty_data_directory(server.data_dir)
+    await kill_data_dir_processes(server.data_dir)
 
 
 # Stopped means that nothing is left
@@ -230,7 +230,7 @@ async def test_killed_postmaster_takes_its_backends_along(site: Site) -> None:
     backend = writer.info.backend_pid
     os.kill(started.pid, signal.SIGKILL)
     await until(site.empty)
-    assert site.ended() == Ended(started.start, None, signal.SIGKILL, None)
+    assert site.ended() == ExitStatus(started.start, None, signal.SIGKILL, None)
     assert site.server.processes() == set()
     assert state_of(backend) is None
     assert state_of(started.pid) is None, "a zombie postmaster blocks the next start"
@@ -241,7 +241,7 @@ async def test_killed_postmaster_takes_its_backends_along(site: Site) -> None:
 
 
 @contextlib.contextmanager
-def stranger(site: Site, cwd: Path) -> Iterator[int]:
+def unrelated_process(site: Site, cwd: Path) -> Iterator[int]:
     """Yield the pid of an unrelated process of PostgreSQL's user."""
     sleeper = subprocess.Popen(
         ["sleep", "600"], user=site.server.data_dir.stat().st_uid, cwd=cwd, stdin=subprocess.DEVNULL
@@ -260,14 +260,14 @@ def claim(site: Site, pid: int) -> None:
     file.write_text(f"{pid}\n{rest}")
 
 
-async def test_pid_of_a_stranger_does_not_keep_the_server_from_starting(site: Site) -> None:
+async def test_reused_pid_does_not_block_start(site: Site) -> None:
     guard = await site.guard()
     started = await site.server.start(guard)
     os.kill(started.pid, signal.SIGKILL)
     await until(site.empty)
-    with stranger(site, Path("/")) as pid:
+    with unrelated_process(site, Path("/")) as pid:
         claim(site, pid)
-        remember_pid_file(site.server.data_dir, site.state_dir, pid)
+        save_pid_file(site.server.data_dir, site.state_dir, pid)
         remove_stale_pid_file(site.server.data_dir, site.state_dir)
         await site.server.start(guard)
         assert (await guard.status()).postmaster is not None
@@ -280,9 +280,9 @@ async def test_pid_file_of_a_server_that_lives_is_kept(site: Site) -> None:
     remove_stale_pid_file(site.server.data_dir, site.state_dir)
     assert (site.server.data_dir / "postmaster.pid").exists()
     await guard.kill()
-    with stranger(site, site.server.data_dir) as pid:
+    with unrelated_process(site, site.server.data_dir) as pid:
         claim(site, pid)
-        remember_pid_file(site.server.data_dir, site.state_dir, pid)
+        save_pid_file(site.server.data_dir, site.state_dir, pid)
         remove_stale_pid_file(site.server.data_dir, site.state_dir)
         assert (site.server.data_dir / "postmaster.pid").exists(), "it may be a server"
     await guard.close()
@@ -292,13 +292,13 @@ async def test_pid_file_of_somebody_elses_server_is_kept(site: Site) -> None:
     """It may run in another container on the same volume, where it cannot be seen."""
     guard = await site.guard()
     started = await site.server.start(guard)
-    remember_pid_file(site.server.data_dir, site.state_dir, started.pid)
+    save_pid_file(site.server.data_dir, site.state_dir, started.pid)
     os.kill(started.pid, signal.SIGKILL)
     await until(site.empty)
-    with stranger(site, Path("/")) as pid:
+    with unrelated_process(site, Path("/")) as pid:
         claim(site, pid)
         # As while a start of ours is refused because of it.
-        remember_pid_file(site.server.data_dir, site.state_dir, started.pid)
+        save_pid_file(site.server.data_dir, site.state_dir, started.pid)
         remove_stale_pid_file(site.server.data_dir, site.state_dir)
         assert (site.server.data_dir / "postmaster.pid").exists()
     await guard.close()
@@ -318,7 +318,7 @@ async def test_kill_reaches_frozen_processes_and_orphans(site: Site) -> None:
     assert (await guard.status()).descendants >= len(site.server.processes())
     ended = await guard.kill()
     assert site.server.processes() == set()
-    assert ended == Ended(started.start, None, signal.SIGKILL, "kill")
+    assert ended == ExitStatus(started.start, None, signal.SIGKILL, "kill")
     await guard.close()
 
 
@@ -345,7 +345,7 @@ async def test_stop_that_hangs_becomes_a_kill(site: Site) -> None:
     started = await site.server.start(guard)
     os.kill(started.pid, signal.SIGSTOP)
     ended = await guard.stop("fast", 0.2)
-    assert ended == Ended(started.start, None, signal.SIGKILL, "stop timeout")
+    assert ended == ExitStatus(started.start, None, signal.SIGKILL, "stop timeout")
     assert site.server.processes() == set()
     await guard.close()
 
@@ -371,7 +371,7 @@ async def test_nothing_is_written_after_the_deadline(site: Site) -> None:
     site.server.writer()
     deadline = boottime() + 0.5
     deadline_unix = time.time() + deadline - boottime()
-    await guard.deadline(started.start, deadline)
+    await guard.set_deadline(started.start, deadline)
     await until(lambda: boottime() > deadline - 0.1)
     assert site.server.running()
     await until(lambda: not site.server.running())
@@ -394,9 +394,9 @@ async def test_extension_that_comes_late_does_not_rescue(site: Site) -> None:
     guard = await site.guard()
     started = await site.server.start(guard)
     deadline = boottime() + 0.3
-    await guard.deadline(started.start, deadline)
+    await guard.set_deadline(started.start, deadline)
     os.kill(guard.pid, signal.SIGSTOP)
-    extension = asyncio.create_task(guard.deadline(started.start, deadline + 60))
+    extension = asyncio.create_task(guard.set_deadline(started.start, deadline + 60))
     await until(lambda: boottime() > deadline + 0.1)
     assert site.server.running(), "the guard was not frozen"
     assert not extension.done()
@@ -408,20 +408,20 @@ async def test_extension_that_comes_late_does_not_rescue(site: Site) -> None:
     await guard.close()
 
 
-async def test_deadline_moves_only_for_the_server_that_was_meant(site: Site) -> None:
+async def test_deadline_applies_only_to_the_given_start(site: Site) -> None:
     guard = await site.guard()
     first = await site.server.start(guard, deadline=boottime() + 60)
-    await guard.deadline(first.start, boottime() + 90)
+    await guard.set_deadline(first.start, boottime() + 90)
     await guard.kill()
     second = await site.server.start(guard, deadline=boottime() + 60)
     before = (await guard.status()).deadline
     with pytest.raises(Unavailable, match=f"found {first.start}"):
-        await guard.deadline(first.start, boottime() + 900)
+        await guard.set_deadline(first.start, boottime() + 900)
     assert (await guard.status()).deadline == before
-    await guard.deadline(second.start, None)
+    await guard.set_deadline(second.start, None)
     assert (await guard.status()).deadline is None
     with pytest.raises(Unavailable, match="expected seconds"):
-        await guard.deadline(second.start, float("nan"))
+        await guard.set_deadline(second.start, float("nan"))
     await guard.close()
 
 
@@ -484,7 +484,7 @@ async def test_a_killed_guard_takes_busy_sessions_along(site: Site) -> None:
     await until(session_has_ended)
 
 
-async def test_killed_guard_is_replaced_after_emptying(site: Site) -> None:
+async def test_killed_guard_is_replaced_after_killing_orphans(site: Site) -> None:
     guard = await site.guard()
     started = await site.server.start(guard)
     writer = site.server.writer()
@@ -496,7 +496,7 @@ async def test_killed_guard_is_replaced_after_emptying(site: Site) -> None:
     assert any(isinstance(event, GuardLost) for event in site.events)
     await until(lambda: state_of(started.pid) in (None, "Z"))
     assert state_of(writer.info.backend_pid) in ("R", "S", "D"), "no orphan to fence"
-    assert await empty_data_directory(site.server.data_dir) >= 1
+    assert await kill_data_dir_processes(site.server.data_dir) >= 1
     assert site.server.processes() == set()
     successor = await site.guard()
     assert successor.pid != guard.pid
@@ -504,7 +504,7 @@ async def test_killed_guard_is_replaced_after_emptying(site: Site) -> None:
     await successor.close()
 
 
-async def test_spawning_a_guard_empties_first(site: Site) -> None:
+async def test_spawning_a_guard_kills_old_processes_first(site: Site) -> None:
     guard = await site.guard()
     started = await site.server.start(guard)
     writer = site.server.writer()
@@ -586,7 +586,7 @@ class Raw:
         return json.loads(answer) if answer else None
 
 
-async def test_protocol_tells_versions_and_survives_nonsense(site: Site) -> None:
+async def test_protocol_reports_versions_and_survives_invalid_requests(site: Site) -> None:
     guard = await site.guard()
     old = Raw(site.state_dir)
     assert (old.hello["version"], old.hello["min_version"]) == (1, 1)
@@ -654,14 +654,14 @@ def _sleeper(server: Server, **options: Any) -> "subprocess.Popen[bytes]":
     )
 
 
-async def test_emptying_spares_a_terminal(server: Server) -> None:
+async def test_killing_processes_spares_interactive_shells(server: Server) -> None:
     controller, terminal = pty.openpty()
     stray = _sleeper(server)
     person = _sleeper(
         server, stdin=terminal, preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0)
     )
     try:
-        assert await empty_data_directory(server.data_dir) == 1
+        assert await kill_data_dir_processes(server.data_dir) == 1
         assert state_of(stray.pid) in (None, "Z")
         assert state_of(person.pid) == "S"
     finally:
@@ -685,7 +685,7 @@ sys.stdin.read()
 """
 
 
-async def test_emptying_finds_who_holds_the_shared_memory(site: Site) -> None:
+async def test_killing_processes_finds_shared_memory_users(site: Site) -> None:
     guard = await site.guard()
     await site.server.start(guard)
     await guard.kill()
@@ -696,16 +696,16 @@ async def test_emptying_finds_who_holds_the_shared_memory(site: Site) -> None:
     try:
         assert elsewhere.stdout is not None
         assert elsewhere.stdout.readline() == b"attached\n"
-        assert await empty_data_directory(site.server.data_dir) == 1
+        assert await kill_data_dir_processes(site.server.data_dir) == 1
         assert state_of(elsewhere.pid) in (None, "Z")
     finally:
         elsewhere.kill()
         elsewhere.communicate()
 
 
-async def test_emptying_nothing(server: Server, tmp_path: Path) -> None:
-    assert await empty_data_directory(server.data_dir) == 0
-    assert await empty_data_directory(tmp_path / "nowhere") == 0
+async def test_killing_processes_of_an_unused_directory(server: Server, tmp_path: Path) -> None:
+    assert await kill_data_dir_processes(server.data_dir) == 0
+    assert await kill_data_dir_processes(tmp_path / "nowhere") == 0
 
 
 # The process itself
@@ -715,7 +715,7 @@ async def test_guard_is_small(site: Site) -> None:
     guard = await site.guard()
     started = await site.server.start(guard, deadline=boottime() + 60)
     for _ in range(50):
-        await guard.deadline(started.start, boottime() + 60)
+        await guard.set_deadline(started.start, boottime() + 60)
         await guard.status()
     rollup = Path(f"/proc/{guard.pid}/smaps_rollup").read_text()
     pss_kb = int(rollup.partition("\nPss:")[2].split()[0])

@@ -27,7 +27,7 @@ from pgregent.adapters.peers.auth import derive_key
 from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.core.codec import encode
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import Incarnation, PgState, Record, Register, Rule
+from pgregent.core.types import Incarnation, PgState, Record, Register, SyncSet
 from tests.conformance.pg import Pg, Servers, servers_of
 from tests.places import make_directory
 from tests.ports import free_ports
@@ -180,7 +180,7 @@ class Cluster:
     def register(self, term: int, primary: Member, *, electing: bool = False) -> Register:
         """The next register."""
         self.seq += 1
-        rule = Rule(primary.me, 1, (self.one.me, self.two.me))
+        rule = SyncSet(primary.me, 1, (self.one.me, self.two.me))
         return Register(self.seq, term, term, primary.me, (rule,), electing, "1", ())
 
     def begin(self) -> None:
@@ -296,7 +296,7 @@ async def ask(port: int, *, host: str = LOOPBACK, to: str = LOOPBACK) -> str:
 # The watch
 
 
-async def test_sessions_end_at_the_appointment_and_new_ones_wait_for_the_barrier(cluster):
+async def test_sessions_end_at_the_election_and_new_ones_wait_for_the_barrier(cluster):
     await cluster.ready()
     session = await connect(cluster.entry.port)
     assert session.name == "n1"
@@ -318,7 +318,7 @@ async def test_sessions_end_at_the_appointment_and_new_ones_wait_for_the_barrier
     print(f"opened after {delays[0] * 1000:.0f} to {delays[-1] * 1000:.0f} ms")
 
 
-async def test_no_session_reaches_the_deposed_at_any_time(cluster):
+async def test_no_session_ever_reaches_the_old_primary(cluster):
     await cluster.ready()
     names: list[str] = []
     stop = asyncio.Event()
@@ -376,7 +376,7 @@ async def cluster_state(cluster: Cluster, name: str, wanted: str) -> None:
             found = {line.split()[3]: line.split()[5] for line in states[2:]}
 
 
-async def test_a_haproxy_that_was_restarted_is_told_again(cluster):
+async def test_a_restarted_haproxy_gets_the_states_again(cluster):
     await cluster.ready()
     cluster.appoint()
     cluster.open()
@@ -390,7 +390,7 @@ async def test_a_haproxy_that_was_restarted_is_told_again(cluster):
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM])
-async def test_when_the_watch_ends_the_checks_take_over(cluster, number):
+async def test_when_the_watcher_ends_the_checks_take_over(cluster, number):
     """Regardless of the watcher's last state: here, that no member serves."""
     await cluster.ready()
     cluster.appoint()
@@ -411,7 +411,7 @@ async def test_when_the_watch_ends_the_checks_take_over(cluster, number):
     assert await ask(cluster.entry.port) == "n1"
 
 
-async def test_a_watch_that_hears_nobody_leaves_it_to_the_checks(cluster):
+async def test_a_watcher_without_agents_defers_to_the_checks(cluster):
     await cluster.ready()
     for member in (cluster.one, cluster.two):
         await member.channel.close()
@@ -419,7 +419,7 @@ async def test_a_watch_that_hears_nobody_leaves_it_to_the_checks(cluster):
     assert await ask(cluster.entry.port) == "n1"
 
 
-async def test_a_watch_that_starts_cuts_nobody(cluster):
+async def test_a_starting_watcher_closes_no_session(cluster):
     """Even if it receives one member's record before the other's."""
     await cluster.ready(watched=False)
     await cluster.settled("n2", listener="replica")
@@ -446,7 +446,7 @@ async def test_readers_go_to_standbys_and_else_to_the_primary(cluster):
     assert await ask(cluster.entry.ro_port) == "n2"
 
 
-async def test_the_watch_says_what_is_wrong(cluster):
+async def test_the_watcher_logs_its_errors(cluster):
     cluster.begin()
     cluster.start_haproxy("global\n stats socket " + cluster.entry.socket + " level admin\n")
     cluster.start_watch()
@@ -616,7 +616,7 @@ async def test_a_silent_session_is_not_cut(cluster):
         await session.ended(3)
 
 
-async def test_a_vanished_client_is_looked_for_as_early_as_by_the_gate(cluster):
+async def test_keepalives_match_those_of_the_gate(cluster):
     await cluster.ready(watched=False)
     session = await connect(cluster.entry.port)
     ours = session.writer.get_extra_info("sockname")[1]
@@ -636,7 +636,7 @@ async def test_clients_with_ipv6(cluster):
         assert await ask(cluster.entry.ro_port, host=host, to=host) == "n2"
 
 
-async def test_a_file_of_the_first_release_works_with_this_watch(cluster):
+async def test_a_file_of_the_first_release_works_with_this_watcher(cluster):
     """A haproxy.cfg of version 0.1.0 stays in place when pgregent is upgraded."""
     one, two, entry = cluster.one, cluster.two, cluster.entry
     text = (Path(__file__).parent / "haproxy_first_release.cfg").read_text()

@@ -122,7 +122,7 @@ async def running(place: Path, restapi: dict[str, str], **more: Any) -> AsyncIte
 @pytest.mark.parametrize(
     ("verify", "api_host"), [("none", LOOPBACK), ("required", LOOPBACK), ("required", "localhost")]
 )
-async def test_checks_and_watch(
+async def test_checks_and_watcher(
     folder: Path,  # noqa: F811
     authority: Authority,
     certificate: Path,
@@ -145,13 +145,13 @@ async def test_checks_and_watch(
         assert await ask(cluster.entry.port) == "n1"
 
 
-async def not_believed(cluster: TlsCluster) -> None:
+async def assert_untrusted(cluster: TlsCluster) -> None:
     """HAProxy aborts the handshake with member one's agent, and marks the member down."""
     down = "Server agent_n1/n1 is DOWN, reason: Layer6"
     await eventually(lambda: down in cluster.log(), "HAProxy does not believe the agent")
 
 
-async def test_an_agent_of_another_authority_is_not_believed(
+async def test_an_agent_of_another_ca_is_not_trusted(
     folder: Path,  # noqa: F811
     certificate: Path,
 ) -> None:
@@ -161,7 +161,7 @@ async def test_an_agent_of_another_authority_is_not_believed(
     async with running(folder, restapi) as cluster:
         cluster.begin()
         cluster.start_haproxy()
-        await not_believed(cluster)
+        await assert_untrusted(cluster)
         assert cluster.haproxy is not None
         cluster.haproxy.kill()
         cluster.haproxy.wait(10)
@@ -179,7 +179,7 @@ async def test_a_certificate_is_for_the_name_that_is_asked(
     async with running(folder, restapi, api_host="localhost") as cluster:
         cluster.begin()
         cluster.start_haproxy()
-        await not_believed(cluster)
+        await assert_untrusted(cluster)
 
 
 @pytest.mark.parametrize("name", ["agent.pem", "agent.crt"])

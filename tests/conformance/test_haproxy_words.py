@@ -1,7 +1,7 @@
 """The state that the HAProxy watcher gives each server, tested without HAProxy."""
 
 from pgregent.adapters.entry.haproxy import Node
-from pgregent.adapters.entry.haproxy_runtime import HaproxyEntry, Word
+from pgregent.adapters.entry.haproxy_runtime import HaproxyEntry, ServerState
 from pgregent.core.routes import Routes
 
 N1, N2 = ("127.0.0.1", 5001), ("127.0.0.1", 5002)
@@ -12,8 +12,8 @@ def entry() -> HaproxyEntry:
     return HaproxyEntry(nodes, "/nowhere.sock")
 
 
-def words(of: HaproxyEntry) -> dict[str, Word]:
-    said = of._said or {}
+def server_states(of: HaproxyEntry) -> dict[str, ServerState]:
+    said = of._wanted or {}
     return {name: said[f"primary/{name}"] for name in ("n1", "n2")}
 
 
@@ -21,15 +21,15 @@ def test_sessions_of_a_deposed_primary_are_cut() -> None:
     watch = entry()
     watch.set_routes(Routes(N1, 1))
     watch.set_routes(Routes(None, 2, reason="an election"))
-    assert words(watch) == {"n1": Word.DOWN, "n2": Word.DOWN}
+    assert server_states(watch) == {"n1": ServerState.DOWN, "n2": ServerState.DOWN}
 
 
-def test_after_a_deaf_time_nobody_is_cut_before_the_primary_is_known() -> None:
+def test_after_lost_contact_no_session_is_closed_before_the_primary_is_known() -> None:
     """A watcher that was frozen during a failover learns of the new term before the new primary."""
     watch = entry()
     watch.set_routes(Routes(N1, 1))
     watch.set_routes(None)
     watch.set_routes(Routes(None, 2, reason="n2 was not heard yet"))
-    assert words(watch) == {"n1": Word.PAUSED, "n2": Word.PAUSED}
+    assert server_states(watch) == {"n1": ServerState.PAUSED, "n2": ServerState.PAUSED}
     watch.set_routes(Routes(N2, 2))
-    assert words(watch) == {"n1": Word.DOWN, "n2": Word.UP}
+    assert server_states(watch) == {"n1": ServerState.DOWN, "n2": ServerState.UP}

@@ -24,7 +24,7 @@ def servers(bin_dir: Path) -> Iterator[pg.Servers]:
 
 
 def test_a_record_is_read_as_postgresql_does() -> None:
-    assert hba.record('host a, "b c" ,d  +x,"all" 1.2.3.4/32 md5 # no') == (
+    assert hba.parse_record('host a, "b c" ,d  +x,"all" 1.2.3.4/32 md5 # no') == (
         (hba.Token("host"),),
         (hba.Token("a"), hba.Token("b c", True)),
         (hba.Token("d"),),
@@ -32,12 +32,12 @@ def test_a_record_is_read_as_postgresql_does() -> None:
         (hba.Token("1.2.3.4/32"),),
         (hba.Token("md5"),),
     )
-    assert hba.record("  # a comment") == ()
-    assert hba.record('x "a""b"')[1] == (hba.Token('a"b', True),)
+    assert hba.parse_record("  # a comment") == ()
+    assert hba.parse_record('x "a""b"')[1] == (hba.Token('a"b', True),)
 
 
 def closed(*lines: str, major: int = 15, folder: Path = Path()) -> list[str]:
-    return hba.closing(lines, ["boss", "rewinder"], major=major, folder=folder)
+    return hba.closing_records(lines, ["boss", "rewinder"], major=major, folder=folder)
 
 
 def test_a_closed_server_admits_replication_and_its_roles() -> None:
@@ -60,7 +60,7 @@ def test_a_closed_server_admits_replication_and_its_roles() -> None:
     ]
 
 
-def test_before_16_a_group_counts_for_who_gets_in_by_nothing_else(tmp_path: Path) -> None:
+def test_before_16_a_group_applies_to_roles_without_another_record(tmp_path: Path) -> None:
     (tmp_path / "people").write_text("boss # the first\napp, other\n")
     assert closed(
         "host all +dba 10.0.0.0/8 cert",
@@ -89,7 +89,7 @@ def test_before_16_a_group_counts_for_who_gets_in_by_nothing_else(tmp_path: Path
         ([], False),
     ],
 )
-def test_only_who_surely_gets_in_nowhere_is_kept_out(lines: list[str], gets_in: bool) -> None:
+def test_login_is_rejected_only_if_no_record_can_match(lines: list[str], gets_in: bool) -> None:
     assert hba.may_log_in(lines, Login("boss", "postgres", "127.0.0.1")) is gets_in
 
 
@@ -100,7 +100,7 @@ def test_another_member_may_come_from_any_network_that_is_named() -> None:
     assert not hba.may_log_in(["local replication repl md5"], standby)
 
 
-async def test_nobody_else_gets_into_a_closed_server(servers: pg.Servers) -> None:
+async def test_a_closed_server_rejects_all_other_roles(servers: pg.Servers) -> None:
     """Whatever the records say: groups, files, files that are included, patterns."""
     server = await servers.primary("a")
     major = int((server.data_dir / "PG_VERSION").read_text())
@@ -117,24 +117,26 @@ async def test_nobody_else_gets_into_a_closed_server(servers: pg.Servers) -> Non
         ["host postgres, template1 @names, re.winder 127.0.0.1/32 scram-sha-256"],
         ["host sameuser,all all 127.0.0.1/32 scram-sha-256"],
     ]
-    if major >= hba.KNOWS_PATTERNS:
+    if major >= hba.PATTERNS_SINCE:
         records += [["include more.conf"], ['host all "/^(a|re)" localhost scram-sha-256']]
     roles = [pg.SUPERUSER, "re.winder"]
     for lines in records:
         for closes in (False, True):
             given = lines
             if closes:
-                given = hba.closing(lines, roles, major=major, folder=server.data_dir) + lines
-            text = conf_format.lines_conf(given)
+                given = (
+                    hba.closing_records(lines, roles, major=major, folder=server.data_dir) + lines
+                )
+            text = conf_format.records_conf(given)
             write_file(server.data_dir / conf_format.HBA_CONF, text, server.owner)
             server.stop()
             await server.start()
-            assert await enters(server, pg.ADMIN), given
-            assert await enters(server, sql.Credentials("re.winder", "a")), given
-            assert await enters(server, sql.Credentials("app", "a")) is not closes, given
+            assert await can_connect(server, pg.ADMIN), given
+            assert await can_connect(server, sql.Credentials("re.winder", "a")), given
+            assert await can_connect(server, sql.Credentials("app", "a")) is not closes, given
 
 
-async def enters(server: pg.Pg, who: sql.Credentials) -> bool:
+async def can_connect(server: pg.Pg, who: sql.Credentials) -> bool:
     try:
         await sql.close(await sql.connect(server.server, who, timeout=5))
     except Unavailable as error:

@@ -6,7 +6,7 @@ import signal
 import pytest
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.conf.auto_conf import in_auto_conf
+from pgregent.adapters.postgres.conf.auto_conf import read_owned_settings
 from pgregent.adapters.postgres.monitor import safety_settings
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.types import DURABILITY_REDUCED, MEMBER_UNFIT, PgState
@@ -43,7 +43,7 @@ async def has_fault(server: LocalServer, text: str) -> None:
     await pg.eventually(f"a fault: {text}", is_so)
 
 
-async def test_settings_that_promises_rest_on(members: Members) -> None:
+async def test_unsafe_settings_are_reverted_or_reported(members: Members) -> None:
     server = await primary(members, fsync="on")
     for name in ("synchronous_commit", "fsync", "full_page_writes"):
         await run(server, f"ALTER SYSTEM SET {name} = off")
@@ -56,7 +56,7 @@ async def test_settings_that_promises_rest_on(members: Members) -> None:
         return await shown(server, query) == [(work_mem, "on")]
 
     await pg.eventually("ALTER SYSTEM is undone", is_undone)
-    assert not in_auto_conf(server.config.data_dir)
+    assert not read_owned_settings(server.config.data_dir)
     with (server.config.data_dir / conf_format.POSTGRESQL_CONF).open("a") as file:
         file.write("fsync off\n")
     await run(server, "ALTER SYSTEM SET work_mem = '6MB'")

@@ -3,13 +3,13 @@
 from pathlib import Path
 
 from pgregent.adapters.postgres.wal.timelines import HistoryEntry, history_files, parse_history
-from pgregent.core.synchronous_standbys import standby_names
+from pgregent.core.synchronous_standbys import placeholder_names
 from tests.conformance.trio import label, real_standbys, real_trio
 
-NOBODY = standby_names()
+NOBODY = placeholder_names()
 
 
-async def test_its_timeline_forks_from_the_one_that_its_log_is_on(bin_dir: Path) -> None:
+async def test_new_timeline_forks_from_the_timeline_of_local_wal(bin_dir: Path) -> None:
     """n2 takes over with commits that n3 lacks, and is lost before n3 gets them."""
     async with real_trio(bin_dir) as trio:
         n1, n2, n3 = await real_standbys(trio)

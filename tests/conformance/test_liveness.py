@@ -53,7 +53,7 @@ async def stays_alive(server: LocalServer, why: str) -> None:
     """Assert that the agent reports the rejected login, and still sees a responsive primary."""
 
     async def refused() -> bool:
-        return why in (await server.observe()).refusal
+        return why in (await server.observe()).login_error
 
     await pg.eventually(f"it is refused: {why}", refused)
     before = await server.observe()
@@ -63,9 +63,9 @@ async def stays_alive(server: LocalServer, why: str) -> None:
     assert after.answered_at > before.answered_at
 
 
-async def healed(server: LocalServer) -> None:
+async def wait_for_login(server: LocalServer) -> None:
     async def gets_in() -> bool:
-        return (await server.observe()).refusal == ""
+        return (await server.observe()).login_error == ""
 
     await pg.eventually("it gets in again", gets_in)
 
@@ -81,16 +81,16 @@ async def test_a_server_whose_connections_are_all_in_use_is_alive(members: Membe
     finally:
         for client in clients:
             await sql.close(client)
-    await healed(server)
+    await wait_for_login(server)
 
 
-async def test_a_superusers_new_password_is_taken_by_a_reload(members: Members) -> None:  # noqa: F811
+async def test_reload_applies_new_superuser_password(members: Members) -> None:  # noqa: F811
     server = await primary(members)
     await run(server, "ALTER ROLE admin PASSWORD 'of this quarter'")
     await stays_alive(server, "password authentication failed")
     new = sql.Credentials("admin", "of this quarter")
     await server.reconfigure(replace(server.config, superuser=new, rewind=new))
-    assert (await server.observe()).refusal == ""
+    assert (await server.observe()).login_error == ""
 
 
 async def test_a_password_may_be_in_the_file_before_the_role_has_it(members: Members) -> None:  # noqa: F811
@@ -100,7 +100,7 @@ async def test_a_password_may_be_in_the_file_before_the_role_has_it(members: Mem
     await server.checkpoint()
     await run(server, "ALTER ROLE admin PASSWORD 'of this quarter'")
     await server.checkpoint()
-    assert (await server.observe()).refusal == ""
+    assert (await server.observe()).login_error == ""
 
 
 @pytest.mark.parametrize("file_first", [True, False], ids=["the-file-first", "the-role-first"])
@@ -122,13 +122,13 @@ async def test_a_standby_streams_again_with_a_new_replication_password(
     await streams(standby)
 
 
-async def test_a_pg_hba_without_the_agent_is_put_right(members: Members) -> None:  # noqa: F811
+async def test_reload_fixes_pg_hba_that_locks_the_agent_out(members: Members) -> None:  # noqa: F811
     server = await primary(members)
     before = server.config
     await server.reconfigure(replace(before, pg_hba=NOT_THE_AGENT))
     await stays_alive(server, "pg_hba.conf")
-    await server.reconfigure(replace(before, pg_hba=before.first_hba))
-    assert (await server.observe()).refusal == ""
+    await server.reconfigure(replace(before, pg_hba=before.initial_hba))
+    assert (await server.observe()).login_error == ""
 
 
 async def test_without_the_database_postgres_it_works_in_another(members: Members) -> None:  # noqa: F811
@@ -152,7 +152,7 @@ async def test_a_stopped_postmaster_is_silent_though_its_sessions_go_on(members:
     assert postmaster is not None
 
     async def is_stopped() -> bool:
-        return liveness.stopped(postmaster)
+        return liveness.is_stopped(postmaster)
 
     async def silent() -> bool:
         return (await server.observe()).state is PgState.UNKNOWN
@@ -173,7 +173,7 @@ async def is_primary(server: LocalServer) -> bool:
     return (await server.observe()).state is PgState.PRIMARY
 
 
-async def test_a_late_answer_is_no_silence_while_processes_wait_for_a_cpu(
+async def test_late_response_is_tolerated_under_cpu_load(
     members: Members,  # noqa: F811
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -197,16 +197,16 @@ async def test_a_late_answer_is_no_silence_while_processes_wait_for_a_cpu(
     await pg.eventually("it answers", lambda: is_primary(server))
 
 
-async def test_a_server_that_its_agent_works_with_is_not_silent(
+async def test_busy_monitoring_connection_is_not_a_failure(
     members: Members,  # noqa: F811
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A seal or a promotion has the session for as long as replay takes."""
     server = await primary(members)
     monkeypatch.setattr(observer, "LOGIN_EVERY", 60.0)
-    monkeypatch.setattr(observer, "SILENT_AFTER", 0.5)
+    monkeypatch.setattr(observer, "UNKNOWN_AFTER", 0.5)
     monkeypatch.setattr(observer.liveness, "machine_is_busy", lambda: False)
-    monkeypatch.setattr(status_queries, "walreceiver_gone", lambda conn: asyncio.sleep(0, False))
+    monkeypatch.setattr(status_queries, "is_walreceiver_gone", lambda conn: asyncio.sleep(0, False))
     sealing = asyncio.create_task(server.seal(1, ""))
     states = [(await server.observe()).state for _ in range(4)]
     sealing.cancel()
@@ -214,7 +214,7 @@ async def test_a_server_that_its_agent_works_with_is_not_silent(
     assert set(states) == {PgState.PRIMARY}
 
 
-async def test_a_promotion_waits_for_a_replay_that_goes_on(
+async def test_promotion_waits_while_replay_progresses(
     members: Members,  # noqa: F811
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -236,7 +236,7 @@ async def test_a_promotion_waits_for_a_replay_that_goes_on(
         await run(server, f"INSERT INTO public.much {text}")
     finally:
         os.kill(startup, signal.SIGCONT)
-    monkeypatch.setattr(promotion, "REPLAY_PATIENCE", 0.3)
+    monkeypatch.setattr(promotion, "REPLAY_TIMEOUT", 0.3)
     promoting = asyncio.create_task(standby.promote(2, ""))
     seen: set[int] = set()
     while not promoting.done():
@@ -280,7 +280,7 @@ def test_no_transaction_timeout_ends_what_an_agent_does(bin_dir: Path) -> None:
         asyncio.run(works(servers))
 
 
-async def test_an_idle_server_hears_next_to_nothing_in_its_log(
+async def test_monitoring_adds_almost_nothing_to_the_server_log(
     members: Members,  # noqa: F811
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -296,7 +296,7 @@ async def test_an_idle_server_hears_next_to_nothing_in_its_log(
     assert not [line for line in added if "pg_is_in_recovery" in line]
 
 
-async def test_it_is_asked_on_ipv6_where_it_listens_on_every_such_address(members: Members) -> None:  # noqa: F811
+async def test_ipv6_wildcard_is_reached_on_loopback(members: Members) -> None:  # noqa: F811
     server = await members.add(
         "n1", postgresql={"listen": f"[::]:{free_port()}", "connect_address": "[::1]:1"}
     )
@@ -305,7 +305,7 @@ async def test_it_is_asked_on_ipv6_where_it_listens_on_every_such_address(member
     assert (await server.observe()).state is PgState.PRIMARY
 
 
-async def test_a_postmaster_that_ends_before_its_number_is_known_is_not_waited_for(
+async def test_start_fails_if_postmaster_exits_before_its_pid_is_known(
     members: Members,  # noqa: F811
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -334,7 +334,7 @@ async def test_a_postmaster_that_ends_before_its_number_is_known_is_not_waited_f
 
 
 @asynccontextmanager
-async def says(word: bytes) -> AsyncIterator[sql.Server]:
+async def fake_server(word: bytes) -> AsyncIterator[sql.Server]:
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read(1024)
         writer.write(word)
@@ -362,5 +362,5 @@ def error(severity: str, code: str, message: str) -> bytes:
     ids=["starts-de", "starts-ru", "full-ru", "hba-zh", "asks-for-a-password", "closes"],
 )
 async def test_a_server_is_understood_in_any_language(word: bytes, answer: Answer) -> None:
-    async with says(word) as server:
+    async with fake_server(word) as server:
         assert await probe(server, pg.ADMIN) is answer

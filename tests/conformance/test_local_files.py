@@ -40,7 +40,7 @@ async def test_a_member_keeps_its_certificate_through_a_clone_and_a_rewind(
     assert keys[n1].read_text() == "of n1"
 
 
-async def test_no_copy_of_a_tablespace_into_the_directory_that_it_replaces(
+async def test_clone_rejects_a_tablespace_inside_the_data_directory(
     members: Members,
 ) -> None:
     n1, n2 = await primary(members), await members.add("n2")
@@ -50,4 +50,4 @@ async def test_no_copy_of_a_tablespace_into_the_directory_that_it_replaces(
     os.chown(inside, inside.parent.stat().st_uid, -1)
     await run(n1, f"CREATE TABLESPACE space LOCATION '{inside}'")
     with pytest.raises(Refused, match="inside the data directory"):
-        await n2.copy(upstream(n1))
+        await n2.prepare_clone(upstream(n1))

@@ -9,15 +9,15 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.wal.timelines import history_files
 from pgregent.core.errors import Unavailable
-from pgregent.core.synchronous_standbys import standby_names
+from pgregent.core.synchronous_standbys import placeholder_names
 from pgregent.core.types import PgState
 from tests.conformance.trio import label, real_standbys, real_trio
 
-NOBODY = standby_names()
+NOBODY = placeholder_names()
 
 
 @pytest.mark.parametrize("lost", [False, True])
-async def test_who_is_rewound_forgets_what_the_primary_lacks(
+async def test_rewind_discards_commits_that_the_primary_lacks(
     bin_dir: Path, lost: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The core sees a primary on the term's timeline, and goes on with it."""

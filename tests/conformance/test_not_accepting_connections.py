@@ -9,12 +9,12 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core.synchronous_standbys import standby_names
+from pgregent.core.synchronous_standbys import placeholder_names
 from pgregent.core.types import PgState, Position
 from tests.conformance import pg
 from tests.conformance.trio import Trio, label, real_standbys, real_trio
 
-NOBODY = standby_names()
+NOBODY = placeholder_names()
 
 
 @contextlib.asynccontextmanager
@@ -31,7 +31,7 @@ async def many_subtransactions(server: LocalServer) -> AsyncGenerator[None]:
     await sql.close(conn)
 
 
-async def _starts_closed(server: LocalServer, trio: Trio) -> Position:
+async def _start_without_upstream(server: LocalServer, trio: Trio) -> Position:
     """Start the member as a standby without an upstream, and return its end of WAL."""
     await server.start(label(server.config.name), NOBODY, None, True, trio.deadline)
     seen = await server.observe()
@@ -39,14 +39,14 @@ async def _starts_closed(server: LocalServer, trio: Trio) -> Position:
     return seen.position
 
 
-async def _end(server: LocalServer) -> Position:
+async def _end_of_wal(server: LocalServer) -> Position:
     """Return the end of WAL of a running primary."""
     position = (await server.observe()).position
     assert position is not None
     return position
 
 
-async def test_a_former_primary_tells_its_end_and_starts_again_as_the_primary(
+async def test_a_former_primary_reports_its_end_of_wal_and_restarts_as_primary(
     bin_dir: Path,
 ) -> None:
     async with real_trio(bin_dir) as trio:
@@ -55,9 +55,9 @@ async def test_a_former_primary_tells_its_end_and_starts_again_as_the_primary(
         assert isinstance(n1, LocalServer)
         async with many_subtransactions(n1):
             write = await trio.write("n1")
-            before = await _end(n1)
+            before = await _end_of_wal(n1)
             await n1.stop(immediate=True)
-        assert await _starts_closed(n1, trio) >= before
+        assert await _start_without_upstream(n1, trio) >= before
         await n1.stop(immediate=False)
         await n1.start("", "", None, False, trio.deadline)
         assert write.acked and write.number in await trio.held("n1")
@@ -72,7 +72,7 @@ async def _freeze(server: LocalServer, *kinds: str) -> None:
     await sql.close(conn)
 
 
-async def test_a_primary_that_dies_before_its_first_checkpoint_tells_its_whole_log(
+async def test_a_primary_that_dies_before_its_first_checkpoint_reports_all_its_wal(
     bin_dir: Path,
 ) -> None:
     """PostgreSQL's control file names the end of its promotion until then."""
@@ -85,20 +85,22 @@ async def test_a_primary_that_dies_before_its_first_checkpoint_tells_its_whole_l
         await n2.seal(1, NOBODY)
         await _freeze(n2, "checkpointer", "background writer")
         await n2.promote(2, NOBODY)
-        promoted = await _end(n2)
+        promoted = await _end_of_wal(n2)
         await n2.apply_names("", False)
         await trio.write("n2")
-        before = await _end(n2)
+        before = await _end_of_wal(n2)
         assert before > promoted
         await n2.stop(immediate=True)
-        assert await _starts_closed(n2, trio) >= before
+        assert await _start_without_upstream(n2, trio) >= before
 
 
 async def _has(standby: LocalServer, primary: LocalServer) -> bool:
-    return (await standby.observe()).replay_lsn >= (await _end(primary)).lsn
+    return (await standby.observe()).replay_lsn >= (await _end_of_wal(primary)).lsn
 
 
-async def test_a_standby_that_missed_a_failover_follows_also_by_a_new_agent(bin_dir: Path) -> None:
+async def test_a_standby_that_missed_a_failover_follows_after_an_agent_restart(
+    bin_dir: Path,
+) -> None:
     async with real_trio(bin_dir) as trio:
         n1, n2, n3 = await real_standbys(trio)
         async with many_subtransactions(n1):
@@ -109,7 +111,7 @@ async def test_a_standby_that_missed_a_failover_follows_also_by_a_new_agent(bin_
         await n2.seal(1, NOBODY)
         await n2.promote(2, NOBODY)
         await n2.keep_slots(("n3",))
-        end = await _starts_closed(n3, trio)
+        end = await _start_without_upstream(n3, trio)
         await n3.close()
         agent = LocalServer(n3.config, lambda path, size: None)
         try:

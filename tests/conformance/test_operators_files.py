@@ -18,7 +18,7 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import DEFAULT_HBA, ServerConfig
 from pgregent.config.load import check_config
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.ports.postgres import ReplicaMethod, Restoration
+from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 from tests.config.test_load import MINIMAL
 from tests.conformance import pg
 from tests.conformance.test_settings import (
@@ -36,7 +36,7 @@ pytestmark = pytest.mark.postgresql(18)
 
 MINE = "# mine\r\nhost all,replication all 127.0.0.1/32 scram-sha-256"
 ADDED = "host all all 10.0.0.0/8 cert"
-BACKUP = Restoration(ReplicaMethod("mine", ("true",)), {}, keep_existing=False)
+BACKUP = BackupBootstrap(ReplicaMethod("mine", ("true",)), {}, keep_existing=False)
 
 
 @pytest.fixture
@@ -54,7 +54,7 @@ def hba_of(config: ServerConfig) -> Path:
     return config.conf_dir / conf_format.HBA_CONF
 
 
-async def client_gets_in(server: LocalServer) -> bool:
+async def client_can_connect(server: LocalServer) -> bool:
     try:
         await sql.close(
             await sql.connect(server.config.local, sql.Credentials("c", "c"), timeout=5)
@@ -66,7 +66,7 @@ async def client_gets_in(server: LocalServer) -> bool:
 
 
 @pytest.mark.postgresql(15, 18)
-async def test_a_file_by_hand_is_closed_and_opened_and_stays(members: Members) -> None:  # noqa: F811
+async def test_operators_hba_survives_closing_and_opening(members: Members) -> None:  # noqa: F811
     n1, n2 = await members.add("n1"), await members.add("n2")
     await members.start_primary(n1)
     async with sql.session(n1.config.local, pg.ADMIN, timeout=5) as conn:
@@ -77,20 +77,20 @@ async def test_a_file_by_hand_is_closed_and_opened_and_stays(members: Members) -
         (n1.config.data_dir / name).write_bytes(content)
     await n1.start("", "", None, False, members.deadline)
     await n1.reconfigure(n1.config)
-    assert not await client_gets_in(n1)
+    assert not await client_can_connect(n1)
     await n1.keep_slots(("n2",))
     await members.start_standby(n2, n1)
-    assert await client_gets_in(n2), "the clone of a closed primary is open"
+    assert await client_can_connect(n2), "the clone of a closed primary is open"
     await n1.close()
     successor = LocalServer(n1.config, lambda path, size: None)
     members.made.append(successor)
     await successor.open(lambda why: None)
     await successor.admit()
-    assert await client_gets_in(successor)
+    assert await client_can_connect(successor)
     for server in (n1, n2):
         assert {name: (server.config.data_dir / name).read_bytes() for name in files} == files
     hba_of(n1.config).write_text(f"{MINE}\nhost all all all nonsense\n")
-    assert f"line 3 of {hba_of(n1.config)}" in await dry_run.complaint(n1.config)
+    assert f"line 3 of {hba_of(n1.config)}" in await dry_run.find_start_error(n1.config)
 
 
 def test_an_edit_of_the_closed_file_and_its_mode_survive(config: ServerConfig) -> None:
@@ -107,7 +107,7 @@ def test_an_edit_of_the_closed_file_and_its_mode_survive(config: ServerConfig) -
     assert stat.S_IMODE(file.stat().st_mode) == 0o644
 
 
-def test_a_link_comes_back_and_a_clone_gets_its_content(config: ServerConfig) -> None:
+def test_a_symlink_is_restored_and_a_clone_gets_its_content(config: ServerConfig) -> None:
     file, target = hba_of(config), config.data_dir.with_name("managed.conf")
     target.write_text(f"{ADDED}\n")
     file.symlink_to(target)
@@ -131,7 +131,7 @@ def test_a_link_comes_back_and_a_clone_gets_its_content(config: ServerConfig) ->
 def test_files_of_earlier_releases(
     config: ServerConfig, written: list[str], expected: tuple[str, ...]
 ) -> None:
-    hba_of(config).write_text(conf_format.lines_conf(written))
+    hba_of(config).write_text(conf_format.records_conf(written))
     access_files.write_hba(config, open_to_clients=True)
     assert tuple(hba_of(config).read_text().splitlines()) == expected
 
@@ -150,7 +150,9 @@ def test_the_first_file_of_a_new_cluster(
 ) -> None:
     config = replace(config, initdb_hba=("local all all trust",), bootstrap_hba=(ADDED,))
     hba_of(config).write_text(restored or "# initdb's\n")
-    access_files.begin(replace(config, restoration=BACKUP if restored else None), config.data_dir)
+    access_files.write_first_hba(
+        replace(config, restoration=BACKUP if restored else None), config.data_dir
+    )
     assert hba_of(config).read_text().splitlines() == expected
 
 
@@ -177,7 +179,7 @@ async def test_the_logging_collector_writes_where_it_can(
     assert "ready to accept connections" in "".join(f.read_text() for f in logs.glob("*.csv"))
 
 
-async def test_pgpass_keeps_its_lines_and_opens_no_seal(
+async def test_pgpass_keeps_its_lines_and_does_not_break_a_seal(
     members: Members,  # noqa: F811
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -212,7 +214,7 @@ async def test_a_command_ends_before_its_child_which_may_go_on_writing(tmp_path:
     os.mkfifo(go)
     script = f"(cat {go}; echo later && touch {done}) & printf 'a\\nb'; exit 3"
     with pytest.raises(tools.CommandFailed):
-        await tools.run_command(["sh", "-c", script], {}, None, last_words=words, timeout=20)
+        await tools.run_command(["sh", "-c", script], {}, None, output_file=words, timeout=20)
     assert words.read_text() == "a\nb\n"
     await asyncio.to_thread(go.write_text, "go\n")
 
@@ -283,27 +285,27 @@ def test_only_the_first_clone_adds_the_bootstrap_lines_in_config_dir(
     (config.data_dir / "PG_VERSION").unlink()
     for expected in (f"{MINE}\n{ADDED}\n", MINE):
         hba_of(config).write_text(MINE)
-        clone.make_fresh_dir(config)
-        (clone.fresh_dir(config) / "PG_VERSION").touch()
+        clone.make_new_data_dir(config)
+        (clone.new_data_dir(config) / "PG_VERSION").touch()
         swap.swap(config)
         assert hba_of(config).read_bytes() == expected.encode()
-        conf_format.keep_base(tmp_path, config.data_dir)
+        conf_format.ensure_base_conf(tmp_path, config.data_dir)
         (config.data_dir / "PG_VERSION").unlink()
 
 
 def test_the_collector_of_the_base_file_needs_its_directory_too(config: ServerConfig) -> None:
     base = "logging_collector = on # for pgBadger\nlog_directory = '/no/such/o''dir'\n"
     (config.data_dir / conf_format.BASE_CONF).write_text(base)
-    assert "/no/such/o'dir" in log_files.unusable(config)
-    assert not log_files.unusable(replace(config, parameters={"log_directory": "log"}))
+    assert "/no/such/o'dir" in log_files.collector_problem(config)
+    assert not log_files.collector_problem(replace(config, parameters={"log_directory": "log"}))
 
 
 @pytest.mark.parametrize("first", ['mkdir "$PGDATA"', 'cd "$PGDATA"'])
 async def test_a_command_may_create_its_directory_or_expect_it(
     config: ServerConfig, first: str
 ) -> None:
-    clone.make_fresh_dir(config)
-    fresh = clone.fresh_dir(config)
+    clone.make_new_data_dir(config)
+    fresh = clone.new_data_dir(config)
     method = ReplicaMethod("mine", ("sh", "-c", f'{first} && touch "$PGDATA/PG_VERSION"'))
-    await replica_method.run(config, method, fresh, {}, last_words="last")
+    await replica_method.run(config, method, fresh, {}, output_file="last")
     assert os.listdir(fresh) == ["PG_VERSION"]

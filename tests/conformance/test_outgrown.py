@@ -9,7 +9,7 @@ from tests.conformance.test_settings import Members, members, shown
 __all__ = ["members"]
 
 
-async def test_a_replay_that_postgresql_paused_is_told_from_one_that_somebody_paused(
+async def test_automatic_replay_pause_is_distinguished_from_manual(
     members: Members,
 ) -> None:
     n1, n2 = await members.add("n1"), await members.add("n2")
@@ -22,7 +22,7 @@ async def test_a_replay_that_postgresql_paused_is_told_from_one_that_somebody_pa
 
     await shown(n2, "SELECT 1 AS one FROM (SELECT pg_wal_replay_pause()) p")
     await pg.eventually("somebody paused it", paused)
-    assert not (await n2.observe()).outgrown
+    assert not (await n2.observe()).needs_higher_parameters
     await shown(n2, "SELECT 1 AS one FROM (SELECT pg_wal_replay_resume()) p")
 
     more = {**n1.config.parameters, "max_connections": "150"}
@@ -31,16 +31,16 @@ async def test_a_replay_that_postgresql_paused_is_told_from_one_that_somebody_pa
     await n1.start("", "", None, False, members.deadline)
 
     async def outgrown() -> bool:
-        return (await n2.observe()).outgrown
+        return (await n2.observe()).needs_higher_parameters
 
     await pg.eventually("PostgreSQL paused it", outgrown)
     await n2.stop(immediate=False)
     await members.restart_standby(n2, n1)
     assert await shown(n2, "SHOW max_connections") == [("150",)]
-    assert not (await n2.observe()).outgrown
+    assert not (await n2.observe()).needs_higher_parameters
 
 
-async def test_alter_system_does_not_set_what_is_the_clusters(members: Members) -> None:
+async def test_alter_system_cannot_set_cluster_wide_parameters(members: Members) -> None:
     """Under Patroni it has no effect, and the standbys could not replay with less."""
     n1 = await members.add("n1")
     await members.start_primary(n1)
@@ -56,7 +56,7 @@ async def test_alter_system_does_not_set_what_is_the_clusters(members: Members) 
     assert "max_worker_processes = '12'\n" in removed.read_text()
 
 
-async def test_what_waits_for_a_restart_is_what_one_would_change(members: Members) -> None:
+async def test_pending_restart_lists_only_real_changes(members: Members) -> None:
     """A standby that must keep its primary's higher value shows the lower one as pending. A
     parameter that was added and removed again is not pending."""
     more = {"dcs": {"postgresql": {"parameters": {"max_connections": 120}}}}

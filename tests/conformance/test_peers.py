@@ -230,7 +230,7 @@ async def test_a_payload_up_to_the_limit_passes_and_above_it_is_a_bug(nodes):
         one.channel.publish(b"x" * (MAX_PAYLOAD_BYTES + 1))
 
 
-async def test_orderly_close_is_no_death(nodes):
+async def test_a_clean_close_is_not_reported_as_a_crash(nodes):
     one, two = await pair(nodes)
     await two.channel.close()
     await until(one.closed, "n1 sees the end")
@@ -254,7 +254,7 @@ async def test_a_subscriber_hears_all_and_is_no_peer(nodes):
 
 
 @pytest.mark.parametrize("role", ["peer", "subscriber"])
-async def test_a_silent_connection_is_made_anew(nodes, monkeypatch, role):
+async def test_a_silent_connection_is_reopened(nodes, monkeypatch, role):
     monkeypatch.setattr(channel, f"{role.upper()}_SILENCE_S", 0.3)
     two = await nodes("n2")
     two.know(n1=1)
@@ -329,7 +329,7 @@ async def test_the_newer_of_two_connections_of_one_name_wins(nodes):
         async with raw_peer(two, "n1") as (_, sealer, send):
             message = await first.receive(2)
             assert message.type is WSMsgType.CLOSE
-            await send(sealer.seal(b"from the newer"))
+            await send(sealer.sign(b"from the newer"))
             await until(lambda: two.payloads("n1") == [b"from the newer"], "it is heard")
             assert [type(e) for e in two.turns()] == [PeerConnected, PeerClosed, PeerConnected]
             assert two.closed() == [("n1", Evidence.LOCAL)]
@@ -506,10 +506,10 @@ def test_keys_differ_by_secret_scope_and_direction():
     hello = auth.make_hello(KEY, auth.Hello("n1", "n2", auth.Role.PEER), challenge)
     dial_seal, dial_open = auth.dialer_session(KEY, challenge, hello)
     accept_seal, accept_open = auth.acceptor_session(KEY, challenge, hello)
-    assert accept_open.open(dial_seal.seal(b"up")) == b"up"
-    assert dial_open.open(accept_seal.seal(b"down")) == b"down"
+    assert accept_open.verify(dial_seal.sign(b"up")) == b"up"
+    assert dial_open.verify(accept_seal.sign(b"down")) == b"down"
     with pytest.raises(Refused, match="forged"):
-        dial_open.open(dial_seal.seal(b"reflected"))
+        dial_open.verify(dial_seal.sign(b"reflected"))
 
 
 def test_versions_that_do_not_overlap_are_refused():
@@ -540,17 +540,17 @@ async def test_an_authenticated_peer_that_breaks_the_protocol_is_closed(nodes, f
             case "ping":
                 await ws.ping()
             case "too large":
-                await send(sealer.seal(bytes(MAX_PAYLOAD_BYTES + 1)))
+                await send(sealer.sign(bytes(MAX_PAYLOAD_BYTES + 1)))
             case "unsealed":
                 await send(b"x" * 100)
             case _:
-                await send(sealer.seal(b"a subscriber speaks"))
+                await send(sealer.sign(b"a subscriber speaks"))
         assert (await ws.receive(2)).type is WSMsgType.CLOSE
     assert two.payloads("n1") == []
     assert two.closed() == ([] if subscriber else [("n1", Evidence.LOCAL)])
 
 
-class Relay:
+class Proxy:
     """A man in the middle: passes bytes on, and can alter or repeat what it passes."""
 
     def __init__(self, port: int) -> None:
@@ -559,7 +559,7 @@ class Relay:
         self.attacks = 0
         self._writers: list[asyncio.StreamWriter] = []
 
-    async def start(self) -> "Relay":
+    async def start(self) -> "Proxy":
         self._server = await asyncio.start_server(self._accept, "127.0.0.1", 0)
         self.port = self._server.sockets[0].getsockname()[1]
         return self
@@ -598,7 +598,7 @@ class Relay:
 @pytest.mark.parametrize("way", ["up", "down"])
 async def test_a_man_in_the_middle_is_noticed(nodes, way, kind):
     one, two = await nodes("n1"), await nodes("n2")
-    relay = await Relay(two.port).start()
+    relay = await Proxy(two.port).start()
     try:
         one.know(n2=relay.port)
         two.know(n1=one.port)
@@ -628,7 +628,7 @@ async def test_a_man_in_the_middle_is_noticed(nodes, way, kind):
 # Strangers
 
 
-async def test_a_stranger_gets_one_frame_and_two_seconds(nodes):
+async def test_an_unauthenticated_client_gets_one_frame_and_two_seconds(nodes):
     two = await nodes("n2")
     url = f"http://127.0.0.1:{two.port}{PATH}"
     async with aiohttp.ClientSession() as session:
@@ -657,8 +657,8 @@ async def test_a_flood_of_idle_connections_delays_nobody(nodes):
                 *(session.ws_connect(url, autoclose=False) for _ in range(200)),
                 return_exceptions=True,
             )
-            strangers = two.channel._strangers
-            assert 0 < len(strangers) <= channel.MAX_STRANGERS
+            strangers = two.channel._unauthenticated
+            assert 0 < len(strangers) <= channel.MAX_UNAUTHENTICATED
             one = await nodes("n1")
             two.know(n1=one.port)
             start = time.monotonic()

@@ -14,8 +14,8 @@ import yaml
 from pgregent.adapters.postgres.process import tools
 from tests.cluster.production import page
 from tests.conformance import pg
-from tests.conformance.test_from_backup import bootstraps
-from tests.conformance.test_restore_command import NO_SLOTS, forget_wal, rows, run
+from tests.conformance.test_from_backup import documented_bootstraps
+from tests.conformance.test_restore_command import NO_SLOTS, recycle_wal, rows, run
 from tests.conformance.test_settings import SMALL, Members, members, shown
 
 PROGRAM = shutil.which("pgbackrest")
@@ -92,8 +92,8 @@ async def test_a_replica_and_a_new_cluster_come_from_its_backup(
     for line in commands.splitlines():
         words, log = shlex.split(line), root / "said"
         if words:
-            await tools.run_command(words, {}, members.owner, last_words=log)
-    await forget_wal(n1)
+            await tools.run_command(words, {}, members.owner, output_file=log)
+    await recycle_wal(n1)
     await members.start_standby(n2, n1)
 
     async def there() -> bool:
@@ -110,7 +110,9 @@ async def test_a_replica_and_a_new_cluster_come_from_its_backup(
         return bool(list((root / "backup").rglob(f"{last}-*")))
 
     await pg.eventually("pgBackRest has all", archived)
-    created = bootstraps("A new cluster from a backup", {"2026-12-18 16:52:00+00": at})[1]
+    created = documented_bootstraps("A new cluster from a backup", {"2026-12-18 16:52:00+00": at})[
+        1
+    ]
     new = await members.add("new", postgresql=own, bootstrap=created)
     await new.initdb()
     await new.start("", "", None, False, members.deadline)

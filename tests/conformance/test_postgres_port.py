@@ -8,14 +8,14 @@ import pytest
 
 from pgregent.adapters.postgres import server as real
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.synchronous_standbys import standby_names
+from pgregent.core.synchronous_standbys import placeholder_names
 from pgregent.core.types import PgState, Position
 from tests.cluster.servers import bin_dir_of
 from tests.conformance.trio import Trio, Write, any_of, fake_trio, label, real_trio
 from tests.suites.postgresql import on
 
 SEEDS = range(8)
-NOBODY = standby_names()
+NOBODY = placeholder_names()
 Maker = Callable[[], AbstractAsyncContextManager[Trio]]
 FAKES = [pytest.param(partial(fake_trio, seed), id=f"fake{seed}") for seed in SEEDS]
 REAL = [on(version, partial(real_trio, bin_dir_of(version)), "real-") for version in (15, 18)]
@@ -93,7 +93,7 @@ async def test_an_initialised_primary_is_cloned_and_followed(trio: Trio) -> None
     await n1.start("", "", None, False, trio.deadline)
     await trio.prepare("n1")
     primary = await n1.observe()
-    assert (primary.state, primary.names, primary.walsenders) == (PgState.PRIMARY, "", ())
+    assert (primary.state, primary.standby_names, primary.walsenders) == (PgState.PRIMARY, "", ())
     assert primary.position is not None and primary.position.timeline == 1
     assert primary.system_id == system_id and primary.answered_at > 0
     await n1.keep_slots(("n2",))
@@ -142,7 +142,7 @@ async def test_a_commit_waits_for_a_sealed_standby_until_it_follows_again(trio: 
     await make_cluster(trio, "n2")
     n1, n2 = trio.servers["n1"], trio.servers["n2"]
     await n1.apply_names(any_of("n2"), True)
-    assert (await n1.observe()).names == any_of("n2")
+    assert (await n1.observe()).standby_names == any_of("n2")
     first = await trio.write("n1")
     await trio.eventually("it is acknowledged", lambda: acknowledged(first))
 
@@ -195,7 +195,7 @@ async def test_a_promotion_takes_the_number_of_its_term(trio: Trio) -> None:
     assert (promoted.timeline, promoted.parent) == (4, 1)
     assert promoted.start <= here.position.lsn
     seen = await n2.observe()
-    assert (seen.state, seen.names) == (PgState.PRIMARY, any_of("n3"))
+    assert (seen.state, seen.standby_names) == (PgState.PRIMARY, any_of("n3"))
     assert seen.position is not None and seen.position.timeline == 4
     waiting = await trio.write("n2")
     assert not waiting.acked
@@ -270,13 +270,13 @@ async def test_what_was_flushed_survives_a_stop(trio: Trio) -> None:
         assert immediate or stopped.checkpoint_lsn >= before.lsn
 
         await n1.start("", NOBODY, None, False, trio.deadline)
-        assert (await n1.observe()).names == NOBODY
+        assert (await n1.observe()).standby_names == NOBODY
         assert (await position(trio, "n1")).timeline == 1
         assert await trio.held("n1") == {w.number for w in writes}
         assert [w.acked for w in writes[1:]] == [False] * (len(writes) - 1)
 
 
-async def test_a_standby_completes_its_log_from_a_stopped_primary(trio: Trio) -> None:
+async def test_a_standby_fetches_wal_from_a_stopped_primary(trio: Trio) -> None:
     await make_cluster(trio, "n2")
     n1, n2, _ = trio.servers.values()
     kept = await trio.write("n1")
@@ -285,9 +285,9 @@ async def test_a_standby_completes_its_log_from_a_stopped_primary(trio: Trio) ->
     lacking = [await trio.write("n1") for _ in range(3)]
     await n1.observe()
     await n1.stop(True)
-    voted = await n1.read_log(1)
+    voted = await n1.read_wal_end(1)
     assert voted.position > sealed.position
-    completed = await n2.complete_log(1, NOBODY, trio.upstream("n1"), voted.position.lsn)
+    completed = await n2.complete_wal(1, NOBODY, trio.upstream("n1"), voted.position.lsn)
     assert completed.position == voted.position
     await n2.promote(2, "")
     assert await trio.held("n2") >= {write.number for write in (kept, *lacking)}
@@ -378,11 +378,11 @@ async def test_a_promotion_has_nothing_from_after_the_seal(trio: Trio) -> None:
     assert not tail.acked
 
 
-async def test_a_standby_serves_while_its_successor_is_copied(trio: Trio) -> None:
+async def test_a_standby_serves_reads_during_a_reclone(trio: Trio) -> None:
     await make_cluster(trio, "n2")
     n1, n2, _ = trio.servers.values()
     first = await trio.write("n1")
-    await n2.copy(trio.upstream("n1"))
+    await n2.prepare_clone(trio.upstream("n1"))
     assert (await n2.observe()).state is PgState.STANDBY
     later = await trio.write("n1")
     await trio.eventually("the old one still streams", lambda: streams(trio, "n2", "n1"))

@@ -7,7 +7,7 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.atomic_files import Owner, refusal, write_file
+from pgregent.adapters.postgres.atomic_files import Owner, file_error, write_file
 from pgregent.adapters.postgres.conf.auto_conf import strip_auto_conf
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Credentials
@@ -35,7 +35,7 @@ def test_quorum_names() -> None:
 
 
 @pytest.mark.parametrize(("k", "names"), [(0, ["a"]), (2, ["a"]), (2, ["a", "a"]), (1, [])])
-def test_quorum_that_cannot_be_is_a_bug(k: int, names: list[str]) -> None:
+def test_impossible_quorum_is_a_bug(k: int, names: list[str]) -> None:
     with pytest.raises(Bug):
         conf_format.quorum_names(k, names)
 
@@ -69,7 +69,7 @@ def test_postgresql_conf_includes_base_first_and_role_last() -> None:
 
 def test_lines_and_pass_file_refuse_line_breaks() -> None:
     with pytest.raises(Refused):
-        conf_format.lines_conf(["host all all all trust\nhost"])
+        conf_format.records_conf(["host all all all trust\nhost"])
     with pytest.raises(Refused, match="line break"):
         conf_format.pass_file([conf_format.PassEntry("h", "1", "u", "p\nq")])
     entry = conf_format.PassEntry("::1", "*", "u", "a:b\\c")
@@ -89,21 +89,21 @@ def test_write_file_is_private_and_leaves_nothing_behind(tmp_path: Path) -> None
     assert sorted(os.listdir(tmp_path)) == ["f", "victim"]
 
 
-def test_write_file_refuses_in_words_and_keeps_the_old_one(tmp_path: Path) -> None:
+def test_write_file_explains_a_failure(tmp_path: Path) -> None:
     with pytest.raises(Refused, match="could not write"):
         write_file(tmp_path / "absent" / "f", "x")
     full = Path("/dev/full")
     if full.exists():
         with pytest.raises(OSError) as caught, full.open("wb", buffering=0) as file:
             file.write(b"x")
-        assert "disk is full" in str(refusal(caught.value, "could not write x"))
+        assert "disk is full" in str(file_error(caught.value, "could not write x"))
 
 
 def test_keep_base_renames_once(tmp_path: Path) -> None:
     (tmp_path / "postgresql.conf").write_text("original")
-    conf_format.keep_base(tmp_path, tmp_path)
+    conf_format.ensure_base_conf(tmp_path, tmp_path)
     (tmp_path / "postgresql.conf").write_text("ours")
-    conf_format.keep_base(tmp_path, tmp_path)
+    conf_format.ensure_base_conf(tmp_path, tmp_path)
     assert (tmp_path / "postgresql.base.conf").read_text() == "original"
 
 
@@ -112,7 +112,7 @@ def test_a_new_configuration_directory_gets_the_base_file(tmp_path: Path) -> Non
     data.mkdir()
     conf.mkdir()
     (data / conf_format.BASE_CONF).write_text("work_mem = 7MB\n")
-    conf_format.keep_base(conf, data)
+    conf_format.ensure_base_conf(conf, data)
     assert (conf / conf_format.BASE_CONF).read_text() == "work_mem = 7MB\n"
 
 
@@ -133,7 +133,7 @@ def test_strip_auto_conf(tmp_path: Path) -> None:
         "fsync = off\nsynchronous_commit = 'off'\nmax_connections = '500'\n"
     )
     removed = tmp_path / "removed.conf"
-    stripped = strip_auto_conf(tmp_path, kept_in=removed)
+    stripped = strip_auto_conf(tmp_path, backup=removed)
     assert stripped == (
         ("synchronous_standby_names", "''"),
         ("primary_conninfo", "'host=x'"),
@@ -143,7 +143,7 @@ def test_strip_auto_conf(tmp_path: Path) -> None:
         ("max_connections", "'500'"),
     )
     auto.write_text(auto.read_text() + "wal_level = 'minimal'\n")
-    strip_auto_conf(tmp_path, kept_in=removed)
+    strip_auto_conf(tmp_path, backup=removed)
     kept = removed.read_text().splitlines()
     assert kept[-2:] == ["max_connections = '500'", "wal_level = 'minimal'"]
     assert auto.read_text() == "# Do not edit\nwork_mem = '4MB'\nprimary_conninfo_x = 1\n"

@@ -23,7 +23,7 @@ from pgregent.adapters.postgres.wal.timelines import (
     fork_point,
     history_files,
     parse_history,
-    remove_late_stubs,
+    remove_trailing_stubs,
     wal_timeline_at,
 )
 from pgregent.core.errors import Refused, Unavailable
@@ -64,7 +64,7 @@ async def set_names(pg: Pg, names: str) -> None:
 
 async def barrier_done(pg: Pg, names: str) -> int:
     return await eventually(
-        "barrier", lambda: barrier_queries.barrier(pg.server, ADMIN, names=names, timeout=5)
+        "barrier", lambda: barrier_queries.commit_barrier(pg.server, ADMIN, names=names, timeout=5)
     )
 
 
@@ -73,9 +73,9 @@ async def test_observe_both_sides(servers: Servers) -> None:
     async with a.session() as conn:
         await slot_queries.create_slot(conn, "b")
         await slot_queries.create_slot(conn, "b")
-        assert [(s.name, s.active, s.restart_lsn > 0) for s in await slot_queries.slots(conn)] == [
-            ("b", False, True)
-        ]
+        assert [
+            (s.name, s.active, s.restart_lsn > 0) for s in await slot_queries.physical_slots(conn)
+        ] == [("b", False, True)]
     b = await servers.standby("b", a, cluster_name="x")
     b.configure(max_connections=101)
     b.set_role(conf_format.Role(upstream=b.upstream(a), slot="b"))
@@ -118,11 +118,11 @@ async def test_slots_are_created_and_dropped_once(servers: Servers) -> None:
     async with a.session() as conn:
         await slot_queries.create_slot(conn, "n")
         await slot_queries.create_slot(conn, "n")
-        (slot,) = await slot_queries.slots(conn)
+        (slot,) = await slot_queries.physical_slots(conn)
         assert slot.restart_lsn > 0
         await slot_queries.drop_slot(conn, "n")
         await slot_queries.drop_slot(conn, "n")
-        assert await slot_queries.slots(conn) == ()
+        assert await slot_queries.physical_slots(conn) == ()
         with pytest.raises(Refused, match="invalid character"):
             await slot_queries.create_slot(conn, "No-Slot")
 
@@ -156,13 +156,13 @@ async def took(work: Awaitable[object], expected: type[Exception]) -> float:
     return time.monotonic() - began
 
 
-async def test_a_frozen_server_is_given_up_in_time(servers: Servers) -> None:
+async def test_queries_to_a_frozen_server_time_out(servers: Servers) -> None:
     a = await servers.primary("a")
     async with a.session() as conn, a.session() as other:
         a.signal_all(signal.SIGSTOP)
         assert await took(status_queries.observe(conn, timeout=0.3), Unavailable) < 0.6
         assert await took(sql.connect(a.server, ADMIN, timeout=0.3), Unavailable) < 0.6
-        barrier = barrier_queries.barrier(a.server, ADMIN, names="", timeout=0.3)
+        barrier = barrier_queries.commit_barrier(a.server, ADMIN, names="", timeout=0.3)
         assert await took(barrier, Unavailable) < 0.6
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.3):
@@ -172,7 +172,7 @@ async def test_a_frozen_server_is_given_up_in_time(servers: Servers) -> None:
     assert not (await a.status()).in_recovery
 
 
-async def test_connect_to_nobody_says_so_at_once() -> None:
+async def test_connect_to_closed_port_fails_immediately() -> None:
     began = time.monotonic()
     with pytest.raises(Unavailable, match="could not connect to 127"):
         await sql.connect(sql.Server("127.0.0.1", 1), ADMIN, timeout=3)
@@ -193,7 +193,7 @@ async def test_barrier(servers: Servers) -> None:
     a = await servers.primary("a")
     b = await servers.standby("b", a)
     with pytest.raises(Unavailable, match="is still ''"):
-        await barrier_queries.barrier(a.server, ADMIN, names=ANY_1_B, timeout=5)
+        await barrier_queries.commit_barrier(a.server, ADMIN, names=ANY_1_B, timeout=5)
     await set_names(a, ANY_1_B)
     lsn = await barrier_done(a, ANY_1_B)
     assert (await b.status()).receive_lsn >= lsn
@@ -202,12 +202,12 @@ async def test_barrier(servers: Servers) -> None:
     for _ in range(3):
         began = time.monotonic()
         with pytest.raises(Unavailable, match="no standby has acknowledged"):
-            await barrier_queries.barrier(a.server, ADMIN, names=ANY_1_B, timeout=0.4)
+            await barrier_queries.commit_barrier(a.server, ADMIN, names=ANY_1_B, timeout=0.4)
         assert time.monotonic() - began < 0.8
     assert await waiting_barriers(a) == 1  # still in the server, but they do not pile up
 
     waiting = asyncio.create_task(
-        barrier_queries.barrier(a.server, ADMIN, names=ANY_1_B, timeout=10)
+        barrier_queries.commit_barrier(a.server, ADMIN, names=ANY_1_B, timeout=10)
     )
 
     async def cut_short() -> bool:
@@ -236,7 +236,7 @@ async def test_a_walsender_that_has_not_seen_the_reload_is_ended(
     await barrier_done(a, 'ANY 1 ("b@1", "c@1")')
 
     async with a.session() as conn:
-        await config_queries.walsenders_have_reloaded(conn)
+        await config_queries.wait_for_walsender_reload(conn)
         senders = {
             w.application_name: w.pid for w in (await status_queries.observe(conn)).walsenders
         }
@@ -254,11 +254,13 @@ async def test_a_walsender_that_has_not_seen_the_reload_is_ended(
         await eventually("the postmaster has the names", seen)
         async with a.session() as conn:
             with pytest.raises(Unavailable, match=f"{stale}"):
-                await config_queries.walsenders_have_reloaded(conn, patience=0.05, timeout=0.5)
+                await config_queries.wait_for_walsender_reload(
+                    conn, terminate_after=0.05, timeout=0.5
+                )
     finally:
         os.kill(stale, signal.SIGCONT)
     async with a.session() as conn:
-        await config_queries.walsenders_have_reloaded(conn)
+        await config_queries.wait_for_walsender_reload(conn)
         senders = {
             w.application_name: w.pid for w in (await status_queries.observe(conn)).walsenders
         }
@@ -273,7 +275,7 @@ async def test_seal(servers: Servers, capsys: pytest.CaptureFixture[str]) -> Non
         b.set_role(conf_format.Role())
         began = time.monotonic()
         await config_queries.reload(conn)
-        await eventually("sealed", lambda: status_queries.walreceiver_gone(conn), every=0.001)
+        await eventually("sealed", lambda: status_queries.is_walreceiver_gone(conn), every=0.001)
         with capsys.disabled():
             print(f"\nwalreceiver gone {1000 * (time.monotonic() - began):.1f} ms after the reload")
         await a.execute("CREATE TABLE t ()")
@@ -293,7 +295,7 @@ async def test_without_its_password_file_a_walreceiver_does_not_come_back(
         remove_file(b.passfile)
         os.kill(receiver.pid, signal.SIGTERM)
         await eventually(
-            "walreceiver ends", lambda: status_queries.walreceiver_gone(conn), every=0.001
+            "walreceiver ends", lambda: status_queries.is_walreceiver_gone(conn), every=0.001
         )
         with capsys.disabled():
             print(
@@ -345,10 +347,10 @@ async def seal(pg: Pg) -> None:
     pg.set_role(conf_format.Role())
     async with pg.session() as conn:
         await config_queries.reload(conn)
-        await eventually("sealed", lambda: status_queries.walreceiver_gone(conn))
+        await eventually("sealed", lambda: status_queries.is_walreceiver_gone(conn))
 
 
-async def test_handover_to_term_4_over_stubs(
+async def test_failover_to_term_4_over_stubs(
     servers: Servers, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Terms 2 and 3 had no primary: timeline 4 descends from 1, and the others follow it."""
@@ -394,6 +396,6 @@ async def test_handover_to_term_4_over_stubs(
     # With a late stub it would not start again; without, it does, and follows.
     ensure_history(follower.data_dir, {}, below=7, owner=servers.owner)
     follower.stop()
-    assert remove_late_stubs(follower.data_dir) == (5, 6)
+    assert remove_trailing_stubs(follower.data_dir) == (5, 6)
     await servers.start_standby(follower, winner)
     assert await follower.execute("SELECT i FROM t") == [(1,)]

@@ -228,7 +228,7 @@ async def diverged(servers: Servers) -> tuple[Pg, Pg]:
     os.kill(await checkpointer(new), signal.SIGSTOP)
     async with new.session() as conn:
         await config_queries.reload(conn)
-        await eventually("sealed", lambda: status_queries.walreceiver_gone(conn))
+        await eventually("sealed", lambda: status_queries.is_walreceiver_gone(conn))
         assert await promotion_queries.promote(conn, timeout=10) == promotion_queries.Promoted(2)
     await old.execute("INSERT INTO t VALUES ('old')")
     await new.execute("INSERT INTO t VALUES ('new')")
@@ -265,7 +265,7 @@ async def test_rewind_of_a_diverged_primary(servers: Servers, ending: int) -> No
     assert await rewind() == tools.NotRequired()
 
 
-async def test_rewind_fails_in_words(servers: Servers) -> None:
+async def test_rewind_failures_have_a_reason(servers: Servers) -> None:
     old, new = await diverged(servers)
     target = old.upstream(new)
     running = await tools.rewind(servers.bin_dir, old.data_dir, target, owner=servers.owner)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres.wal.control_file import parse_controldata
-from pgregent.adapters.postgres.wal.first_segment import fill_holes
+from pgregent.adapters.postgres.wal.first_segment import complete_first_segments
 from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
 from pgregent.adapters.postgres.wal.timelines import (
     STUB,
@@ -18,7 +18,7 @@ from pgregent.adapters.postgres.wal.timelines import (
     is_stub,
     newest_segments,
     parse_history,
-    remove_late_stubs,
+    remove_trailing_stubs,
     wal_timeline_at,
 )
 from pgregent.core.errors import Bug, Refused
@@ -115,15 +115,15 @@ def test_two_histories_of_one_timeline_are_refused(data_dir: Path) -> None:
         ensure_history(data_dir, {2: b"1\t0/4000000\tx\n"}, below=3)
 
 
-def test_late_stubs_are_those_above_the_newest_real_timeline(data_dir: Path) -> None:
+def test_stubs_above_the_newest_real_timeline_are_removed(data_dir: Path) -> None:
     ensure_history(data_dir, {4: REAL_4}, below=7)
-    assert remove_late_stubs(data_dir) == (5, 6)
+    assert remove_trailing_stubs(data_dir) == (5, 6)
     assert sorted(history_files(data_dir)) == [2, 3, 4]
     (data_dir / "pg_wal" / "00000004.history").unlink()
-    assert remove_late_stubs(data_dir) == (2, 3)
+    assert remove_trailing_stubs(data_dir) == (2, 3)
 
 
-def test_controldata_that_is_none() -> None:
+def test_invalid_controldata_output_is_rejected() -> None:
     with pytest.raises(Refused, match="could not parse pg_controldata output"):
         parse_controldata("pg_control version number: 1300\n")
 
@@ -137,7 +137,7 @@ def _segment(number: int, written: int) -> bytearray:
 
 
 @dataclass(frozen=True)
-class Turned:
+class SwitchedStandby:
     """A standby of timeline 1 that has begun timeline 2, which forks at 100,000 bytes."""
 
     data_dir: Path
@@ -152,21 +152,21 @@ class Turned:
     def filled(self, old: bytes, new: bytes, end: int = 0) -> bytes:
         self.file(1).write_bytes(old)
         self.file(2).write_bytes(new)
-        found = fill_holes(self.data_dir, end)
+        found = complete_first_segments(self.data_dir, end)
         changed = self.file(2).read_bytes()
         assert found == ((self.file(2).name,) if changed != new else ())
         return changed[:100_000]
 
 
-def test_a_segment_that_has_not_come_to_its_fork_is_completed(data_dir: Path) -> None:
-    standby, whole = Turned(data_dir), bytes(_segment(3, 100_000))
+def test_a_segment_that_ends_before_its_fork_is_completed(data_dir: Path) -> None:
+    standby, whole = SwitchedStandby(data_dir), bytes(_segment(3, 100_000))
     for received in (0, 1, 512, 8192, 50_000, 99_999):
         assert standby.filled(whole, bytes(_segment(3, received))) == whole[:100_000]
     assert standby.filled(whole, bytes(_segment(3, 0)), end=3 * MB16 + 100_001) == bytes(100_000)
 
 
 def test_sectors_that_a_power_cut_lost_are_completed(data_dir: Path) -> None:
-    standby, whole = Turned(data_dir), bytes(_segment(3, 100_000))
+    standby, whole = SwitchedStandby(data_dir), bytes(_segment(3, 100_000))
     torn = bytearray(_segment(3, 200_000))
     for sector in (0, 7, 100, 150):
         torn[sector * 512 : sector * 512 + 512] = bytes(512)
@@ -175,15 +175,15 @@ def test_sectors_that_a_power_cut_lost_are_completed(data_dir: Path) -> None:
 
 def test_what_only_the_new_segment_has_stays(data_dir: Path) -> None:
     """The parent's came to an end before the fork: the rest was never received on timeline 1."""
-    standby, whole = Turned(data_dir), bytes(_segment(3, 100_000))
+    standby, whole = SwitchedStandby(data_dir), bytes(_segment(3, 100_000))
     recycled = bytes(_segment(3, 60_000)[:65536]) + bytes(_segment(1, MB16)[65536:])
     for old in (bytes(_segment(3, 60_000)), recycled, bytes(_segment(3, 99_000))):
         assert standby.filled(old, whole) == whole[:100_000]
 
 
-def test_nothing_is_taken_from_a_segment_that_was_recycled_as_a_whole(data_dir: Path) -> None:
+def test_nothing_is_copied_from_a_recycled_segment(data_dir: Path) -> None:
     """It was made ready for timeline 1, which never came there; zeros may be what was written."""
-    standby, whole = Turned(data_dir), _segment(3, 100_000)
+    standby, whole = SwitchedStandby(data_dir), _segment(3, 100_000)
     whole[51_200:51_712] = bytes(512)
     assert standby.filled(bytes(_segment(1, MB16)), bytes(whole)) == whole[:100_000]
 
@@ -194,11 +194,11 @@ def test_a_hole_is_filled_from_the_newest_ancestor_that_is_there(
 ) -> None:
     """Timeline 3 was started by a server that had only the history file of timeline 2. After the
     fork of timeline 2, timeline 1's file may have WAL that belongs to no other timeline."""
-    standby, whole = Turned(data_dir), bytes(_segment(3, 200_000))
+    standby, whole = SwitchedStandby(data_dir), bytes(_segment(3, 200_000))
     left = 3 * MB16 + left_2_at
     history = f"1\t{format_lsn(3 * MB16 + 100_000)}\tx\n2\t{format_lsn(left)}\tx\n"
     ensure_history(data_dir, {3: history.encode()}, below=4)
     standby.file(1).write_bytes(whole)
     standby.file(3).write_bytes(_segment(3, 8192))
-    assert fill_holes(data_dir) == (standby.file(3).name,)
+    assert complete_first_segments(data_dir) == (standby.file(3).name,)
     assert standby.file(3).read_bytes() == whole[:100_000].ljust(MB16, b"\0")

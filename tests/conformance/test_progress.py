@@ -18,7 +18,7 @@ __all__ = ["members"]
 
 @pytest.fixture(autouse=True)
 def often(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(progress, "LOOK_EVERY", 0.1)
+    monkeypatch.setattr(progress, "POLL_EVERY", 0.1)
 
 
 async def test_a_slow_checkpoint_outlasts_the_limit(members: Members) -> None:
@@ -28,7 +28,9 @@ async def test_a_slow_checkpoint_outlasts_the_limit(members: Members) -> None:
     conn = await sql.connect(server.config.local, server.config.superuser, timeout=5)
     begin = "pg_backup_start" if (server.version() or 0) >= 150000 else "pg_start_backup"
     spread = sql.fetch(conn, f"SELECT {begin}('slow', false)", timeout=60)
-    waiting = asyncio.create_task(progress.while_it_goes_on(spread, server.processes()[1], 2.5))
+    waiting = asyncio.create_task(
+        progress.wait_while_progressing(spread, server.processes()[1], 2.5)
+    )
     try:
         assert not (await asyncio.wait({waiting}, timeout=3.5))[0]
     finally:

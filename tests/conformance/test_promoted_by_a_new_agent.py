@@ -5,7 +5,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core.synchronous_standbys import standby_names
+from pgregent.core.synchronous_standbys import placeholder_names
 from tests.conformance.trio import real_standbys, real_trio
 
 
@@ -17,7 +17,7 @@ async def test_a_reload_writes_its_pg_hba(bin_dir: Path) -> None:
         agent = LocalServer(n2.config, lambda path, size: None)
         try:
             await agent.observe()
-            await agent.promote(2, standby_names())
+            await agent.promote(2, placeholder_names())
             line = "host all intruder 127.0.0.1/32 reject"
             await agent.reconfigure(replace(agent.config, pg_hba=(line, *n2.config.pg_hba)))
             assert line in (n2.config.conf_dir / conf_format.HBA_CONF).read_text()

@@ -36,7 +36,7 @@ async def reconfigure(server: LocalServer, **parameters: str) -> None:
     )
 
 
-async def gets_in(server: LocalServer) -> bool:
+async def can_connect(server: LocalServer) -> bool:
     try:
         address = sql.Server("127.0.0.1", server.config.port)
         await sql.close(await sql.connect(address, CLIENT, timeout=5))
@@ -61,7 +61,7 @@ async def in_force(server: LocalServer, value: str) -> None:
     await pg.eventually(f"work_mem is {value}", now)
 
 
-async def test_a_primary_that_has_not_let_clients_in_stays_closed(members: Members) -> None:
+async def test_reload_keeps_a_closed_primary_closed(members: Members) -> None:
     """Also if a later agent applies the change."""
     server = await members.add("n1", postgresql={"pg_hba": list(HBA)})
     await members.start_primary(server)
@@ -70,7 +70,7 @@ async def test_a_primary_that_has_not_let_clients_in_stays_closed(members: Membe
     await sql.close(conn)
     await reconfigure(server, work_mem="5MB")
     await in_force(server, "5MB")
-    assert not await gets_in(server)
+    assert not await can_connect(server)
     await server.close()
     successor = LocalServer(server.config, lambda path, size: None)
     members.made.append(successor)
@@ -78,12 +78,12 @@ async def test_a_primary_that_has_not_let_clients_in_stays_closed(members: Membe
     await pg.eventually("it sees the server", lambda: answers(successor))
     await reconfigure(successor, work_mem="6MB")
     await in_force(successor, "6MB")
-    assert not await gets_in(successor)
+    assert not await can_connect(successor)
     await successor.admit()
-    assert await gets_in(successor)
+    assert await can_connect(successor)
     await reconfigure(successor, work_mem="7MB")
     await in_force(successor, "7MB")
-    assert await gets_in(successor)
+    assert await can_connect(successor)
     assert await rules(successor) == 1
 
 
@@ -107,7 +107,7 @@ async def test_a_standby_that_an_earlier_agent_started_takes_pg_hba_too(members:
     assert await rules(successor) == 1
 
 
-async def test_what_waits_for_a_start(members: Members) -> None:
+async def test_pending_restart(members: Members) -> None:
     server = await members.add("n1", postgresql={"pg_hba": list(HBA)})
     assert await server.pending_restart() == {}
     await members.start_primary(server)

@@ -52,7 +52,7 @@ async def add(members: Members, name: str, restore: str, **postgresql: object) -
     return await members.add(name, postgresql=own, bootstrap=NO_SLOTS)
 
 
-async def forget_wal(server: LocalServer, *, segments: int = 3) -> None:
+async def recycle_wal(server: LocalServer, *, segments: int = 3) -> None:
     """Write so much, and archive it, that the present segment is removed."""
     query: LiteralString = "SELECT pg_walfile_name(pg_current_wal_lsn())"
     ((present,),) = await shown(server, query)
@@ -75,7 +75,7 @@ async def test_a_standby_gets_from_the_archive_what_its_primary_has_removed(
     await run(n1, "CREATE TABLE public.t (t int)")
     await members.start_standby(n2, n1)
     await n2.stop(False)
-    await forget_wal(n1)
+    await recycle_wal(n1)
     await members.restart_standby(n2, n1)
     await run(n1, "INSERT INTO public.t VALUES (1)")
 
@@ -97,7 +97,7 @@ async def test_a_failover_while_a_standby_reads_the_archive_loses_nothing(member
     for standby in (n2, n3):
         await members.start_standby(standby, n1)
     await n3.stop(False)
-    await forget_wal(n1)
+    await recycle_wal(n1)
     os.mkfifo(gate)
     gate.chmod(0o666)
     await n3.start(label("n3"), NOBODY, upstream(n1), True, members.deadline)
@@ -130,7 +130,7 @@ async def test_a_failover_while_a_standby_reads_the_archive_loses_nothing(member
 
     assert (await n2.promote(2, NOBODY)).timeline == 2
     await n2.apply_names("", True)
-    await forget_wal(n2)
+    await recycle_wal(n2)
     assert (archive / fork.replace("00000001", "00000002", 1)).exists()
     await n3.follow(label("n3"), NOBODY, upstream(n2))
     await run(n2, "INSERT INTO public.t VALUES (2)")
@@ -155,7 +155,7 @@ async def archived(server: LocalServer, archive: Path, at: Position) -> str:
     return name
 
 
-async def test_commands_of_ones_own_make_a_replica(members: Members) -> None:
+async def test_custom_commands_create_a_replica(members: Members) -> None:
     """The first method that works, with Patroni's parameters. The backup is older than all WAL that
     the primary still has."""
     root, backup = members.root, members.root / "backup"
@@ -168,7 +168,7 @@ async def test_commands_of_ones_own_make_a_replica(members: Members) -> None:
     source = conf_format.Upstream("127.0.0.1", n1.config.port, pg.SUPERUSER, passfile, "backup")
     none = ("--wal-method=none",)
     await tools.basebackup(members.bin_dir, backup, source, options=none, owner=members.owner)
-    await forget_wal(n1)
+    await recycle_wal(n1)
 
     script = root / "restore.sh"
     script.write_text(
@@ -212,7 +212,7 @@ async def test_commands_of_ones_own_make_a_replica(members: Members) -> None:
     assert (aside / "mine").exists(), "the old data directory is kept"
 
 
-async def test_without_a_primary_a_backup_that_cannot_serve_is_refused(members: Members) -> None:
+async def test_without_a_primary_an_unusable_backup_is_rejected(members: Members) -> None:
     n1, backup = await add(members, "n1", "false"), members.root / "backup"
     await members.start_primary(n1)
     system_id = (await n1.observe()).system_id

@@ -135,7 +135,7 @@ async def forked(servers: Servers) -> Pair:
         pg.set_role(conf_format.Role())
         async with pg.session() as conn:
             await config_queries.reload(conn)
-            await eventually("sealed", lambda conn=conn: status_queries.walreceiver_gone(conn))
+            await eventually("sealed", lambda conn=conn: status_queries.is_walreceiver_gone(conn))
     assert (await new.status()).replay_lsn == (await late.status()).replay_lsn
     late.stop()
     rows = await new.execute("SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'")
@@ -207,7 +207,7 @@ async def test_recovery_after_a_rewind_has_the_wal_that_its_source_has_removed(
     new.set_role(conf_format.Role())
     async with new.session() as conn:
         await config_queries.reload(conn)
-        await eventually("sealed", lambda: status_queries.walreceiver_gone(conn))
+        await eventually("sealed", lambda: status_queries.is_walreceiver_gone(conn))
         await old.execute("INSERT INTO t VALUES ('lost')")
         old.stop(signal.SIGKILL)
         assert await promotion_queries.promote(conn, timeout=10) == promotion_queries.Promoted(3)

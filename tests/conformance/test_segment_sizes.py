@@ -19,9 +19,9 @@ from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT
 from pgregent.adapters.postgres.standby import catch_up_from_peer
 from pgregent.adapters.postgres.wal import torn_record
 from pgregent.adapters.postgres.wal.control_file import controldata
-from pgregent.adapters.postgres.wal.first_segment import fill_holes
+from pgregent.adapters.postgres.wal.first_segment import complete_first_segments
 from pgregent.adapters.postgres.wal.layout import LONG_HEADER, PAGE, SHORT_HEADER
-from pgregent.adapters.postgres.wal.segment_files import PART, NewSegment
+from pgregent.adapters.postgres.wal.segment_files import MAX_PART, NewSegment
 from pgregent.adapters.postgres.wal.segments import (
     format_lsn,
     parse_lsn,
@@ -31,18 +31,18 @@ from pgregent.adapters.postgres.wal.segments import (
 )
 from pgregent.adapters.postgres.wal.timelines import (
     HistoryEntry,
-    file_of,
     forks,
     history_name,
     newest_segments,
+    segment_in_history,
     wal_timeline_at,
 )
 from pgregent.core.errors import Refused
 from pgregent.core.types import ARCHIVE_FAILING, ARCHIVE_GAP
 from tests.conformance import pg
 from tests.conformance.segments import fake_data_dir
-from tests.conformance.test_archiving import promote, switch
-from tests.conformance.test_clone import NOBODY, directory, follow, give, member, session
+from tests.conformance.test_archiving import promote, switch_wal
+from tests.conformance.test_clone import NOBODY, configure, directory, follow, member, session
 from tests.conformance.test_settings import shown
 from tests.conformance.trio import RealTrio, any_of, real_trio
 
@@ -57,7 +57,7 @@ SIZES = pytest.mark.parametrize("size", [MB, 64 * MB], ids=["1MB", "64MB"])
 def test_names_of_segments(tmp_path: Path, size: int, name: str) -> None:
     data, lsn = fake_data_dir(tmp_path, size), parse_lsn("2/C0000028")
     (data / "pg_wal" / name).touch()
-    assert file_of(b"1\t2/C0000028\tx\n", 3, lsn // size, size) == name
+    assert segment_in_history(b"1\t2/C0000028\tx\n", 3, lsn // size, size) == name
     assert newest_segments(data) == {lsn // size: (3, data / "pg_wal" / name)}
     assert wal_timeline_at(data, lsn) == 3
     assert wal_timeline_at(data, lsn + size) is None
@@ -87,18 +87,18 @@ def test_a_hole_before_a_fork_is_filled(tmp_path: Path, size: int) -> None:
     whole = _pages(70 * size, size)
     old.write_bytes(whole)
     new.write_bytes(whole[:PAGE].ljust(size, b"\0"))
-    assert fill_holes(data) == (new.name,)
+    assert complete_first_segments(data) == (new.name,)
     assert new.read_bytes() == whole[:before] + bytes(PAGE)
 
 
 @SIZES
-def test_a_record_that_goes_on_in_a_missing_segment_is_cut(tmp_path: Path, size: int) -> None:
+def test_a_record_that_continues_in_a_missing_segment_is_erased(tmp_path: Path, size: int) -> None:
     data, content = fake_data_dir(tmp_path, size), _pages(70 * size, size)
     at = size - PAGE + SHORT_HEADER
     content[at : at + 4] = (2 * PAGE).to_bytes(4, sys.byteorder)
     path = data / "pg_wal" / segment_name(1, 70, size)
     path.write_bytes(content)
-    assert torn_record.cut(data, 70 * size + LONG_HEADER)
+    assert torn_record.erase(data, 70 * size + LONG_HEADER)
     assert path.read_bytes() == content[:at].ljust(size, b"\0")
 
 
@@ -113,9 +113,9 @@ def test_a_file_that_is_not_the_segment_is_not_installed(tmp_path: Path) -> None
 def test_an_agent_sends_a_large_segment_only_in_parts(tmp_path: Path) -> None:
     data = fake_data_dir(tmp_path, 64 * MB)
     (data / "pg_wal" / segment_name(2, 70, 64 * MB)).write_bytes(bytes(40 * MB) + b"end")
-    assert catch_up_from_peer.read(data, 70, 40 * MB, 40 * MB + 3) == (2, b"end")
+    assert catch_up_from_peer.read_part(data, 70, 40 * MB, 40 * MB + 3) == (2, b"end")
     with pytest.raises(Refused, match="invalid byte range"):
-        catch_up_from_peer.read(data, 70, 0, PART + 1)
+        catch_up_from_peer.read_part(data, 70, 0, MAX_PART + 1)
 
 
 @pytest.fixture
@@ -188,9 +188,9 @@ async def test_a_failover_takes_wal_from_the_old_primarys_disk(trio: RealTrio, s
     kept |= await trio.acknowledged("n1")
     await n1.observe()
     await n1.stop(True)
-    end = (await n1.read_log(1)).position
+    end = (await n1.read_wal_end(1)).position
     assert end.lsn // size > sealed.position.lsn // size
-    assert (await n2.complete_log(1, NOBODY, trio.upstream("n1"), end.lsn)).position == end
+    assert (await n2.complete_wal(1, NOBODY, trio.upstream("n1"), end.lsn)).position == end
     await n2.promote(2, "")
     assert await trio.held("n2") == kept
 
@@ -203,10 +203,10 @@ async def test_a_new_primary_archives_what_the_old_one_had_not(
     archive = directory(trio, "archive")
     command = f"test ! -e {archive}/down && test ! -f {archive}/%f && cp %p {archive}/%f"
     for server in (member(trio, "n1"), member(trio, "n2")):
-        give(server, {"archive_mode": "on", "archive_command": command, "wal_keep_size": "0"})
+        configure(server, {"archive_mode": "on", "archive_command": command, "wal_keep_size": "0"})
         server.config = replace(server.config, restore_command=f"cp {archive}/%f %p")
     n1, n2 = await _pair(trio)
-    after = format_lsn((segment_number(await switch(n1), size) + 1) * size)
+    after = format_lsn((segment_number(await switch_wal(n1), size) + 1) * size)
 
     async def slot_follows() -> bool:
         await n2.observe()
@@ -216,12 +216,12 @@ async def test_a_new_primary_archives_what_the_old_one_had_not(
     await pg.eventually("the slot follows the archiver", slot_follows, timeout=30)
     assert "has removed WAL" not in caplog.text
     (archive / "down").touch()
-    there, lacking = await switch(n1), await switch(n1)
+    there, lacking = await switch_wal(n1), await switch_wal(n1)
     await trio.acknowledged("n1", 1)
     await trio.has_all_of("n2", "n1")
 
     config, copy = n2.config, archive / there
-    async with restore_command.visit(config, trio.upstream("n1")) as primary:
+    async with restore_command.primary_session(config, trio.upstream("n1")) as primary:
         assert await restore_command.download(config, primary, copy, size)
         assert not await restore_command.download(config, primary, archive / ("F" * 24), size)
     await n1.stop(True)
@@ -245,12 +245,12 @@ def test_the_size_is_found_in_each_versions_control_file(bin_dir: Path) -> None:
 
 
 @pytest.mark.parametrize(("size", "enough"), [(MB, 2), (64 * MB, 128), (1024 * MB, 2048)])
-async def test_a_trial_asks_for_two_segments(trio: RealTrio, enough: int) -> None:
+async def test_the_dry_run_requires_room_for_two_segments(trio: RealTrio, enough: int) -> None:
     n1 = member(trio, "n1")
     n1.config = replace(n1.config, parameters={"unix_socket_directories": ""})
-    assert await dry_run.complaint(n1.config) == ""
-    give(n1, {"min_wal_size": f"{enough}MB", "max_wal_size": f"{enough}MB"})
-    assert await dry_run.complaint(n1.config) == ""
+    assert await dry_run.find_start_error(n1.config) == ""
+    configure(n1, {"min_wal_size": f"{enough}MB", "max_wal_size": f"{enough}MB"})
+    assert await dry_run.find_start_error(n1.config) == ""
     if enough > 2:
-        give(n1, {"max_wal_size": f"{enough - 1}MB"})
-        assert f"max_wal_size is {enough - 1}MB" in await dry_run.complaint(n1.config)
+        configure(n1, {"max_wal_size": f"{enough - 1}MB"})
+        assert f"max_wal_size is {enough - 1}MB" in await dry_run.find_start_error(n1.config)

@@ -20,7 +20,7 @@ from pgregent.adapters.postgres.preflight import check_configuration, check_file
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.agent.reload import Hooks, Reload
-from pgregent.agent.settings import custom_conf_of, server_of
+from pgregent.agent.settings import build_server_config, load_custom_conf
 from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded
 from pgregent.config.schema import AgentConfig, Credentials
@@ -57,7 +57,7 @@ async def run(server: LocalServer, command: LiteralString) -> None:
         await conn.execute(command)
 
 
-async def test_pg_ident_says_who_may_be_whom(members: Members) -> None:
+async def test_pg_ident_maps_users(members: Members) -> None:
     """A member's own lines override the cluster-wide ones."""
     sockets = members.root / "s"
     sockets.mkdir()
@@ -123,7 +123,7 @@ HOSTILE: Mapping[str, str] = {
 TRIGGER_FILE = {"promote_trigger_file": "/tmp"}
 
 
-async def test_custom_conf_takes_the_place_of_the_original(members: Members) -> None:
+async def test_custom_conf_replaces_the_base_file(members: Members) -> None:
     """Precedence, lowest first: pgregent's defaults, custom_conf, parameters, managed settings."""
     old = (members.template / "PG_VERSION").read_text().strip() < "16"
     hostile = {**HOSTILE, **(TRIGGER_FILE if old else {})}
@@ -148,7 +148,7 @@ async def test_custom_conf_takes_the_place_of_the_original(members: Members) -> 
         assert (found["temp_buffers"], found["maintenance_work_mem"]) == ("8MB", "70MB")
 
 
-async def test_a_start_takes_an_edit_of_custom_conf_unless_it_is_wrong(members: Members) -> None:
+async def test_a_start_applies_only_a_valid_edit_of_custom_conf(members: Members) -> None:
     custom = members.root / "own.conf"
     custom.write_text("work_mem = 5MB\n")
     server = await members.add("n1", postgresql={"custom_conf": str(custom), "parameters": {}})
@@ -160,7 +160,7 @@ async def test_a_start_takes_an_edit_of_custom_conf_unless_it_is_wrong(members: 
         assert await shown(server, "SHOW work_mem") == [("7MB",)]
 
 
-async def test_a_changed_custom_conf_is_taken_once_the_parser_has_seen_it(members: Members) -> None:
+async def test_a_changed_custom_conf_is_parsed_before_it_is_applied(members: Members) -> None:
     custom = members.root / "custom.conf"
     custom.write_text("work_mem = 7MB\n")
     server = await members.add("n1", postgresql={"custom_conf": str(custom)})
@@ -173,7 +173,7 @@ async def test_a_changed_custom_conf_is_taken_once_the_parser_has_seen_it(member
         (f"data_directory = '{elsewhere}'", f"found data_directory {elsewhere}, expected none"),
     ):
         custom.write_text(f"work_mem = 8MB\n{line}\n")
-        changed = replace(server.config, custom_conf=conf_format.custom_conf(custom))
+        changed = replace(server.config, custom_conf=conf_format.read_custom_conf(custom))
         with pytest.raises(Refused, match=r"postgresql\.custom_conf: ") as caught:
             await check_files(changed)
         assert complaint in str(caught.value)
@@ -182,7 +182,7 @@ async def test_a_changed_custom_conf_is_taken_once_the_parser_has_seen_it(member
     await server.start("", "", None, False, members.deadline)
     assert (await values(server))["work_mem"] == "7MB"
     custom.write_text(f"work_mem = 8MB\ndata_directory = '{server.config.data_dir}'\n")
-    changed = replace(server.config, custom_conf=conf_format.custom_conf(custom))
+    changed = replace(server.config, custom_conf=conf_format.read_custom_conf(custom))
     await check_files(changed)
     await server.reconfigure(changed)
 
@@ -191,7 +191,7 @@ async def test_a_changed_custom_conf_is_taken_once_the_parser_has_seen_it(member
 
     await pg.eventually("it is taken", taken)
     with pytest.raises(Refused, match=r"custom_conf: could not read .*nothing: No such file"):
-        conf_format.custom_conf(members.root / "nothing")
+        conf_format.read_custom_conf(members.root / "nothing")
 
 
 async def test_config_dir_has_postgresqls_files(members: Members) -> None:
@@ -221,7 +221,7 @@ async def test_config_dir_has_postgresqls_files(members: Members) -> None:
     await streams(n1)
 
 
-async def test_config_dir_counts_from_the_servers_next_start(members: Members) -> None:
+async def test_config_dir_applies_at_the_next_start(members: Members) -> None:
     """Until then it reads its files where they were when it was started."""
     server = await members.add("n1")
     await members.start_primary(server)
@@ -238,7 +238,7 @@ async def test_config_dir_counts_from_the_servers_next_start(members: Members) -
     assert os.path.dirname((await values(successor))["config_file"]) == str(later)
 
 
-async def test_listen_counts_from_the_servers_next_start(members: Members) -> None:
+async def test_listen_applies_at_the_next_start(members: Members) -> None:
     """Until then the agent reaches the server where it was started."""
     server = await members.add("n1")
     await members.start_primary(server)
@@ -414,7 +414,7 @@ class Tls:
 
 
 @pytest.mark.needs("openssl")
-async def test_each_role_connects_as_it_is_told(members: Members) -> None:
+async def test_each_role_connects_with_its_own_options(members: Members) -> None:
     """The agent, pg_basebackup, the standby and pg_rewind, each with its own certificate."""
     tls = Tls(members)
     n1, n2 = [await tls.add(name) for name in ("n1", "n2")]
@@ -434,7 +434,7 @@ def logged(server: LocalServer) -> str:
 
 
 @pytest.mark.needs("openssl")
-async def test_what_a_connection_is_told_counts(members: Members) -> None:
+async def test_connection_options_take_effect(members: Members) -> None:
     tls = Tls(members)
     server = await tls.add("n1")
     await members.start_primary(server)
@@ -448,22 +448,26 @@ async def test_what_a_connection_is_told_counts(members: Members) -> None:
         ({"sslcrldir": str(folder)}, "certificate verify failed"),
         ({"gssencmode": "require"}, "GSSAPI"),
     ):
-        assert complaint in await refusal(server, {**tls.roles["superuser"], **options}), options
+        assert complaint in await connection_error(server, {**tls.roles["superuser"], **options}), (
+            options
+        )
     bound = {"sslmode": "disable", "channel_binding": "require"}
-    said = await refusal(server, {**tls.roles["superuser"], **bound}, "template1")
+    said = await connection_error(server, {**tls.roles["superuser"], **bound}, "template1")
     assert "channel binding required" in said
 
 
-async def refusal(server: LocalServer, role: Mapping[str, str], dbname: str = "postgres") -> str:
+async def connection_error(
+    server: LocalServer, role: Mapping[str, str], dbname: str = "postgres"
+) -> str:
     """Return why the superuser cannot connect with these options."""
-    told = Credentials.model_validate(role).connection
+    options = Credentials.model_validate(role).connection
     with pytest.raises(Unavailable) as caught:
-        superuser = replace(server.config.superuser, options=told)
+        superuser = replace(server.config.superuser, options=options)
         await sql.connect(server.config.local, superuser, timeout=5, dbname=dbname)
     return caught.value.reason
 
 
-async def test_a_reload_takes_what_is_right(members: Members) -> None:
+async def test_a_reload_applies_only_a_valid_configuration(members: Members) -> None:
     """A reload also reports the changes that need an agent restart."""
     custom = members.root / "custom.conf"
     custom.write_text("work_mem = 7MB\n")
@@ -476,12 +480,12 @@ async def test_a_reload_takes_what_is_right(members: Members) -> None:
         nonlocal changed
         postgresql = changed.postgresql.model_copy(update=keys)
         changed = changed.model_copy(update={"postgresql": postgresql})
-        return await reload.file()
+        return await reload.reload_file()
 
     async def prepare(
         config: AgentConfig, dynamic: Dcs, *, files: bool
     ) -> Callable[[], Awaitable[None]]:
-        wanted = server_of(config, dynamic, members.bin_dir, custom_conf_of(config))
+        wanted = build_server_config(config, dynamic, members.bin_dir, load_custom_conf(config))
         await check_configuration(wanted)
         return partial(server.reconfigure, wanted)
 

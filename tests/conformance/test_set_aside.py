@@ -30,11 +30,11 @@ def member(tmp_path: Path) -> ServerConfig:
 
 
 def _replace(member: ServerConfig, by: str) -> None:
-    clone.make_fresh_dir(member)
-    (clone.fresh_dir(member) / "what").write_text(by)
+    clone.make_new_data_dir(member)
+    (clone.new_data_dir(member) / "what").write_text(by)
     aside = swap.swap(member)
     assert aside is not None
-    swap.measure_aside(member, aside)
+    swap.prune_and_measure(member, aside)
 
 
 @pytest.mark.parametrize("upgraded", [False, True])
@@ -42,7 +42,7 @@ def test_the_last_directory_that_worked_is_kept(member: ServerConfig, upgraded: 
     """The copies after it never worked. An earlier incident has left a directory, too."""
     (member.data_dir / "what").write_text("of long ago")
     _replace(member, "the only copy of commits")
-    swap.keep_newest_aside(member)
+    swap.remove_older_asides(member)
     if upgraded:
         (member.state_dir / swap.KEPT).unlink()
     for number in range(3):
@@ -59,30 +59,30 @@ def test_the_clock_goes_back_between_two_replacements(
     """As at the end of summer time. The one that was replaced last stays."""
     earlier = member.data_dir.with_name(f"main.aside-{time}")
     earlier.mkdir()
-    swap.keep_newest_aside(member)
-    monkeypatch.setattr(tablespaces, "now_as_name", lambda: "20261025T020100000000")
+    swap.remove_older_asides(member)
+    monkeypatch.setattr(tablespaces, "timestamp_name", lambda: "20261025T020100000000")
     for number in range(3):
         (member.data_dir / "what").write_text(f"the only copy of commits {number}")
         _replace(member, "a copy")
-        swap.keep_newest_aside(member)
+        swap.remove_older_asides(member)
         (kept,) = member.data_dir.parent.glob("main.aside-*")
         assert (kept / "what").read_text() == f"the only copy of commits {number}"
-    monkeypatch.setattr(tablespaces, "now_as_name", lambda: "20261025T025900123457")
+    monkeypatch.setattr(tablespaces, "timestamp_name", lambda: "20261025T025900123457")
     _replace(member, "a copy after that hour")
-    swap.keep_newest_aside(member)
+    swap.remove_older_asides(member)
     (kept,) = member.data_dir.parent.glob("main.aside-*")
     assert kept.name == "main.aside-20261025T025900123457"
 
 
-def test_a_directory_of_somebody_else_is_moved_away(member: ServerConfig) -> None:
-    fresh = clone.fresh_dir(member)
+def test_a_foreign_directory_is_renamed_not_removed(member: ServerConfig) -> None:
+    fresh = clone.new_data_dir(member)
     fresh.mkdir()
     (fresh / "what").write_text("a backup that was restored there")
-    clone.make_fresh_dir(member)
+    clone.make_new_data_dir(member)
     assert not list(fresh.iterdir())
     (kept,) = fresh.parent.glob("main.new.kept-*")
     assert (kept / "what").read_text() == "a backup that was restored there"
     (fresh / "what").write_text("half a copy of this agent's")
-    clone.make_fresh_dir(member)
+    clone.make_new_data_dir(member)
     assert not list(fresh.iterdir())
     assert len(list(fresh.parent.glob("main.new.*"))) == 1

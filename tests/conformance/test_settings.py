@@ -18,18 +18,18 @@ from pgregent.adapters.postgres.datadir import roles
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.agent import settings as agent_settings
-from pgregent.agent.settings import custom_conf_of, server_of
+from pgregent.agent.settings import build_server_config, load_custom_conf
 from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Unavailable
-from pgregent.core.synchronous_standbys import standby_names
+from pgregent.core.synchronous_standbys import placeholder_names
 from pgregent.core.types import PgState
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
 from tests.conformance.trio import SERVERS_END_AFTER, end, label
 from tests.ports import free_port
 
-NOBODY = standby_names()
+NOBODY = placeholder_names()
 SMALL = {
     "fsync": "off",
     "shared_buffers": "16MB",
@@ -83,7 +83,9 @@ class Members:
         assert config is not None, found
         self.configs[name] = config
         server = LocalServer(
-            server_of(config, config.bootstrap.dcs, self.bin_dir, custom_conf_of(config)),
+            build_server_config(
+                config, config.bootstrap.dcs, self.bin_dir, load_custom_conf(config)
+            ),
             lambda path, size: None,
         )
         self.made.append(server)
@@ -92,7 +94,7 @@ class Members:
 
     async def start_primary(self, server: LocalServer) -> None:
         pg.copy_tree(self.template, server.config.data_dir)
-        roles.set_due(server.config.data_dir, self.owner)
+        roles.request_creation(server.config.data_dir, self.owner)
         await server.start("", "", None, False, self.deadline)
         await server.ensure_roles()
 
@@ -180,7 +182,7 @@ async def test_standbys_that_are_counted_have_slots(members: Members) -> None:
     assert (await members.add("n1", bootstrap={"dcs": dcs})).config.use_slots
 
 
-async def test_a_standby_keeps_what_its_primary_had_until_that_has_less(members: Members) -> None:
+async def test_standby_lowers_a_setting_only_after_its_primary(members: Members) -> None:
     """PostgreSQL refuses to start a standby with fewer locks than its primary had."""
     more = {"dcs": {"postgresql": {"parameters": {"max_locks_per_transaction": 96}}}}
     n1, n2 = await members.add("n1", bootstrap=more), await members.add("n2", bootstrap=more)
@@ -265,7 +267,7 @@ async def test_initdb_takes_options(members: Members) -> None:
     assert set(await shown(n1, query)) == {("LATIN1", "C")}
 
 
-async def test_parameters_of_the_member_win_except_the_clusters(members: Members) -> None:
+async def test_member_parameters_win_except_cluster_wide_ones(members: Members) -> None:
     theirs = {"work_mem": "5MB", "maintenance_work_mem": "70MB", "max_connections": 33}
     n1 = await members.add(
         "n1",
@@ -302,7 +304,7 @@ async def test_pg_hba_is_the_first_that_is_given(members: Members) -> None:
         assert rules == [("all",), (marker,)]
 
 
-async def test_a_start_is_given_up_after_primary_start_timeout(
+async def test_start_fails_after_primary_start_timeout(
     members: Members, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(agent_settings, "START_TIMEOUT_MIN", 0.1)

@@ -16,7 +16,7 @@ from pgregent.adapters.postgres.wal.control_file import controldata, tool_enviro
 from pgregent.core.errors import Unavailable
 from pgregent.core.types import PgState
 from tests.conformance import pg
-from tests.conformance.test_clone import NOBODY, directory, follow, give, member, session
+from tests.conformance.test_clone import NOBODY, configure, directory, follow, member, session
 from tests.conformance.trio import RealTrio, real_trio
 
 
@@ -33,7 +33,7 @@ def unarchived(data_dir: Path) -> set[str]:
 
 async def test_it_does_not_wait_for_an_archive_command_that_hangs(trio: RealTrio) -> None:
     n1 = member(trio, "n1")
-    give(n1, {"archive_mode": "on", "archive_command": "sleep 100; false %f"})
+    configure(n1, {"archive_mode": "on", "archive_command": "sleep 100; false %f"})
     await trio.make_primary("n1")
     conn = await session(trio, "n1")
     await conn.execute("SELECT pg_switch_wal()")
@@ -69,18 +69,18 @@ async def test_a_former_primary_keeps_no_slots_that_nobody_uses(trio: RealTrio) 
     await n1.keep_slots(("n2", "n3", "n4"))
     conn = await session(trio, "n1")
     try:
-        assert {s.name for s in await slot_queries.slots(conn)} == {"barman", "n3"}
+        assert {s.name for s in await slot_queries.physical_slots(conn)} == {"barman", "n3"}
         await slot_queries.create_slot(conn, "receiver")
         await n1.keep_slots(())
-        assert "receiver" in {s.name for s in await slot_queries.slots(conn)}
+        assert "receiver" in {s.name for s in await slot_queries.physical_slots(conn)}
         n1.config = replace(n1.config, slot_ttl=0.0)
         await n1.keep_slots(())
-        assert {s.name for s in await slot_queries.slots(conn)} == {"barman", "n3"}
+        assert {s.name for s in await slot_queries.physical_slots(conn)} == {"barman", "n3"}
     finally:
         await sql.close(conn)
 
 
-def restart_by_hand(server: LocalServer) -> int:
+def restart_manually(server: LocalServer) -> int:
     """As somebody who is used to `pg_ctl restart`; returns the new postmaster."""
     config = server.config
     argv = [config.bin_dir / "pg_ctl", "-D", config.data_dir, "-m", "fast", "-w", "-l", "/dev/null"]
@@ -104,7 +104,7 @@ def runs(pid: int) -> bool:
 
 
 @pytest.mark.parametrize("then", ["start", "clone"])
-async def test_no_file_is_touched_below_a_server_that_was_started_by_hand(
+async def test_manually_started_server_is_stopped_before_files_change(
     trio: RealTrio, then: str
 ) -> None:
     n1, n2 = member(trio, "n1"), member(trio, "n2")
@@ -112,7 +112,7 @@ async def test_no_file_is_touched_below_a_server_that_was_started_by_hand(
     await n1.keep_slots(("n2",))
     await n2.clone(trio.upstream("n1"))
     await follow(trio, "n2", "n1")
-    postmaster = await asyncio.to_thread(restart_by_hand, n2)
+    postmaster = await asyncio.to_thread(restart_manually, n2)
 
     async def seen() -> bool:
         return (await n2.observe()).state is PgState.STOPPED
@@ -135,7 +135,7 @@ async def test_what_a_primary_had_not_archived_is_archived_by_the_standby_that_i
     n1, n2 = member(trio, "n1"), member(trio, "n2")
     archive = directory(trio, "archive")
     command = f"test -e {archive}/works && cp %p {archive}/%f"
-    give(n1, {"archive_mode": "on", "archive_command": command})
+    configure(n1, {"archive_mode": "on", "archive_command": command})
     await trio.make_primary("n1")
     await n1.keep_slots(("n2",))
     await n2.clone(trio.upstream("n1"))

@@ -26,7 +26,7 @@ def config(bin_dir: Path, tmp_path: Path) -> ServerConfig:
     )
 
 
-def test_one_that_another_server_has_taken_is_left_out(
+def test_directory_locked_by_another_server_is_omitted(
     config: ServerConfig, tmp_path: Path
 ) -> None:
     """PostgreSQL would not start. A stale lock file of the same data directory is no obstacle."""
@@ -37,9 +37,9 @@ def test_one_that_another_server_has_taken_is_left_out(
         directory.mkdir()
     lock = taken / ".s.PGSQL.5432.lock"
     lock.write_text(f"{os.getpid()}\n/another/data\n")
-    assert socket_dirs.default(config, base) == str(free)
+    assert socket_dirs.default_directories(config, base) == str(free)
     lock.write_text(f"{os.getpid()}\n{config.data_dir}\n")
-    assert socket_dirs.default(config, base) == f"{taken}, {free}"
+    assert socket_dirs.default_directories(config, base) == f"{taken}, {free}"
     socket_dirs.prepare(config, f"{taken}, {tmp_path / 'new'}")
     assert not lock.exists()
     assert (tmp_path / "new").is_dir()

@@ -12,7 +12,7 @@ from tests.cluster.command import run_cli
 from tests.conformance import pg
 from tests.conformance.test_agent_post_bootstrap import agents, serves
 from tests.conformance.test_agent_settings import Agents, _run
-from tests.conformance.test_from_backup import LIMIT, ROOT, ROWS, ask, fail_over, start
+from tests.conformance.test_from_backup import LIMIT, ROOT, ROWS, fail_over, run_query, start
 
 __all__ = ["agents"]
 
@@ -34,7 +34,7 @@ def alone(bin_dir: Path, agents: Agents) -> Iterator[pg.Pg]:
         made.stop()
 
 
-async def test_a_server_that_ran_alone_gets_a_standby(agents: Agents, alone: pg.Pg) -> None:
+async def test_a_standalone_server_gets_a_standby(agents: Agents, alone: pg.Pg) -> None:
     await alone.start()
     await alone.execute("CREATE TABLE public.t (t int)")
     await alone.execute("INSERT INTO public.t VALUES (1)")
@@ -54,18 +54,18 @@ async def test_a_server_that_ran_alone_gets_a_standby(agents: Agents, alone: pg.
     assert await alone.execute(ROWS) == [(1,)], "it serves until its agent starts"
     first.process = _run(first.file, first.log)
     await pg.eventually("n1 serves", lambda: serves(first), timeout=LIMIT)
-    assert await ask(first, ROWS, CLIENT) == [1]
-    shown = [await ask(first, q) for q in ("SHOW work_mem", "SHOW max_connections")]
+    assert await run_query(first, ROWS, CLIENT) == [1]
+    shown = [await run_query(first, q) for q in ("SHOW work_mem", "SHOW max_connections")]
     assert shown == [["5MB"], ["123"]]
-    assert await ask(first, "SHOW wal_level") == ["logical"]
+    assert await run_query(first, "SHOW wal_level") == ["logical"]
 
     second = start(agents, "n2", {})
     await fail_over(first, second)
-    assert await ask(second, ROWS, CLIENT) == [1, 4]
+    assert await run_query(second, ROWS, CLIENT) == [1, 4]
     assert ROOT.password not in first.log.read_text() + done.message
 
 
-async def test_what_is_no_server_that_runs_alone_is_refused(agents: Agents, alone: pg.Pg) -> None:
+async def test_unsuitable_servers_are_refused(agents: Agents, alone: pg.Pg) -> None:
     await alone.start()
     here = {"listen": f"127.0.0.1:{alone.port}", "data_dir": str(alone.data_dir)}
     agent = start(agents, "n1", {}, **here)

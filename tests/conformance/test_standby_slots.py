@@ -13,17 +13,17 @@ from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.adapters.postgres.server_config import DecodingSlot
+from pgregent.adapters.postgres.server_config import LogicalSlotConfig
 from pgregent.adapters.postgres.slots import manager
 from pgregent.core.types import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE
-from tests.conformance.test_clone import NOBODY, follow, give, member, session
+from tests.conformance.test_clone import NOBODY, configure, follow, member, session
 from tests.conformance.trio import RealTrio, label, real_trio
 from tests.ports import free_port
 
-CDC = {"cdc": DecodingSlot("postgres", "pgoutput")}
+CDC = {"cdc": LogicalSlotConfig("postgres", "pgoutput")}
 
 
 @pytest.fixture
@@ -33,15 +33,15 @@ async def trio(bin_dir: Path) -> AsyncGenerator[RealTrio]:
         yield made
 
 
-def keep(server: LocalServer, slots: Mapping[str, DecodingSlot]) -> None:
-    server.config = replace(server.config, decoding_slots=slots)
+def sync_slots(server: LocalServer, slots: Mapping[str, LogicalSlotConfig]) -> None:
+    server.config = replace(server.config, logical_slots=slots)
 
 
 async def confirmed(trio: RealTrio, name: str) -> dict[str, int]:
     """Up to where the consumers of the member's logical slots have confirmed."""
     conn = await session(trio, name)
     try:
-        slots = await slot_queries.decoding_slots(conn)
+        slots = await slot_queries.logical_slots(conn)
         return {slot.name: slot.confirmed_lsn for slot in slots.values()}
     finally:
         await sql.close(conn)
@@ -60,7 +60,7 @@ async def consume(trio: RealTrio, name: str) -> None:
 async def test_a_clone_starts_with_the_logical_slots(trio: RealTrio) -> None:
     n1, n2 = member(trio, "n1"), member(trio, "n2")
     for server in (n1, n2):
-        keep(server, CDC)
+        sync_slots(server, CDC)
     await trio.make_primary("n1")
     await n1.keep_slots(("n2",))
     conn = await session(trio, "n1")
@@ -83,7 +83,7 @@ async def test_a_clone_starts_with_the_logical_slots(trio: RealTrio) -> None:
         end // SEGMENT_SIZE + 2
     ) * SEGMENT_SIZE
     await sql.close(conn)
-    keep(n2, {})
+    sync_slots(n2, {})
     await n2.stop(False)
     await n2.start(label("n2"), "", None, False, trio.deadline)  # The slot still needs wal_level.
     assert (await confirmed(trio, "n2")).keys() == {"cdc"}
@@ -91,20 +91,20 @@ async def test_a_clone_starts_with_the_logical_slots(trio: RealTrio) -> None:
     assert await confirmed(trio, "n2") == {}
 
 
-async def test_what_is_read_of_a_slots_file(trio: RealTrio) -> None:
+async def test_parsing_a_slot_state_file(trio: RealTrio) -> None:
     n1 = member(trio, "n1")
-    keep(n1, CDC)
+    sync_slots(n1, CDC)
     await trio.make_primary("n1")
-    assert slot_files.logical(n1.config.data_dir) == set()
+    assert slot_files.logical_slot_names(n1.config.data_dir) == set()
     await n1.keep_slots(("n2",))
-    assert slot_files.logical(n1.config.data_dir) == {"cdc"}
+    assert slot_files.logical_slot_names(n1.config.data_dir) == {"cdc"}
     conn = await session(trio, "n1")
     try:
         for _ in range(3):  # Decoding stores a snapshot at what a checkpoint writes into WAL.
             await promotion_queries.checkpoint(conn, timeout=30)
             await trio.write("n1")
             await consume(trio, "n1")
-        since = await slot_queries.hold(conn, "cdc")
+        since = await slot_queries.pin_logical_slot(conn, "cdc")
         start = slot_files.restart_lsn(await slot_queries.read_state(conn, "cdc"))
         assert start == since
         assert await slot_queries.read_snapshot(conn, start)
@@ -116,14 +116,14 @@ async def test_what_is_read_of_a_slots_file(trio: RealTrio) -> None:
 async def test_a_slot_that_is_new_takes_one_restart(trio: RealTrio) -> None:
     n1, n2 = member(trio, "n1"), member(trio, "n2")
     asked: list[str] = []
-    n2.wants_restart = asked.append
+    n2.request_restart = asked.append
     for server in (n1, n2):
         server.config = replace(server.config, parameters={"wal_level": "logical"})
     await trio.make_primary("n1")
     await n2.clone(trio.upstream("n1"))
     await follow(trio, "n2", "n1")
     for server in (n1, n2):
-        keep(server, CDC)
+        sync_slots(server, CDC)
     await n1.keep_slots(("n2",))
     for _ in range(2):
         await n2.keep_slots(("n1",))
@@ -135,7 +135,7 @@ async def test_a_slot_that_is_new_takes_one_restart(trio: RealTrio) -> None:
     assert (await confirmed(trio, "n2")).keys() == {"cdc"}
 
 
-async def test_physical_slots_move_along(trio: RealTrio) -> None:
+async def test_physical_slot_copies_advance(trio: RealTrio) -> None:
     n1, n2 = member(trio, "n1"), member(trio, "n2")
     for server in (n1, n2):
         server.config = replace(server.config, physical_slots=frozenset({"barman"}))
@@ -152,13 +152,13 @@ async def test_physical_slots_move_along(trio: RealTrio) -> None:
 
         async def moved() -> bool:
             await n2.keep_slots(("n1",))
-            (barman,) = await slot_queries.slots(here)
+            (barman,) = await slot_queries.physical_slots(here)
             return barman.name == "barman" and barman.restart_lsn == end
 
         await pg.eventually("n2's copy has moved", moved)
         n2.config = replace(n2.config, physical_slots=frozenset[str]())
         await n2.keep_slots(("n1",))
-        assert await slot_queries.slots(here) == ()
+        assert await slot_queries.physical_slots(here) == ()
     finally:
         await sql.close(there)
         await sql.close(here)
@@ -170,7 +170,7 @@ async def test_an_ignored_logical_slot_keeps_wal_level_alone(trio: RealTrio) -> 
     n1.config = replace(n1.config, parameters={"wal_level": "logical"})
     await trio.make_primary("n1")
     conn = await session(trio, "n1")
-    await slot_queries.create_decoding_slot(conn, "mine", "pgoutput")
+    await slot_queries.create_logical_slot(conn, "mine", "pgoutput")
     await sql.close(conn)
     n1.config = replace(n1.config, parameters={}, ignore_entries=({"plugin": "pgoutput"},))
     await n1.keep_slots(("n2",))
@@ -227,7 +227,7 @@ async def problems(server: LocalServer) -> set[str]:
 
 @pytest.mark.postgresql(15, 18)
 @pytest.mark.slow
-async def test_a_paused_consumers_own_slot_goes_there_and_back(trio: RealTrio) -> None:
+async def test_a_paused_consumers_slot_survives_two_switchovers(trio: RealTrio) -> None:
     n1, n2 = await with_a_consumers_slot(trio)
     old = n1.config.major < 17
     assert await problems(n1) == ({SLOT_UNPROTECTED} if old else set())
@@ -264,10 +264,10 @@ async def test_a_paused_consumers_own_slot_goes_there_and_back(trio: RealTrio) -
     assert await confirmed(trio, "n2") == {}
 
 
-async def test_a_slot_is_not_created_again_in_silence(trio: RealTrio) -> None:
+async def test_a_lost_slot_is_not_recreated_silently(trio: RealTrio) -> None:
     n1, n2 = await with_a_consumers_slot(trio)
     await follow(trio, "n2", "n1")
-    keep(n2, CDC)
+    sync_slots(n2, CDC)
     await n2.keep_slots(("n1",))
     await n1.stop(False)
     await n2.seal(1, NOBODY)
@@ -301,9 +301,9 @@ async def test_an_accepted_loss_is_reported_for_a_slot_that_waits_for_standbys(
 async def test_a_cascading_standbys_copy_advances(trio: RealTrio) -> None:
     _, n2 = await with_a_consumers_slot(trio)
     n3, primary = member(trio, "n3"), publisher(trio, "n1")
-    give(n3, {"wal_level": "logical"})
+    configure(n3, {"wal_level": "logical"})
     await n2.start(label("n2"), NOBODY, primary, True, None)
-    await n2.keep_slots(("n1", "n3"), fed=("n3",))
+    await n2.keep_slots(("n1", "n3"), downstreams=("n3",))
     await n3.clone(trio.upstream("n1"))
     await n3.slots.logical_copies.install(n3.config, primary)
     await follow(trio, "n3", "n2")
@@ -341,7 +341,7 @@ async def test_the_next_agent_finishes_a_promotion_for_the_consumers(
     seen = await n2.observe()
     assert seen.position is not None and seen.position.lsn > sent
     assert seen.logical_slots == ("cdc",)
-    assert not (n2.config.state_dir / slot_files.PROMOTION).exists()
+    assert not (n2.config.state_dir / slot_files.PROMOTION_FILE).exists()
 
 
 @pytest.mark.slow
@@ -384,7 +384,7 @@ async def test_the_primary_holds_a_slot_for_a_cascading_standby_only_briefly(
     trio: RealTrio,
 ) -> None:
     _, n2 = await with_a_consumers_slot(trio)
-    give(n2, {"wal_level": "logical", "wal_receiver_status_interval": "1s"})
+    configure(n2, {"wal_level": "logical", "wal_receiver_status_interval": "1s"})
     await query(trio, "n1", "SELECT pg_create_physical_replication_slot('other', true)")
     # As for a cascading standby, the feedback does not reach a slot of the member's name.
     await n2.start(label("n2"), NOBODY, replace(publisher(trio, "n1"), slot="other"), True, None)
@@ -416,8 +416,8 @@ async def test_a_copy_that_postgresql_has_synchronized_is_taken_over(trio: RealT
 
     await pg.eventually("PostgreSQL keeps a copy", synchronized)
     asked: list[str] = []
-    n2.wants_restart = asked.append
-    keep(n2, CDC)
+    n2.request_restart = asked.append
+    sync_slots(n2, CDC)
     await n2.keep_slots(("n1",))
     assert asked
     await n2.stop(False)
@@ -493,10 +493,10 @@ async def test_an_invalidated_copy_of_a_physical_slot_is_made_again(trio: RealTr
 
 
 @pytest.mark.slow
-async def test_an_invalidated_slot_is_not_replaced_in_silence(trio: RealTrio) -> None:
+async def test_an_invalidated_slot_is_not_replaced_silently(trio: RealTrio) -> None:
     n1, n2 = await with_a_consumers_slot(trio)
     for server in (n1, n2):
-        keep(server, CDC)
+        sync_slots(server, CDC)
     await follow(trio, "n2", "n1")
     await query(trio, "n1", "ALTER SYSTEM SET max_slot_wal_keep_size = 32")
     await query(trio, "n1", "ALTER SYSTEM SET wal_keep_size = 0")

@@ -12,9 +12,9 @@ from dataclasses import replace
 import pytest
 
 from pgregent.adapters.postgres import start_failure
-from pgregent.adapters.postgres.monitor.server_log import Said
+from pgregent.adapters.postgres.monitor.server_log import LogTail
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core.effect_results import server_exited
+from pgregent.core.effect_results import handle_server_exit
 from pgregent.core.effects import Start
 from pgregent.core.state import State
 from pgregent.core.types import Durable, Incarnation, Settings
@@ -50,7 +50,7 @@ def taken(port: int) -> Iterator[None]:
         yield
 
 
-async def test_only_data_that_may_be_at_fault_is_told_as_that(members: Members) -> None:
+async def test_external_causes_are_not_blamed_on_the_data(members: Members) -> None:
     server = await members.add("n1")
     config = server.config
     pg.copy_tree(members.template, config.data_dir)
@@ -85,7 +85,7 @@ async def test_only_data_that_may_be_at_fault_is_told_as_that(members: Members) 
     assert data_at_fault and "could not locate" in why, why
 
 
-async def test_what_a_power_cut_leaves_in_the_way_is_removed(members: Members) -> None:
+async def test_empty_lock_files_are_removed(members: Members) -> None:
     sockets = members.root / "run"
     parameters = {**SMALL, "unix_socket_directories": str(sockets)}
     server = await members.add("n1", postgresql={"parameters": parameters})
@@ -120,7 +120,7 @@ async def test_a_missing_mount_is_named_and_not_blamed_on_the_data(members: Memb
 )
 def test_the_last_fatal_is_found_in_every_format(line: str) -> None:
     later = "[9] FATAL:  the database system is starting up\nLOG:  shut down\n"
-    assert Said(f"FATAL:  earlier\n{line}\n{later}").last_fatal == "invalid page"
+    assert LogTail(f"FATAL:  earlier\n{line}\n{later}").last_fatal == "invalid page"
 
 
 def test_a_failed_recovery_is_recognised_in_csvlog() -> None:
@@ -128,8 +128,8 @@ def test_a_failed_recovery_is_recognised_in_csvlog() -> None:
     start = "2026-01-01 00:00:00 UTC,,,7,,1.7,1,,2026-01-01,,0,"
     panic = f'{start}PANIC,XX000,"invalid page",,,"startup"\n'
     ended = f'{start}LOG,00000,"startup process (PID 8) was terminated",,,"postmaster"\n'
-    assert start_failure.blames_the_data(Said(panic + ended))
-    assert not start_failure.blames_the_data(Said(panic))
+    assert start_failure.is_data_suspect(LogTail(panic + ended))
+    assert not start_failure.is_data_suspect(LogTail(panic))
 
 
 async def test_a_busy_agent_forgets_a_server_that_ended_at_once(members: Members) -> None:
@@ -152,15 +152,15 @@ async def test_a_busy_agent_forgets_a_server_that_ended_at_once(members: Members
             await server.stop(immediate=True)
 
 
-def test_such_a_start_does_not_count_against_the_data() -> None:
-    state = State.of_new_life(Settings("n1"), Durable(Incarnation("n1", "a")), 0.0, 0.0)
+def test_external_failures_do_not_count_as_start_failures() -> None:
+    state = State.at_start(Settings("n1"), Durable(Incarnation("n1", "a")), 0.0, 0.0)
     for _ in range(7):
         state.pg = Start(1, None, None)
-        server_exited(state, "no such library", data_at_fault=False)
-    assert (state.start_failures, state.start_complaint) == (0, "no such library")
+        handle_server_exit(state, "no such library", data_at_fault=False)
+    assert (state.start_failures, state.start_error) == (0, "no such library")
     state.pg = Start(1, None, None)
-    server_exited(state, "the postmaster exited")
-    assert (state.start_failures, state.start_complaint) == (1, "the postmaster exited")
+    handle_server_exit(state, "the postmaster exited")
+    assert (state.start_failures, state.start_error) == (1, "the postmaster exited")
 
 
 @pytest.mark.needs("root")
@@ -171,7 +171,7 @@ async def test_what_root_has_put_into_a_data_directory_is_no_fault(members: Memb
     (data / "runbook.txt").touch()
     (data / "pg_wal").rename(members.root / "wal")
     (data / "pg_wal").symlink_to(members.root / "wal")
-    assert await start_failure.find(server.config) == ""
+    assert await start_failure.find_external_cause(server.config) == ""
 
 
 @pytest.mark.needs("root")
@@ -185,6 +185,6 @@ async def test_a_full_disk_of_the_wal_is_no_fault_of_the_data(members: Members) 
         (data / "pg_wal").symlink_to(disk / "wal")
         free = os.statvfs(disk)
         (disk / "fill").write_bytes(bytes(free.f_bavail * free.f_frsize - (1 << 20)))
-        assert "the disk of" in await start_failure.find(server.config)
+        assert "the disk of" in await start_failure.find_external_cause(server.config)
         (disk / "fill").unlink()
-        assert await start_failure.find(server.config) == ""
+        assert await start_failure.find_external_cause(server.config) == ""

@@ -38,7 +38,7 @@ def test_only_wal_is_removed_from_a_directory_that_pgregent_did_not_make(tmp_pat
         (disk / name).touch()
     (aside / "pg_wal").symlink_to(disk)
 
-    tablespaces.remove_whole(config, aside)
+    tablespaces.remove_old_data_dir(config, aside)
 
     assert not aside.exists()
     left = {str(path.relative_to(disk)) for path in disk.rglob("*") if path.is_file()}

@@ -15,13 +15,13 @@ from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.adapters.postgres.wal.timelines import newest_segments
 from pgregent.core.errors import Unavailable
-from pgregent.core.synchronous_standbys import standby_names
+from pgregent.core.synchronous_standbys import placeholder_names
 from pgregent.core.types import PgState
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.trio import Trio, any_of, label, real_standbys, real_trio
 
-NOBODY = standby_names()
+NOBODY = placeholder_names()
 BULK = {"wal_writer_delay": "10s", "wal_writer_flush_after": "1GB", "wal_buffers": "64kB"}
 """A long transaction's WAL is then flushed only at the end of each segment."""
 
@@ -116,7 +116,7 @@ async def test_a_standby_that_did_not_vote(bin_dir: Path) -> None:
         await _confirms_what_it_has(trio, "n2", "n3")
 
 
-def _lose(server: LocalServer, border: int, kept: int) -> None:
+def _truncate_wal(server: LocalServer, border: int, kept: int) -> None:
     """Keep only the first bytes of the WAL after `border`, as if no more had been written."""
     for number, (_, path) in newest_segments(server.config.data_dir).items():
         if number * SEGMENT_SIZE > border or not kept:
@@ -133,7 +133,7 @@ async def test_the_old_primary(bin_dir: Path) -> None:
     async with real_trio(bin_dir) as trio:
         border, n1, n2, _ = await _load_and_die(trio)
         await _promote(n2, 2, border)
-        _lose(n1, border, 0)
+        _truncate_wal(n1, border, 0)
         await n1.start(label("n1"), NOBODY, trio.upstream("n2"), True, trio.deadline)
         await _confirms_what_it_has(trio, "n2", "n1")
 
@@ -146,9 +146,9 @@ async def test_the_beginning_is_found_wherever_the_wal_ends(bin_dir: Path) -> No
         _, path = newest_segments(data_dir)[border // SEGMENT_SIZE - 1]
         whole = path.read_bytes()
         for kept in (100_000, 8192 * 3, 0):
-            _lose(n1, border, kept)
-            assert torn_record.cut(data_dir, known)
-            assert not torn_record.cut(data_dir, known)
+            _truncate_wal(n1, border, kept)
+            assert torn_record.erase(data_dir, known)
+            assert not torn_record.erase(data_dir, known)
             path.write_bytes(whole)
 
 
@@ -156,7 +156,7 @@ async def test_a_standby_that_came_back_to_its_primary_by_itself(bin_dir: Path) 
     """n1 is promoted again at its old address, while n3 has no agent."""
     async with real_trio(bin_dir) as trio:
         border, n1, _, n3 = await _load_and_die(trio)
-        _lose(n1, border, 0)
+        _truncate_wal(n1, border, 0)
         await n1.start(label("n1"), NOBODY, None, True, trio.deadline)
         await _promote(n1, 2, border)
         there = trio.upstream("n1")

@@ -17,7 +17,7 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.timelines import STUB, history_name
-from pgregent.core.migration.adoption import DataDir, Ended
+from pgregent.core.migration.adoption import DataDir, EndedTimeline
 from pgregent.core.types import PgState
 from tests.conformance import pg
 from tests.conformance.test_settings import NOBODY
@@ -58,24 +58,24 @@ async def test_a_running_primary_and_its_standbys_slots(servers: pg.Servers) -> 
     await standby.execute("SELECT pg_reload_conf()")
 
     async def uses_it() -> bool:
-        found = (await unmanaged.look(config)).standbys
+        found = (await unmanaged.inspect(config)).standbys
         assert found in ((), ("b",))
         return found == ("b",)
 
     config = configured(primary)
     await pg.eventually("it streams through its slot", uses_it)
     status = await primary.status()
-    data = (await unmanaged.look(config)).data
+    data = (await unmanaged.inspect(config)).data
     identifier = str(status.system_identifier)
-    assert data == DataDir(identifier, 1, False, data.log_end, followed=True)
-    assert data.log_end >= status.flush_lsn
-    theirs = (await unmanaged.look(configured(standby))).data
+    assert data == DataDir(identifier, 1, False, data.wal_end, followed=True)
+    assert data.wal_end >= status.flush_lsn
+    theirs = (await unmanaged.inspect(configured(standby))).data
     assert (theirs.system_id, theirs.is_standby) == (identifier, True)
     primary.stop()
-    stopped = (await unmanaged.look(config)).data
-    assert not stopped.is_standby and stopped.log_end >= data.log_end
+    stopped = (await unmanaged.inspect(config)).data
+    assert not stopped.is_standby and stopped.wal_end >= data.wal_end
     standby.stop()
-    assert (await unmanaged.look(configured_again(standby))).data.is_standby
+    assert (await unmanaged.inspect(configured_again(standby))).data.is_standby
 
 
 def configured_again(server: pg.Pg) -> ServerConfig:
@@ -83,18 +83,18 @@ def configured_again(server: pg.Pg) -> ServerConfig:
     return configured(server)
 
 
-async def test_a_promoted_one_knows_where_its_timelines_ended(servers: pg.Servers) -> None:
+async def test_inspection_reports_the_timeline_history(servers: pg.Servers) -> None:
     primary = await servers.primary("a")
     standby = await servers.standby("b", primary)
     primary.stop()
     await standby.execute("SELECT pg_promote()")
-    data = (await unmanaged.look(configured(standby))).data
+    data = (await unmanaged.inspect(configured(standby))).data
     ((parent, end_lsn),) = [(e.timeline, e.at_lsn) for e in data.lineage]
-    assert (data.timeline, parent) == (2, 1) and 0 < end_lsn <= data.log_end
-    assert data.lineage == (Ended(1, end_lsn),)
+    assert (data.timeline, parent) == (2, 1) and 0 < end_lsn <= data.wal_end
+    assert data.lineage == (EndedTimeline(1, end_lsn),)
 
 
-async def test_one_that_is_reached_through_its_socket_only(servers: pg.Servers) -> None:
+async def test_server_reachable_only_by_unix_socket(servers: pg.Servers) -> None:
     primary = await servers.primary("a")
     primary.stop()
     primary.configure(unix_socket_directories=str(servers.root))
@@ -105,19 +105,19 @@ async def test_one_that_is_reached_through_its_socket_only(servers: pg.Servers) 
 
     async def seen() -> bool:
         runs = foreign_postmaster(config.data_dir, config.state_dir) is not None
-        return runs and (await unmanaged.look(config)).data.log_end > 0
+        return runs and (await unmanaged.inspect(config)).data.wal_end > 0
 
     await pg.eventually("the server is inspected", seen)
 
 
-async def test_killed_where_its_log_ends_is_not_told(servers: pg.Servers) -> None:
+async def test_end_of_wal_is_unknown_after_a_crash(servers: pg.Servers) -> None:
     primary = await servers.primary("a")
     primary.signal_all(9)
     primary.stop()
-    assert (await unmanaged.look(configured(primary))).data.log_end == 0
+    assert (await unmanaged.inspect(configured(primary))).data.wal_end == 0
 
 
-async def test_an_agent_stops_it_cleanly_and_not_one_of_its_own_guard(
+async def test_agent_cleanly_stops_only_an_unguarded_server(
     servers: pg.Servers,
 ) -> None:
     primary = await servers.primary("a")
@@ -133,7 +133,7 @@ async def test_an_agent_stops_it_cleanly_and_not_one_of_its_own_guard(
         assert (await server.observe()).state is PgState.PRIMARY
         assert await primary.execute("SELECT x FROM kept") == [(1,)]
         ours = server.processes()[1]
-        await unmanaged.end(server.config)
+        await unmanaged.shut_down(server.config)
         assert server.processes()[1] == ours
         assert (await server.observe()).state is PgState.PRIMARY
         await server.stop(immediate=False)
@@ -141,7 +141,7 @@ async def test_an_agent_stops_it_cleanly_and_not_one_of_its_own_guard(
         await end(server)
 
 
-async def test_the_files_come_back(servers: pg.Servers) -> None:
+async def test_patronis_files_are_restored(servers: pg.Servers) -> None:
     """No file of pgregent remains, and the earlier pg_hba.conf applies again."""
     primary = await servers.primary("a")
     primary.stop()
@@ -152,20 +152,20 @@ async def test_the_files_come_back(servers: pg.Servers) -> None:
     write_file(primary.data_dir / conf_format.POSTGRESQL_CONF, "# Patroni's\n", config.owner)
     write_file(primary.data_dir / conf_format.BASE_CONF, base, config.owner)
     (primary.data_dir / conf_format.ROLE_CONF).unlink()
-    kept = patroni_files.keep(config)
+    kept = patroni_files.back_up(config)
     assert (kept / conf_format.HBA_CONF).read_text() == hba
     server = LocalServer(config, lambda path, size: None)
     try:
         await server.open(lambda why: None)
         await server.start("a@1", NOBODY, None, False, None)
-        patroni_files.keep(config)
+        patroni_files.back_up(config)
         assert (kept / conf_format.HBA_CONF).read_text() == hba, "not ours over it"
         await server.stop(immediate=False)
     finally:
         await end(server)
     late = primary.data_dir / "pg_wal" / history_name(9)
     write_file(late, STUB, config.owner)
-    patroni_files.give_back(config, None)
+    patroni_files.restore(config, None)
     assert not late.exists()
     assert (primary.data_dir / conf_format.HBA_CONF).read_text() == hba
     assert not any("pgregent" in path.name for path in primary.data_dir.iterdir())
@@ -174,14 +174,14 @@ async def test_the_files_come_back(servers: pg.Servers) -> None:
     assert await primary.execute(f"SELECT {names}") == [("", "33")]  # pyright: ignore
 
 
-async def test_where_none_was_kept_the_configuration_says_who_gets_in(
+async def test_without_a_backup_the_configured_hba_is_written(
     servers: pg.Servers,
 ) -> None:
     primary = await servers.primary("a")
     primary.stop()
     config = configured(primary)
     access_files.write_hba(config, open_to_clients=False)
-    patroni_files.give_back(config, Path("/etc/own.conf"))
-    assert patroni_files.records(primary.data_dir / conf_format.HBA_CONF) == [*config.pg_hba]
+    patroni_files.restore(config, Path("/etc/own.conf"))
+    assert patroni_files.read_records(primary.data_dir / conf_format.HBA_CONF) == [*config.pg_hba]
     assert "include '/etc/own.conf'" in (primary.data_dir / conf_format.POSTGRESQL_CONF).read_text()
     assert os.stat(primary.data_dir / conf_format.HBA_CONF).st_mode & 0o777 == 0o600

@@ -9,7 +9,7 @@ from pgregent.adapters.postgres.datadir import replacement
 from tests.conformance.trio import real_standbys, real_trio
 
 
-async def test_a_copy_that_is_not_needed_any_more_holds_no_wal(
+async def test_an_unused_clone_retains_no_wal(
     bin_dir: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -31,6 +31,6 @@ async def test_a_copy_that_is_not_needed_any_more_holds_no_wal(
         async def lets_go() -> bool:
             return not await keeps_wal()
 
-        await n2.copy(trio.upstream("n1"))
+        await n2.prepare_clone(trio.upstream("n1"))
         assert await keeps_wal()
         await trio.eventually("the slot is gone", lets_go)

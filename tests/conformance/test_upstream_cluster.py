@@ -16,8 +16,8 @@ from pgregent.core.divergence import diverged_at
 from pgregent.core.types import NEEDS_CLONE, SLOT_LOST, SLOT_MISSING, STANDBY_STUCK
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE
-from tests.conformance.test_clone import give
-from tests.conformance.test_restore_command import add, archived, forget_wal, rows, run
+from tests.conformance.test_clone import configure
+from tests.conformance.test_restore_command import add, archived, recycle_wal, rows, run
 from tests.conformance.test_settings import NOBODY, Members, members, upstream
 from tests.conformance.trio import label
 
@@ -117,7 +117,7 @@ async def test_the_archive_is_read_without_the_first_site(members: Members) -> N
 
     await pg.eventually("b2 keeps the command", remembers)
     assert stat.S_IMODE(kept.stat().st_mode) == 0o600
-    await b2.reconfigure(replace(b2.config, followed=None, restore_command=""))
+    await b2.reconfigure(replace(b2.config, upstream_cluster=None, restore_command=""))
     sealed = await b2.seal(1, NOBODY, read_archive=True)
     assert (sealed.position.timeline, sealed.newest_history) == (20, 20)
     assert await rows(b2) == [1, 2]
@@ -149,9 +149,9 @@ async def test_wal_that_the_leader_has_removed_comes_from_the_archive_if_that_ha
     for server in (b2, b3):
         await members.start_standby(server, leader)
         await server.stop(False)
-    await forget_wal(a1)
+    await recycle_wal(a1)
     needed = newest_segments(a1.config.data_dir)
-    await forget_wal(a1, segments=2)
+    await recycle_wal(a1, segments=2)
 
     async def removed() -> bool:
         await leader.checkpoint()
@@ -188,7 +188,7 @@ async def test_two_sites_that_wrote_one_timeline(members: Members, same_fork: bo
 
 
 @pytest.mark.slow
-async def test_a_site_that_has_replayed_discarded_wal_from_the_archive_says_so(
+async def test_replaying_discarded_wal_from_the_archive_is_reported(
     members: Members,
 ) -> None:
     a1, copy = await first_site(members), f"cp {members.root}/archive/%f %p"
@@ -196,8 +196,10 @@ async def test_a_site_that_has_replayed_discarded_wal_from_the_archive_says_so(
     await b1.clone(b1.followed())
     await members.start_standby(a2, a1)
     await a2.seal(1, NOBODY)
-    assert b1.config.followed is not None
-    await b1.reconfigure(replace(b1.config, followed=replace(b1.config.followed, host="")))
+    assert b1.config.upstream_cluster is not None
+    await b1.reconfigure(
+        replace(b1.config, upstream_cluster=replace(b1.config.upstream_cluster, host=""))
+    )
     await start(members, b1)
     await run(a1, "INSERT INTO public.t VALUES (1)")
     await archive_all(members, a1)
@@ -216,7 +218,7 @@ async def test_slots_that_a_site_does_not_list_are_reported_before_and_after_its
     members: Members,
 ) -> None:
     a1 = await add(members, "a1", "")
-    give(a1, {"wal_level": "logical"})
+    configure(a1, {"wal_level": "logical"})
     await members.start_primary(a1)
     await run(a1, "SELECT pg_create_logical_replication_slot('cdc', 'pgoutput')")
     b1 = await follower(members, "b1", a1)
@@ -224,7 +226,7 @@ async def test_slots_that_a_site_does_not_list_are_reported_before_and_after_its
     await start(members, b1)
     await b1.keep_slots(())
     assert await kinds(b1) == [SLOT_MISSING]
-    await b1.reconfigure(replace(b1.config, followed=None))
+    await b1.reconfigure(replace(b1.config, upstream_cluster=None))
     assert await kinds(b1) == [SLOT_MISSING]
     await b1.seal(1, NOBODY)
     await b1.promote(26, NOBODY)
@@ -235,21 +237,21 @@ async def test_a_site_keeps_the_logical_slots_of_its_configuration(members: Memb
     slots = {"cdc": {"type": "logical", "database": "postgres", "plugin": "pgoutput"}}
     dcs = {"standby_cluster": {"host": "127.0.0.1"}, "slots": slots}
     b1 = await members.add("b1", bootstrap={"dcs": dcs})
-    assert b1.config.decoding_slots.keys() == {"cdc"}
+    assert b1.config.logical_slots.keys() == {"cdc"}
 
 
 @pytest.mark.slow
-async def test_a_standby_among_the_hosts_does_while_there_is_no_primary(members: Members) -> None:
+async def test_a_standby_host_is_used_while_there_is_no_primary(members: Members) -> None:
     a1, a2 = await first_site(members), await add(members, "a2", "")
     await members.start_standby(a2, a1)
     await run(a1, "INSERT INTO public.t VALUES (1)")
     await has(a2, [1])
     await a1.stop(False)
     b1 = await follower(members, "b1", a1, a2)
-    await b1.copy(b1.followed())
-    copied = clone.complete(b1.config)
-    (clone.fresh_dir(b1.config) / "mark").touch()
-    await b1.copy(b1.followed())
+    await b1.prepare_clone(b1.followed())
+    copied = clone.completed_clone(b1.config)
+    (clone.new_data_dir(b1.config) / "mark").touch()
+    await b1.prepare_clone(b1.followed())
     await a2.stop(False)
     await b1.clone(b1.followed())
     assert copied is not None and (b1.config.data_dir / "mark").exists(), "one copy does"
@@ -319,10 +321,10 @@ async def test_a_slot_that_both_sites_list_moves_at_both(
     assert b1.slots.kept.positions["local"] < a1.slots.kept.positions["local"]
 
     # The site reads only the archive from now on.
-    assert b1.config.followed is not None
+    assert b1.config.upstream_cluster is not None
     await run(a1, "INSERT INTO public.t VALUES (2)")
     await has(b1, [1, 2])
-    b1.config = replace(b1.config, followed=replace(b1.config.followed, host=""))
+    b1.config = replace(b1.config, upstream_cluster=replace(b1.config.upstream_cluster, host=""))
     await b1.follow("", NOBODY, b1.followed())
     before = b1.slots.kept.positions
     for _ in range(3):

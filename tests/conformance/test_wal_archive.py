@@ -225,7 +225,9 @@ async def test_archive_command_archives_all_and_once(archive: Archive) -> None:
     assert list((archive.folder / "incoming").iterdir()) == []
 
 
-async def test_another_file_of_that_name_is_neither_replaced_nor_taken(archive: Archive) -> None:
+async def test_a_different_file_of_that_name_is_neither_replaced_nor_accepted(
+    archive: Archive,
+) -> None:
     pg, first, second = await stopped_with_segments(archive)
     ours, target = segment(pg, first), archive.folder / first
     damaged = ours[:100_000] + b"\1" + ours[100_001:]
@@ -279,7 +281,7 @@ async def test_errors_name_what_to_do(archive: Archive) -> None:
     assert code == 1 and "is not a control file" in said
 
 
-async def test_killed_anywhere_nothing_is_lost_or_half_there(archive: Archive) -> None:
+async def test_a_kill_at_any_step_leaves_no_lost_or_partial_file(archive: Archive) -> None:
     pg, first, _ = await stopped_with_segments(archive)
     ours, target = segment(pg, first), archive.folder / first
     for existing in (None, ours, ours[:5_000_000], b""):
@@ -416,7 +418,7 @@ async def test_history_files_and_stubs(archive: Archive) -> None:
     assert (archive.folder / four).read_bytes() == real4
 
 
-async def test_fetch_tells_absent_from_failed(archive: Archive) -> None:
+async def test_fetch_distinguishes_missing_from_failed(archive: Archive) -> None:
     pg, first, second = await stopped_with_segments(archive)
     got = pg.data_dir / "pg_wal" / "RECOVERYXLOG"
     code, said = archive.fetch(pg, first)
@@ -485,7 +487,7 @@ async def count(pg: Pg) -> object:
     return (await pg.execute("SELECT count(*) FROM t"))[0][0]
 
 
-async def ended(pg: Pg) -> str:
+async def failure_log(pg: Pg) -> str:
     """Return the log of a server that exits with an error."""
 
     async def gone() -> bool:
@@ -506,7 +508,7 @@ async def test_recovery_stops_at_a_fault_and_ends_at_the_end(archive: Archive) -
     archive.give(archive.folder / names[1], whole[:1_000_000])
     copy = restored(archive, "r", backup, "recovery.signal", archive.fetch_command)
     copy.spawn()
-    log = await ended(copy)
+    log = await failure_log(copy)
     assert "FATAL:  could not restore file" in log and "exit code 200" in log
     assert f"1000000 bytes, expected {MB16}" in log
     assert not list((copy.data_dir / "pg_wal").glob("*.history"))
@@ -562,7 +564,7 @@ def overwrite_tail(path: Path) -> None:
         file.write(b"old" * 1000)
 
 
-async def promoted_by_hand(pg: Pg, timeline: int) -> None:
+async def promote_manually(pg: Pg, timeline: int) -> None:
     async with pg.session() as conn:
         assert await promotion_queries.promote(conn, timeout=10) == promotion_queries.Promoted(
             timeline
@@ -595,10 +597,10 @@ async def test_fault_1_a_second_promoter_is_not_blocked_by_the_same_history(
     await eventually("b streams", lambda: streams(b, a))
     await eventually("c streams", lambda: streams(c, a))
     a.stop()
-    await promoted_by_hand(b, 2)
+    await promote_manually(b, 2)
     await archived(b, "00000002.history", folder=archive.folder)
     b.stop(signal.SIGKILL)
-    await promoted_by_hand(c, 2)
+    await promote_manually(c, 2)
 
     async def blocked() -> bool:
         return (await failures(c))[1] == "00000002.history"
@@ -628,7 +630,7 @@ async def test_fault_2_an_interrupted_copy_is_set_aside(archive: Archive) -> Non
     copying = f"cp {archive.folder}/%f %p"
     broken = restored(archive, "r", backup, "recovery.signal", copying)
     broken.spawn()
-    assert "has wrong size: 5000000" in await ended(broken)
+    assert "has wrong size: 5000000" in await failure_log(broken)
 
     await reload_archive_command(pg, archive.push_command)
     await archived(pg, name, folder=archive.folder)
@@ -657,7 +659,7 @@ async def test_all_members_archive_to_one_place_across_a_failover(archive: Archi
     overwrite_tail(d.data_dir / "pg_wal" / end)
     for pg in (b, c, d):
         ensure_history(pg.data_dir, {}, below=4, owner=pg.owner)
-    await promoted_by_hand(b, 4)
+    await promote_manually(b, 4)
     for pg in (c, d):
         pg.set_role(conf_format.Role(upstream=pg.upstream(b)))
         async with pg.session() as conn:

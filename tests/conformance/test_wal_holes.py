@@ -14,14 +14,14 @@ import pytest
 
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Unavailable
-from pgregent.core.synchronous_standbys import standby_names
+from pgregent.core.synchronous_standbys import placeholder_names
 from pgregent.core.types import Position
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.trio import Trio, any_of, label, real_standbys, real_trio
 
-NOBODY = standby_names()
+NOBODY = placeholder_names()
 MESSAGES = 750
 """Of 8,000 bytes each: the fork is several megabytes behind the start of its segment."""
 
@@ -141,7 +141,7 @@ async def test_promoted_without_a_restart(halfway: Halfway) -> None:
     assert await halfway.trio.held("n3") >= halfway.acked
 
 
-async def test_after_a_shutdown_in_good_order(halfway: Halfway) -> None:
+async def test_after_a_clean_shutdown(halfway: Halfway) -> None:
     n3 = halfway.n3
     await n3.stop(False)
     async with asyncio.timeout(20.0):
@@ -150,7 +150,7 @@ async def test_after_a_shutdown_in_good_order(halfway: Halfway) -> None:
     assert await halfway.trio.held("n3") >= halfway.acked
 
 
-async def test_what_has_only_begun_a_timeline_is_no_further_than_its_parent(
+async def test_a_partly_received_first_segment_is_not_ahead_of_its_parent(
     halfway: Halfway,
 ) -> None:
     """n1 is back with as much, and has to be able to win where n3 may not be primary."""

@@ -10,7 +10,7 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.wal import records
 from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
-from pgregent.core.synchronous_standbys import standby_names
+from pgregent.core.synchronous_standbys import placeholder_names
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE
@@ -20,7 +20,7 @@ from tests.conformance.trio import Trio, label, real_standbys, real_trio
 RECORD = re.compile(r"len \(rec/tot\):\s+\d+/\s*(\d+),.*? lsn: ([0-9A-F/]+), prev")
 
 
-async def log_end(conn: sql.Connection) -> int:
+async def flush_lsn(conn: sql.Connection) -> int:
     row = await (await conn.execute("SELECT pg_current_wal_flush_lsn()::text AS lsn")).fetchone()
     assert row is not None
     return parse_lsn(row["lsn"])
@@ -31,12 +31,12 @@ async def _emit(trio: Trio, sizes: list[int]) -> tuple[int, int]:
     there = trio.upstream("n1")
     conn = await sql.connect(sql.Server(there.host, there.port), pg.ADMIN, timeout=5)
     try:
-        began = await log_end(conn)
+        began = await flush_lsn(conn)
         for size in sizes:
             await conn.execute(
                 "SELECT pg_logical_emit_message(true, 'x', repeat('x', %s))", (size,)
             )
-        return began, await log_end(conn)
+        return began, await flush_lsn(conn)
     finally:
         await sql.close(conn)
 
@@ -57,9 +57,9 @@ async def test_records_end_where_pg_waldump_finds_the_next_ones(bin_dir: Path) -
         long = [n for n in range(1, len(starts) - 1) if starts[n + 1] - starts[n] > 80]
         for number in chance.choices(long, k=500):
             cut = chance.randrange(starts[number] + 1, starts[number + 1] - 40)
-            found = records.whole_until(config.data_dir, 1, began, cut, 1000)
+            found = records.last_complete_record_end(config.data_dir, 1, began, cut, 1000)
             assert starts[number - 1] < found <= starts[number]
-            assert records.surely_whole_until(config.data_dir, 1, cut) == found
+            assert records.recent_record_end(config.data_dir, 1, cut) == found
 
 
 async def test_the_beginning_of_a_record_is_not_in_a_vote(bin_dir: Path) -> None:
@@ -68,7 +68,7 @@ async def test_the_beginning_of_a_record_is_not_in_a_vote(bin_dir: Path) -> None
     async with real_trio(bin_dir) as trio:
         _, _, n3 = await real_standbys(trio)
         async with cable(trio.upstream("n1").port, 1 << 40) as (port, network):
-            await n3.follow(label("n3"), standby_names(), Upstream("n1", "127.0.0.1", port))
+            await n3.follow(label("n3"), placeholder_names(), Upstream("n1", "127.0.0.1", port))
 
             async def streams() -> bool:
                 return bool(network.tasks) and (await n3.observe()).streaming
@@ -83,5 +83,5 @@ async def test_the_beginning_of_a_record_is_not_in_a_vote(bin_dir: Path) -> None
                     return (await status_queries.observe(conn)).receive_lsn > began + 50_000
 
             await trio.eventually("n3 has the beginning of the record", has_begun_it)
-            vote = (await n3.seal(1, standby_names())).position
+            vote = (await n3.seal(1, placeholder_names())).position
         assert vote.lsn <= began + 100

@@ -11,7 +11,7 @@ import pytest
 
 from pgregent.adapters.postgres.process import guard_client
 from pgregent.adapters.postgres.process.watchdog import Watchdog
-from pgregent.agent.settings import lacks_watchdog, settings_of
+from pgregent.agent.settings import build_settings, watchdog_error
 from pgregent.config.load import load
 from pgregent.core.errors import Unavailable
 from pgregent.core.types import MEMBER_UNFIT, PgState
@@ -68,11 +68,11 @@ async def test_the_device_is_fed_while_the_server_has_a_deadline(
     site: Site, device: Device
 ) -> None:
     guard = await site.guard()
-    await guard.watch(device.path, 2)
+    await guard.set_watchdog(device.path, 2)
     assert device.written() == b"V", "it was tried"
     started = await site.server.start(guard)
     assert not device.written(), "nobody takes over from a server without a deadline"
-    await guard.deadline(started.start, boottime() + 60.0)
+    await guard.set_deadline(started.start, boottime() + 60.0)
     seen = bytearray()
 
     def fed() -> bool:
@@ -88,9 +88,9 @@ async def test_the_device_is_fed_while_the_server_has_a_deadline(
     await asyncio.sleep(1.0)
     assert not device.written(), "the machine would be reset"
     os.kill(pid, signal.SIGCONT)
-    await guard.deadline(started.start, None)
+    await guard.set_deadline(started.start, None)
     await until(lambda: device.written().endswith(b"V"))
-    await guard.deadline(started.start, boottime() + 0.3)
+    await guard.set_deadline(started.start, boottime() + 0.3)
     await until(site.empty)
     await until(lambda: device.written().endswith(b"V"))
     await guard.close()
@@ -99,13 +99,13 @@ async def test_the_device_is_fed_while_the_server_has_a_deadline(
 async def test_no_deadline_without_the_device(site: Site, device: Device) -> None:
     """Others rely on the deadline."""
     guard = await site.guard()
-    await guard.watch(device.path, 2)
+    await guard.set_watchdog(device.path, 2)
     device.path.unlink()
     with pytest.raises(Unavailable, match=r"No such file or directory: .*watchdog"):
         await site.server.start(guard, deadline=boottime() + 60.0)
     started = await site.server.start(guard)
     with pytest.raises(Unavailable, match="No such file or directory"):
-        await guard.deadline(started.start, boottime() + 60.0)
+        await guard.set_deadline(started.start, boottime() + 60.0)
     assert (await guard.status()).deadline is None
     await guard.close()
 
@@ -119,9 +119,9 @@ async def test_a_device_that_cannot_be_used_changes_nothing(site: Site, device: 
         slow: "slow does not support a timeout as short as 2 s",
     }.items():
         with pytest.raises(Unavailable, match=why):
-            await guard.watch(path, 2)
+            await guard.set_watchdog(path, 2)
     started = await site.server.start(guard, deadline=boottime() + 60.0)
-    await guard.deadline(started.start, boottime() + 70.0)
+    await guard.set_deadline(started.start, boottime() + 70.0)
     await guard.close()
 
 
@@ -134,7 +134,7 @@ async def test_a_device_gets_a_longer_timeout_if_the_lease_allows_it(
         await Watchdog(lease=5.0).require(guard, path)
     patient = Watchdog(lease=10.0)
     await patient.require(guard, path)
-    assert patient.before_reset(100.0) == 95.0
+    assert patient.guard_deadline(100.0) == 95.0
     await guard.close()
 
 
@@ -155,10 +155,10 @@ def test_a_member_that_lacks_its_device_never_becomes_the_primary(tmp_path: Path
     file = tmp_path / "n1.yml"
     file.write_text(CONFIG.format(device=device))
     config = load(file, {}).config
-    assert settings_of(config, config.bootstrap.dcs).nofailover
-    assert f"watchdog.device: {device} is not there, so this member never" in lacks_watchdog(config)
+    assert build_settings(config, config.bootstrap.dcs).nofailover
+    assert f"watchdog.device: {device} is not there, so this member never" in watchdog_error(config)
     device.touch()
-    assert not settings_of(config, config.bootstrap.dcs).nofailover
+    assert not build_settings(config, config.bootstrap.dcs).nofailover
 
 
 CONFIG = """

@@ -26,10 +26,10 @@ class Link:
     def __init__(self) -> None:
         self.open: list[tuple[tuple[str, str], asyncio.Future[Any]]] = []
 
-    def watcher(self, happened: Callable[[Any], None]) -> Callable[[Any], None]:
+    def wrap_callback(self, happened: Callable[[Any], None]) -> Callable[[Any], None]:
         return happened
 
-    def ask(self, call: Callable[[Client], tuple[str, str]]) -> "asyncio.Future[Any]":
+    def send(self, call: Callable[[Client], tuple[str, str]]) -> "asyncio.Future[Any]":
         answer: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self.open.append((call(Client()), answer))
         return answer
@@ -47,17 +47,17 @@ def event(kind: str, path: str) -> Any:
     return SimpleNamespace(type=kind, path=path)
 
 
-async def test_an_answer_from_before_a_deletion_that_is_read_after_it() -> None:
+async def test_stale_reply_handled_after_a_deletion() -> None:
     """A znode that is recreated afterwards is watched again."""
     link: Any = Link()
     watcher = Watcher(PREFIX)
-    watcher.begin(link)
+    watcher.start(link)
     await link.answer("exists", PREFIX, SimpleNamespace(mzxid=1))
     await link.answer("children", PREFIX, ["register"])
     await link.answer("exists", PATH, SimpleNamespace(mzxid=2))
     await link.answer("children", PATH, [])
     assert watcher.complete.is_set()
-    happened: Callable[[Any], None] = watcher._event
+    happened: Callable[[Any], None] = watcher._callback
     happened(event("CHANGED", PATH))
     happened(event("DELETED", PATH))
     await link.answer("exists", PATH, SimpleNamespace(mzxid=3))

@@ -23,7 +23,7 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import Promoted, Sealed
-from pgregent.core.synchronous_standbys import standby_names
+from pgregent.core.synchronous_standbys import placeholder_names
 from pgregent.core.types import Incarnation, Postgres
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
@@ -157,7 +157,7 @@ class RealTrio(Trio):
         await self.prepare(name)
 
     async def prepare(self, name: str) -> None:
-        roles.set_due(self._real[name].config.data_dir, self._owner)
+        roles.request_creation(self._real[name].config.data_dir, self._owner)
         await self._real[name].ensure_roles()
         async with self._session(name) as conn:
             await conn.execute("CREATE TABLE writes (number int)")
@@ -318,12 +318,12 @@ class FakeServer:
     async def seal(self, round_: int, names: str) -> Sealed:
         return await self._do(self._port.seal(round_, names))
 
-    async def read_log(self, round_: int) -> Sealed:
-        return await self._do(self._port.read_log(round_))
+    async def read_wal_end(self, round_: int) -> Sealed:
+        return await self._do(self._port.read_wal_end(round_))
 
-    async def complete_log(self, round_: int, names: str, source: Upstream, until: int) -> Sealed:
+    async def complete_wal(self, round_: int, names: str, source: Upstream, until: int) -> Sealed:
         self.node.cluster_[source.name].start_agent()
-        return await self._do(self._port.complete_log(round_, names, source.name, until))
+        return await self._do(self._port.complete_wal(round_, names, source.name, until))
 
     async def promote(self, term: int, names: str) -> Promoted:
         # The checker wants to know who was elected.
@@ -351,8 +351,8 @@ class FakeServer:
     async def rewind(self, source: Upstream) -> None:
         await self._do(self._port.rewind(source.name))
 
-    async def copy(self, source: Upstream) -> None:
-        await self._do(self._port.copy(source.name))
+    async def prepare_clone(self, source: Upstream) -> None:
+        await self._do(self._port.prepare_clone(source.name))
 
     async def clone(self, source: Upstream) -> None:
         await self._do(self._port.clone(source.name))
@@ -423,7 +423,9 @@ async def real_standbys(trio: Trio) -> tuple[LocalServer, LocalServer, LocalServ
     await n1.keep_slots(("n2", "n3"))
     for name, server in (("n2", n2), ("n3", n3)):
         await server.clone(trio.upstream("n1"))
-        await server.start(label(name), standby_names(), trio.upstream("n1"), True, trio.deadline)
+        await server.start(
+            label(name), placeholder_names(), trio.upstream("n1"), True, trio.deadline
+        )
 
     async def both_stream() -> bool:
         return (await n2.observe()).streaming and (await n3.observe()).streaming

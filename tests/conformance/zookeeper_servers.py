@@ -205,7 +205,7 @@ def operator(host: str) -> Iterator[KazooClient]:
         client.close()
 
 
-class Relay:
+class Proxy:
     """A TCP proxy in front of a server; either direction can be held back and released."""
 
     def __init__(self, target_port: int) -> None:
@@ -247,8 +247,8 @@ class Relay:
 
 
 @asynccontextmanager
-async def relay_to(server: ZookeeperServer) -> AsyncGenerator[Relay]:
-    relay = Relay(server.port)
+async def proxy_to(server: ZookeeperServer) -> AsyncGenerator[Proxy]:
+    relay = Proxy(server.port)
     listener = await asyncio.start_server(relay.serve, "127.0.0.1", 0)
     relay.port = listener.sockets[0].getsockname()[1]
     try:

@@ -19,23 +19,30 @@ PAGE = ROOT / "docs" / "messages.md"
 
 NO_WHY = {
     # why `pgregent adopt` and `release` refuse
-    *("_again", "_beside", "_check_last_primary", "overtaken", "_go_back", "member_already"),
+    *(
+        "_resume_adoption",
+        "_join_existing",
+        "_check_last_primary",
+        "why_superseded",
+        "_superseded_message",
+        "already_member",
+    ),
     "_SHOW_PRIMARY",
-    *("synchronous_standby_names", "standby_names"),  # a setting of PostgreSQL
+    *("synchronous_standby_names", "placeholder_names"),  # a setting of PostgreSQL
 }
 AROUND = {
-    "adapters/postgres/server.py": {"_guard_event", "_tell_failed_start"},
-    "adapters/postgres/slots/logical_copies.py": {"_why_restart"},
-    "adapters/postgres/start_failure.py": {"_port", "_owner"},
-    "adapters/postgres/monitor/disks.py": {"full", "fault"},
+    "adapters/postgres/supervisor.py": {"_on_guard_event", "_report_failed_start"},
+    "adapters/postgres/slots/logical_copies.py": {"_request_restart"},
+    "adapters/postgres/start_failure.py": {"_port_problem", "_ownership_problem"},
+    "adapters/postgres/monitor/disks.py": {"full_disk_message", "check"},
     "adapters/postgres/monitor/observer.py": {"session_fault"},
-    "adapters/postgres/monitor/safety_settings.py": {"_rejects"},
-    "adapters/postgres/process/watchdog.py": {"_unusable"},
+    "adapters/postgres/monitor/safety_settings.py": {"_reload_error"},
+    "adapters/postgres/process/watchdog.py": {"_failure_message"},
     "agent/event_log.py": {"set_aside"},
-    "agent/patroni_keys/failover_key.py": {"_take_request"},
+    "agent/patroni_keys/failover_key.py": {"_handle_request"},
     "api/status.py": {"_member"},
 }
-TELLS = {"Announce", "_on_exit"}
+TELLS = {"Announce", "on_exit"}
 """By calling these, an agent hands over a sentence that the core has not made."""
 
 GAP = "\0"

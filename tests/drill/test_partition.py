@@ -21,7 +21,7 @@ def answers():
         return False
     return True
 
-cut_off(["127.0.0.2"], only_try=True)
+cut_off(["127.0.0.2"], dry_run=True)
 assert answers(), "it was only tried"
 cut_off(["127.0.0.2", "::2"])
 began = time.monotonic()
@@ -40,6 +40,6 @@ def test_for_five_seconds() -> None:
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost", "::1"])
-def test_members_of_one_machine_cannot_be_parted(host: str) -> None:
+def test_members_of_one_machine_cannot_be_partitioned(host: str) -> None:
     with pytest.raises(Refused, match="another member is on this machine"):
         addresses([host])

@@ -7,19 +7,19 @@ import pytest
 
 from pgregent.api.client import Statuses
 from pgregent.api.status import status
-from pgregent.core.types import Rule
-from pgregent.drill.redundancy import why_not_whole
+from pgregent.core.types import SyncSet
+from pgregent.drill.redundancy import why_not_redundant
 from tests.api.members import N1, N2, N3, node, primary, with_register
 
 Change = Callable[[dict[str, Any]], object]
 
 
-def told(change: Change) -> str:
+def verdict_after(change: Change) -> str:
     """Return the verdict on a healthy cluster after `change` is applied to its primary's status."""
-    state = with_register(primary(), rules=(Rule(N1, 1, (N2, N3)),))
+    state = with_register(primary(), rules=(SyncSet(N1, 1, (N2, N3)),))
     answer = status(node(state), dict)
     change(answer)
-    return why_not_whole(Statuses({"n1": answer, "n2": {"tags": {}}, "n3": {"tags": {}}}))
+    return why_not_redundant(Statuses({"n1": answer, "n2": {"tags": {}}, "n3": {"tags": {}}}))
 
 
 def without_a_standby(answer: dict[str, Any]) -> None:
@@ -40,7 +40,7 @@ def without_a_standby(answer: dict[str, Any]) -> None:
     ],
 )
 def test_what_is_missing_is_named(change: Change, why: str) -> None:
-    found = told(change)
+    found = verdict_after(change)
     assert why in found
     assert bool(why) == bool(found)
 
@@ -56,11 +56,11 @@ def test_what_is_missing_is_named(change: Change, why: str) -> None:
         ({}, {"sync_priority": 2}, False),
     ],
 )
-def test_tags_may_keep_a_standby_out_of_the_rule(n2: object, n3: object, whole: bool) -> None:
-    state = with_register(primary(), rules=(Rule(N1, 1, (N2,)),))
+def test_tags_may_exclude_a_standby_from_the_sync_set(n2: object, n3: object, whole: bool) -> None:
+    state = with_register(primary(), rules=(SyncSet(N1, 1, (N2,)),))
     answers = {"n1": status(node(state), dict), "n2": {"tags": n2}, "n3": {"tags": n3}}
-    assert (why_not_whole(Statuses(answers)) == "") == whole
+    assert (why_not_redundant(Statuses(answers)) == "") == whole
 
 
 def test_an_agent_that_does_not_answer() -> None:
-    assert why_not_whole(Statuses({"n1": None})) == "no answer from the agents of n1"
+    assert why_not_redundant(Statuses({"n1": None})) == "no answer from the agents of n1"

@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import sync_playwright
 
 from pgregent.drill.page import page
-from pgregent.drill.report import as_json, read_last, report
+from pgregent.drill.report import as_json, read_previous, report
 from tests.drill.drills import drill
 
 CHROMIUM = shutil.which("chromium")
@@ -18,13 +18,13 @@ FAULTS = [("postgres", 250), ("freeze", 1200), ("postgres", 350)]
 
 
 def test_the_next_report_is_compared_with_the_last(tmp_path: Path) -> None:
-    assert read_last(tmp_path) is None
+    assert read_previous(tmp_path) is None
     first = report(drill([("postgres", 400)]), "demo", None)
     (tmp_path / "20261201T000000Z.json").write_text(as_json(first))
     (tmp_path / "20261202T000000Z.json").write_text("{")
     (tmp_path / "20261203T000000Z.json").write_text('{"v": 2}')
-    found = report(drill(FAULTS), "demo", read_last(tmp_path))
-    assert (found.median_before("postgres"), found.median_before("freeze")) == (400, None)
+    found = report(drill(FAULTS), "demo", read_previous(tmp_path))
+    assert (found.previous_median("postgres"), found.previous_median("freeze")) == (400, None)
     told = json.loads(as_json(found))
     assert told["last"]["file"] == "20261201T000000Z.json"
     assert told["outage_ms"] == {"median": 350, "p95": 1200, "worst": 1200}

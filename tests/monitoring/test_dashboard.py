@@ -58,12 +58,12 @@ def ask(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
             server.terminate()
 
 
-def in_time(what: str, look: Callable[[], Any]) -> Any:
+def poll(what: str, check: Callable[[], Any]) -> Any:
     """Poll until the result is not empty, and return it."""
     end = time.monotonic() + 60
     while time.monotonic() < end:
         try:
-            if found := look():
+            if found := check():
                 return found
         except OSError:
             pass  # Prometheus is not listening yet.
@@ -77,31 +77,31 @@ def queries(panel: dict[str, Any], scope: str) -> list[str]:
 
 def test_every_panel_shows_something(cluster: Cluster, ask: Callable[..., Any]) -> None:
     primary = cluster.primary()
-    (found,) = in_time("a primary", lambda: ask("patroni_primary == 1"))
+    (found,) = poll("a primary", lambda: ask("patroni_primary == 1"))
     assert found["metric"]["name"] == primary
     scope = found["metric"]["scope"]
     with psycopg.connect(cluster.dsn) as connection:
         connection.execute("CREATE TABLE written AS SELECT generate_series(1, 100000) AS n")
     for panel in DASHBOARD["panels"]:
         for query in queries(panel, scope):
-            in_time(f"{panel['title']}: {query}", lambda query=query: ask(query))
+            poll(f"{panel['title']}: {query}", lambda query=query: ask(query))
     (members,) = (p for p in DASHBOARD["panels"] if p["type"] == "state-timeline")
     (query,) = queries(members, scope)
     shown = {one["metric"]["name"]: one["value"][1] for one in ask(query)}
     assert shown == {name: "2" if name == primary else "1" for name in cluster.members}
 
 
-def test_no_alert_of_a_cluster_that_is_well(ask: Callable[..., Any]) -> None:
-    in_time("the cluster was scraped", lambda: ask("count(up) == 3"))
+def test_a_healthy_cluster_raises_no_alert(ask: Callable[..., Any]) -> None:
+    poll("the cluster was scraped", lambda: ask("count(up) == 3"))
     assert ask('ALERTS{alertstate="firing"}') == []
 
 
 def test_the_annotation_marks_a_new_primary(cluster: Cluster, ask: Callable[..., Any]) -> None:
-    (found,) = in_time("a primary", lambda: ask("patroni_primary == 1"))
+    (found,) = poll("a primary", lambda: ask("patroni_primary == 1"))
     (mark,) = DASHBOARD["annotations"]["list"]
     query = mark["expr"].replace("$scope", found["metric"]["scope"])
     assert ask(query) == []
     assert cluster.cli("switchover", "--force").code == 0
-    in_time("the annotation", lambda: ask(query))
-    (alert,) = in_time("the alert", lambda: ask('ALERTS{alertstate="firing"}'))
+    poll("the annotation", lambda: ask(query))
+    (alert,) = poll("the alert", lambda: ask('ALERTS{alertstate="firing"}'))
     assert alert["metric"]["alertname"] == "PgregentPrimaryChanged"

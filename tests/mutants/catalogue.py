@@ -62,11 +62,11 @@ MUTANTS: tuple[Mutant, ...] = (
         file="core/primary.py",
         old="""\
     if state.cas is None:
-        write(state, appended(""",
+        write_register(state, with_set_appended(""",
         new="""\
     if state.cas is None:
-        do(state, ApplyRule(wanted, checkpoint=False))
-        write(state, appended(""",
+        request(state, ApplySyncSet(wanted, checkpoint=False))
+        write_register(state, with_set_appended(""",
         why="A primary that is cut off shrinks its rule by itself, while another is appointed.",
         caught_by=RULES + "test_a_primary_that_is_cut_off_does_not_shrink_its_rule_by_itself",
         says="S2: ",
@@ -74,8 +74,8 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="older rule forgotten at the CAS",
         file="core/synchronous_standbys.py",
-        old="rules=with_rule(mixed, rule), why=why)",
-        new="rules=(rule,), why=why)",
+        old="rules=with_sync_set(mixed, sync_set), why=why)",
+        new="rules=(sync_set,), why=why)",
         why="Until the names are in force, commits are acknowledged under the rule before.",
         caught_by=RULES + "test_the_rule_before_holds_while_the_names_are_the_old_ones",
         says="S1: ",
@@ -83,8 +83,8 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="older rules dropped before the barrier",
         file="core/primary.py",
-        old="elif state.server.barriered != rule and rule.strict:",
-        new="elif state.server.barriered != rule and len(register.rules) > 1:",
+        old="elif state.server.confirmed != sync_set and sync_set.strict:",
+        new="elif state.server.confirmed != sync_set and len(register.rules) > 1:",
         why="What was acknowledged under the rule before need not be on a member of the new one.",
         caught_by=RULES
         + "test_the_rule_before_holds_until_a_barrier_shows_that_the_new_one_is_met",
@@ -93,8 +93,8 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="older rules dropped at the appointment",
         file="core/failover/election.py",
-        old="rules=with_rule(register, make_rule(state, winner, followers)),",
-        new="rules=(make_rule(state, winner, followers),),",
+        old="rules=with_sync_set(register, make_sync_set(state, winner, followers)),",
+        new="rules=(make_sync_set(state, winner, followers),),",
         why="An election before the barrier can be won by one that holds nothing of the old term.",
         caught_by=RULES + "test_an_appointee_dies_and_one_that_is_behind_is_left",
         says="S1: ",
@@ -102,8 +102,8 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="older rules dropped at the handover",
         file="core/operations/switchover.py",
-        old="rules=with_rule(register, make_rule(state, heir, others)),",
-        new="rules=(make_rule(state, heir, others),),",
+        old="rules=with_sync_set(register, make_sync_set(state, target, others)),",
+        new="rules=(make_sync_set(state, target, others),),",
         why="The same where the office was handed over.",
         caught_by=RULES + "test_the_heir_of_a_handover_dies_and_one_that_is_behind_is_left",
         says="S1: ",
@@ -144,10 +144,10 @@ MUTANTS: tuple[Mutant, ...] = (
         file="core/synchronous_standbys.py",
         old="""\
 < state.settings.minimum_k:
-        return Rule(writer, 0, (), strict=True)""",
+        return SyncSet(writer, 0, (), strict=True)""",
         new="""\
 < 0:
-        return Rule(writer, 0, (), strict=True)""",
+        return SyncSet(writer, 0, (), strict=True)""",
         why="It acknowledges alone, though the operator wants one standby at least.",
         caught_by=RULES + "test_a_successor_has_the_minimum_too",
         says="n2 acknowledged a write",
@@ -155,7 +155,7 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="mixture not listed",
         file="core/synchronous_standbys.py",
-        old="return () if mixed in (*rules, rule) else (mixed,)",
+        old="return () if mixed in (*rules, sync_set) else (mixed,)",
         new="return ()",
         why="While k changes, walsenders let through what satisfies neither rule.",
         caught_by=RULES + "test_one_of_three_may_let_a_commit_through_while_two_are_to_confirm",
@@ -164,7 +164,7 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="stale walsender left",
         file="core/primary.py",
-        old="all_walsenders=rule.k > 1",
+        old="all_walsenders=sync_set.k > 1",
         new="all_walsenders=False",
         why="It waits for an older, smaller k, and lets the barrier through too.",
         caught_by=RULES + "test_a_walsender_that_still_waits_for_one_when_two_are_wanted",
@@ -184,7 +184,7 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="a standby counted that its primary does not see",
         file="core/synchronous_standbys.py",
-        old="not streams_as(state, record.incarnation) & labels",
+        old="not application_names(state, record.incarnation) & labels",
         new="not labels",
         why="The rule keeps one that confirms nothing.",
         caught_by=RULE_STORIES + "test_a_standby_without_a_walsender_does_not_count",
@@ -218,8 +218,8 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="appointment without a timeline check",
         file="core/failover/election.py",
-        old="if timeline not in appointed and timeline >= forgotten:",
-        new="if not appointed:",
+        old="if timeline not in elected and timeline >= forgotten:",
+        new="if not elected:",
         why="A log on a timeline that nobody was appointed for is the newest.",
         caught_by=ELECTIONS + "test_one_promoted_by_hand_is_not_appointed",
         says="S1: ",
@@ -335,7 +335,7 @@ names = {h.name for h in holders}
     Mutant(
         name="a standby that starts is left to an earlier primary",
         file="core/standby.py",
-        old="earlier = starts and 0 < state.server.told_in < register.term",
+        old="earlier = starts and 0 < state.server.requested_term < register.term",
         new="earlier = False",
         why="It waits for ever for WAL of a primary that is gone.",
         caught_by=UNOPENED + "test_a_standby_was_starting_at_a_failover",
@@ -344,7 +344,7 @@ names = {h.name for h in holders}
     Mutant(
         name="a copy begun while commits wait for the member",
         file="core/operations/reinitialize.py",
-        old="if still_counted(state, register, reinit.since):",
+        old="if is_still_in_sync_set(state, register, reinit.since):",
         new="if False:",
         why="Commits wait, and an election lacks it, though the others suffice.",
         caught_by=REINITIALIZE + "test_it_is_cloned_and_leaves_the_rule_first",
@@ -353,8 +353,8 @@ names = {h.name for h in holders}
     Mutant(
         name="a restart that asks to be succeeded",
         file="core/primary.py",
-        old="if not at_once and waited < SUCCESSION_WAIT and",
-        new="if waited < SUCCESSION_WAIT and",
+        old="if not at_once and waited < FAILOVER_WAIT and",
+        new="if waited < FAILOVER_WAIT and",
         why="A restart becomes a failover.",
         caught_by=RESTART + "test_a_primary_stays_primary",
         says="suspect",
@@ -364,12 +364,12 @@ names = {h.name for h in holders}
         file="core/standby.py",
         old="""\
         seal_and_vote(state, register)
-        try_appoint(state, register)
+        try_elect_winner(state, register)
         return
     state.server.vote = None""",
         new="""\
         seal_and_vote(state, register)
-        try_appoint(state, register)
+        try_elect_winner(state, register)
         if state.server.vote is not None and state.now - state.voted_at > 5.0:
             _follow(state, register)
         return
@@ -382,11 +382,11 @@ names = {h.name for h in holders}
         name="vote after a requested promotion without stopping",
         file="core/failover/voting.py",
         old="""\
-            state.why = "an election has begun: stopping, since a promotion cannot be recalled"
-            do(state, Stop(immediate=True), preempt=True)""",
+to abort its promotion"
+            request(state, Stop(immediate=True), preempt=True)""",
         new="""\
-            state.why = "an election has begun: sealing"
-            do(state, Seal(register.round), preempt=True)""",
+to abort its promotion"
+            request(state, Seal(register.round), preempt=True)""",
         why="The promotion cannot be recalled: its server goes on to write.",
         caught_by=PROMOTIONS + "test_a_server_that_may_still_promote_is_stopped_before_it_votes",
         says="is about to promote",
@@ -404,9 +404,11 @@ names = {h.name for h in holders}
         name="an overtaken promotion left to complete",
         file="core/standby.py",
         old="""\
-            state.why = "another member became the primary during its promotion: stopping"
-            do(state, Stop(immediate=True), preempt=True)""",
-        new="            _follow(state, register)",
+this promotion; stopping"
+            request(state, Stop(immediate=True), preempt=True)""",
+        new="""\
+this promotion; stopping"
+            _follow(state, register)""",
         why="A standby of the next term becomes a primary of the last.",
         caught_by=PROMOTIONS + "test_a_server_that_may_still_promote_follows_nobody",
         says="not within 1.0 s: it is stopped",
@@ -441,8 +443,8 @@ names = {h.name for h in holders}
     Mutant(
         name="a handover to one that has not everything",
         file="core/operations/switchover.py",
-        old="if heir.replay_lsn > postgres.checkpoint_lsn:",
-        new="if heir.replay_lsn > 0:",
+        old="if target.replay_lsn > postgres.checkpoint_lsn:",
+        new="if target.replay_lsn > 0:",
         why="The successor opens without what was acknowledged last.",
         caught_by=PROMOTIONS + "test_a_handover_is_only_to_one_that_has_it_all",
         says="S1: ",
@@ -453,15 +455,10 @@ names = {h.name for h in holders}
         file="core/primary.py",
         old="""\
     if state.server.written_seq != register.seq:
-        state.why = "confirming in the DCS that it is still the primary before it starts"
-        write(state, replace(register, seq=register.seq + 1))
-        return
+        state.why = "confirming in the DCS that this member is still the primary before it starts"
+        write_register(state, replace(register, seq=register.seq + 1))
 """,
-        new="""\
-    if state.read_at < state.started_at:
-        state.why = "reading in the DCS that it is still the primary before it starts"
-        return
-""",
+        new="    if state.read_at < state.started_at:\n",
         why="It can still land, when the old primary acknowledges again.",
         caught_by=REGISTER
         + "test_a_handover_under_way_is_overtaken_before_the_old_primary_starts_again",
@@ -470,9 +467,7 @@ names = {h.name for h in holders}
     Mutant(
         name="an older register accepted",
         file="core/cluster_view.py",
-        old="""\
-            _lost(state, register.seq)
-""",
+        old="            _note_register_lost(state, register.seq)\n",
         new="""\
             state.durable = replace(state.durable, register=register)
 """,
@@ -483,14 +478,8 @@ names = {h.name for h in holders}
     Mutant(
         name="a lost register written again during an election",
         file="core/dcs_restore.py",
-        old="""\
-    if register.electing:
-        return (
-            "an election was""",
-        new="""\
-    if not register:
-        return (
-            "an election was""",
+        old="    if register.electing:\n",
+        new="    if not register:\n",
         why="Somebody may have been appointed by it.",
         caught_by=AMNESIA + "test_not_while_it_may_have_been_succeeded",
         says="assert not [WriteRegister",
@@ -525,7 +514,7 @@ names = {h.name for h in holders}
     Mutant(
         name="a lost register written again with the next numbers",
         file="core/dcs_restore.py",
-        old="fresh = max(known + JUMP, int(state.epoch * 1000))",
+        old="fresh = max(known + SEQ_JUMP, int(state.epoch * 1000))",
         new="fresh = register.seq + 1",
         why="Votes, and copies, of what was lost are taken for its.",
         caught_by=AMNESIA + "test_it_is_written_again_newer_than_whatever_was_seen",
@@ -553,12 +542,8 @@ names = {h.name for h in holders}
     Mutant(
         name="grants under an older rule counted",
         file="core/lease.py",
-        old="""\
-    rule = register.rule
-""",
-        new="""\
-    rule = register.rules[0]
-""",
+        old="    sync_set = register.sync_set\n",
+        new="    sync_set = register.rules[0]\n",
         why="That it was dropped may have landed unheard: others can elect.",
         caught_by=DCS_STORIES + "test_grants_under_a_rule_that_was_dropped_unheard_do_not_count",
         says="S6: ",
@@ -615,9 +600,7 @@ state.read_at = state.now
     Mutant(
         name="serving without authority",
         file="core/publish.py",
-        old="""\
-        and has_authority(state)
-""",
+        old="        and has_lease(state)\n",
         new="",
         why="The same, where the guard is late.",
         caught_by=AUTHORITY + "test_who_has_no_authority_any_more_does_not_serve",
@@ -626,7 +609,7 @@ state.read_at = state.now
     Mutant(
         name="older rules dropped before the guard has its deadline",
         file="core/primary.py",
-        old="    elif len(register.rules) > 1 and not _deadline_is_kept(state, rule):",
+        old="    elif len(register.rules) > 1 and not _deadline_is_confirmed(state, sync_set):",
         new="    elif False:",
         why="Others can be appointed, and nothing stops this server if its agent dies.",
         caught_by=AUTHORITY + "test_the_older_rules_are_dropped_when_the_guard_has_its_deadline",
@@ -636,9 +619,10 @@ state.read_at = state.now
         name="a superseded primary left to its deadline",
         file="core/standby.py",
         old="""\
-            do(state, Stop(immediate=True), preempt=True)
+            request(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if state.durable.promoting:
-            state.why = "another member""",
+            state.why = (
+                "another member""",
         new="""\
         case PgState.STANDBY if state.durable.promoting:
             state.why = "another member""",
@@ -651,14 +635,12 @@ state.read_at = state.now
     Mutant(
         name="gate opened before the barrier",
         file="core/primary.py",
-        old="""\
-    elif state.server.applied != rule:
-        state.why = f"applying""",
+        old="    elif state.server.applied != sync_set:\n",
         new="""\
     elif not state.server.opened:
         _open(state, register)
-    elif state.server.applied != rule:
-        state.why = f"applying""",
+    elif state.server.applied != sync_set:
+""",
         why="Clients see what a crash made visible, and what is lost later.",
         caught_by=PROMOTIONS + "test_what_a_crash_made_visible_is_not_shown_before_others_have_it",
         says="serves('n1')",
@@ -709,17 +691,16 @@ state.read_at = state.now
                 self._persist()
 """,
         why="After a crash the member does not know what it has promised.",
-        caught_by=LOOP + "test_what_the_others_are_told_is_on_disk",
+        caught_by=LOOP + "test_state_is_on_disk_before_it_is_published",
         says="Left contains one more item",
     ),
     Mutant(
         name="a promise that cannot be saved",
         file="agent/loop.py",
-        old="""\
-            raise Unavailable("disk", f"cannot save this member's state: {error}") from error""",
-        new='            log.error("cannot save this member\'s state: %s", error)',
+        old='raise Unavailable("disk", f"could not save the member\'s state: {error}") from error',
+        new='log.error("could not save the member\'s state: %s", error)',
         why="The member goes on as if it were on disk.",
-        caught_by=LOOP + "test_what_cannot_be_saved_is_not_acted_on",
+        caught_by=LOOP + "test_state_that_cannot_be_saved_is_not_acted_on",
         says="it goes on",
     ),
     Mutant(
@@ -743,15 +724,19 @@ state.read_at = state.now
         old="self.post(CasAnswer(effect, True, asked_at=asked_at))",
         new="self.post(CasAnswer(effect, True, asked_at=self._clock.now()))",
         why="The answer may be old when it arrives.",
-        caught_by=LOOP + "test_a_write_counts_from_when_it_was_asked",
+        caught_by=LOOP + "test_a_write_counts_from_the_time_of_the_request",
         says="assert 106.0 == 103.0",
     ),
     # A member that cannot serve gives way
     Mutant(
         name="one without the DCS appointed",
         file="core/failover/election.py",
-        old='    if not state.dcs_ok:\n        return False, "it does not reach',
-        new='    if False:\n        return False, "it does not reach',
+        old="""\
+    if not state.dcs_ok:
+        return False, "the member""",
+        new="""\
+    if False:
+        return False, "the member""",
         why="It cannot drop the rules before its own, and never serves.",
         caught_by=LASTING + "test_a_member_that_does_not_reach_the_dcs_is_passed_over",
         says="one of n1, n3 serves",
@@ -777,8 +762,8 @@ state.read_at = state.now
     Mutant(
         name="nobody completes its log from an ineligible leader",
         file="core/failover/voting.py",
-        old="if (found := catching_up(counted, cast)) is not None:",
-        new="if (found := catching_up(register, {})) is not None:",
+        old="if (found := catch_up_plan(counted, cast)) is not None:",
+        new="if (found := catch_up_plan(register, {})) is not None:",
         why="The only one with everything may not be primary, and blocks the election.",
         caught_by=LASTING + "test_a_standby_that_may_not_be_primary_blocks_nobody",
         says="one of n3 serves",
@@ -787,7 +772,7 @@ state.read_at = state.now
     Mutant(
         name="a segment with a hole at the start of a server",
         file="adapters/postgres/conf/conf_files.py",
-        old="        fill_holes(data)\n",
+        old="        complete_first_segments(data)\n",
         new="        pass\n",
         why="What the standby acknowledged is hidden behind it.",
         caught_by=HOLES + "test_after_a_power_cut",
@@ -795,8 +780,8 @@ state.read_at = state.now
     ),
     Mutant(
         name="a segment with a hole at a seal",
-        file="adapters/postgres/server.py",
-        old="await self._files(fill_holes, self.config.data_dir, position.lsn)",
+        file="adapters/postgres/sealed_wal.py",
+        old="await self._files(complete_first_segments, config.data_dir, position.lsn)",
         new="pass",
         why="PostgreSQL cannot read its last record again, and the promotion ends in a PANIC.",
         caught_by=HOLES + "test_promoted_without_a_restart",
@@ -879,14 +864,14 @@ state.read_at = state.now
         new="        return await",
         why="A vote says less than its log has, and one that has less than that is appointed.",
         caught_by="tests/conformance/test_end_of_wal.py::"
-        "test_what_recovery_reads_between_two_looks_is_in_the_vote",
-        says="its vote says less",
+        "test_vote_includes_wal_replayed_between_two_polls",
+        says="the vote is behind the end of WAL",
     ),
     Mutant(
         name="mixture with the new k",
         file="core/synchronous_standbys.py",
         old="min(r.k for r in real), tuple(sorted(members))",
-        new="rule.k, tuple(sorted(members))",
+        new="sync_set.k, tuple(sorted(members))",
         why="While k rises, walsenders that still wait for fewer let commits through.",
         caught_by=RULES + "test_one_of_three_may_let_a_commit_through_while_two_are_to_confirm",
         says="serves('n2')",
@@ -912,8 +897,8 @@ state.read_at = state.now
     Mutant(
         name="a vote that outlives its server",
         file="core/effect_results.py",
-        old="state.server = ServerLife()",
-        new="state.server = ServerLife(vote=state.server.vote)",
+        old="state.server = ServerRun()",
+        new="state.server = ServerRun(vote=state.server.vote)",
         why="The others may appoint a member whose server is dead.",
         caught_by=READER + "test_a_voter_whose_server_dies_votes_again",
         says="a dead server votes",
@@ -921,8 +906,8 @@ state.read_at = state.now
     Mutant(
         name="every rule asked when the register is lost",
         file="core/dcs_restore.py",
-        old="if not register.rule.lets_elect(absent):",
-        new="if not all(rule.lets_elect(absent) for rule in register.rules):",
+        old="if not register.sync_set.can_elect(absent):",
+        new="if not all(sync_set.can_elect(absent) for sync_set in register.rules):",
         why="That the older ones were dropped may have landed unheard.",
         caught_by=DCS_STORIES + "test_a_standby_may_have_left_the_rule_unheard",
         says="S2: ",
@@ -960,8 +945,8 @@ state.read_at = state.now
     Mutant(
         name="a deadline that was told taken for confirmed",
         file="core/primary.py",
-        old="return rule.k == 0 or kept is not None",
-        new="return rule.k == 0 or state.deadline is not None",
+        old="return sync_set.k == 0 or kept is not None",
+        new="return sync_set.k == 0 or state.deadline is not None",
         why="Others can be appointed, and nothing stops this server.",
         caught_by=READER + "test_nobody_succeeds_a_primary_whose_guard_does_not_hear_its_deadline",
         says="S6: ",
@@ -979,7 +964,7 @@ state.read_at = state.now
     Mutant(
         name="an asynchronous primary given up before its lease ends",
         file="core/failover/asynchronous.py",
-        old="over = began + max(rule.lease for rule in lost) * DRIFT + GUARD_TIME",
+        old="over = began + max(sync_set.lease for sync_set in lost) * DRIFT + GUARD_TIME",
         new="over = began",
         why="Two nodes acknowledge commits.",
         caught_by=ASYNCHRONOUS + "test_a_primary_whose_host_dies_is_succeeded_after_its_lease",
@@ -997,8 +982,8 @@ state.read_at = state.now
     Mutant(
         name="one grant where each member could be appointed alone",
         file="core/lease.py",
-        old="needed = len(rule.members) if rule.asynchronous else rule.k",
-        new="needed = 1 if rule.asynchronous else rule.k",
+        old="needed = len(sync_set.members) if sync_set.asynchronous else sync_set.k",
+        new="needed = 1 if sync_set.asynchronous else sync_set.k",
         why="The other one lets somebody else be appointed meanwhile.",
         caught_by=ASYNCHRONOUS + "test_a_primary_without_dcs_goes_on_while_all_standbys_answer",
         says="n1 stops",
@@ -1006,7 +991,7 @@ state.read_at = state.now
     Mutant(
         name="a dead PostgreSQL's log left to itself",
         file="core/primary.py",
-        old="voters = (state.me,) if register.rule.asynchronous else ()",
+        old="voters = (state.me,) if register.sync_set.asynchronous else ()",
         new="voters = ()",
         why="Clients wait for its recovery, though a standby could have all commits at once.",
         caught_by=ASYNCHRONOUS + "test_nothing_is_lost_while_the_old_primarys_agent_lives",
@@ -1024,7 +1009,7 @@ state.read_at = state.now
     Mutant(
         name="no start without the primary's address",
         file="core/standby.py",
-        old="state.now - state.started_at >= OPENING_PATIENCE:",
+        old="state.now - state.started_at >= NEW_PRIMARY_WAIT:",
         new="False:",
         why="The only member that is left cannot be made the primary.",
         caught_by=LOSSES + "test_a_loss_can_be_accepted_though_nobody_knows_the_primarys_address",

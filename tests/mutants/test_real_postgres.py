@@ -18,11 +18,11 @@ from pgregent.adapters.postgres.postmaster import children_titled
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Unavailable
-from pgregent.core.synchronous_standbys import standby_names
+from pgregent.core.synchronous_standbys import placeholder_names
 from tests.conformance import pg
 from tests.conformance.trio import Trio, any_of, label, real_trio
 
-NOBODY = standby_names()
+NOBODY = placeholder_names()
 
 
 @pytest.fixture

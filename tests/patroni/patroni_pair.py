@@ -21,7 +21,7 @@ from tests.cluster.nodes import Events
 from tests.cluster.pair import HOST, Pair
 from tests.cluster.plain import as_servers_user, own
 from tests.cluster.processes import wait_for
-from tests.conformance.etcd_servers import EtcdServer, text
+from tests.conformance.etcd_servers import EtcdServer, to_base64
 
 PATRONI_S = 90.0
 # The seed's timers make Patroni slow, and nothing else.
@@ -125,7 +125,7 @@ class PatroniPair(Pair):
         """What a key below the scope's holds."""
         key = f"{self.scope_dir}/{name}"
         if isinstance(self.zookeeper, EtcdServer):
-            found = self.zookeeper.ask("kv/range", {"key": text(key)}).get("kvs", [])
+            found = self.zookeeper.ask("kv/range", {"key": to_base64(key)}).get("kvs", [])
             return b64decode(found[0]["value"]).decode() if found else None
         client = KazooClient(self.zookeeper.host)
         client.start(timeout=PATRONI_S)

@@ -11,7 +11,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from pgregent.drill.timing import outage
+from pgregent.drill.timing import measure_downtime
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import ENTRY, Pace
 from tests.cluster.faults import kill_node
@@ -53,7 +53,7 @@ class Told:
             lambda: self._writers.acknowledged_since(done) > 5,
             timeout=SOON_S,
         )
-        seen = outage(self._writers.history, ENTRY, began, time.monotonic())
+        seen = measure_downtime(self._writers.history, ENTRY, began, time.monotonic())
         print(f"{what}: nothing was acknowledged for {seen.gap:.2f} s")
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.drill.timing import outage
+from pgregent.drill.timing import measure_downtime
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import ENTRY, Pace
 from tests.cluster.processes import wait_for
@@ -129,7 +129,7 @@ def _adopt(site: Site, writers: Writers) -> None:
     for name in NAMES:
         site.wait_sql(name, DECODABLE, [(True,)])
     _wait_as_tagged(site)
-    gap = outage(writers.history, ENTRY, began, time.monotonic()).gap
+    gap = measure_downtime(writers.history, ENTRY, began, time.monotonic()).gap
     print(f"behind HAProxy, nothing was acknowledged for {gap:.2f} s")
 
 

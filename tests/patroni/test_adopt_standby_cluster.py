@@ -9,7 +9,7 @@ import pytest
 
 from tests.cluster.processes import wait_for
 from tests.cluster.site import HOST, Site
-from tests.conformance.etcd_servers import EtcdServer, text
+from tests.conformance.etcd_servers import EtcdServer, to_base64
 
 pytestmark = pytest.mark.needs("etcd")
 
@@ -24,7 +24,7 @@ def follow(first: Site, second: Site, row: int) -> None:
 
 def value(etcd: EtcdServer, key: str) -> str:
     """What one of Patroni's keys holds."""
-    found = etcd.ask("kv/range", {"key": text(f"/service/site/{key}")}).get("kvs", [])
+    found = etcd.ask("kv/range", {"key": to_base64(f"/service/site/{key}")}).get("kvs", [])
     return b64decode(found[0]["value"]).decode() if found else ""
 
 

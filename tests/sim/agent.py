@@ -5,15 +5,14 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from pgregent.core.effects import (
-    Admit,
+    AdmitClients,
     Announce,
-    ApplyRule,
+    ApplySyncSet,
     Barrier,
     CatchUp,
     Checkpoint,
     Clone,
-    CompleteLog,
-    Copy,
+    CompleteWal,
     Deadline,
     Detach,
     Effect,
@@ -21,11 +20,12 @@ from pgregent.core.effects import (
     Follow,
     Initdb,
     PostgresEffect,
+    PrepareClone,
     Probe,
     Promote,
     Publish,
     PutMember,
-    ReadLog,
+    ReadWalEnd,
     RemoveMember,
     Rewind,
     Seal,
@@ -39,7 +39,7 @@ from pgregent.core.events import (
     CasAnswer,
     Created,
     DcsFailed,
-    DeadlineKept,
+    DeadlineConfirmed,
     Done,
     Event,
     Failed,
@@ -55,7 +55,7 @@ from pgregent.core.events import (
 from pgregent.core.publish import serving
 from pgregent.core.state import State
 from pgregent.core.step import step
-from pgregent.core.synchronous_standbys import standby_names, synchronous_standby_names
+from pgregent.core.synchronous_standbys import placeholder_names, synchronous_standby_names
 from pgregent.core.types import Incarnation, Record
 from pgregent.core.upstream import REMOTE
 from tests.sim.port import Port
@@ -76,7 +76,7 @@ class SimAgent:
         self.node, self.world = node, node.world
         self.proc = Proc(f"{node.name} agent")
         now = node.clock()
-        self.state = State.of_new_life(node.settings, node.store, now, node.wall())
+        self.state = State.at_start(node.settings, node.store, now, node.wall())
         self.port = Port(node)
         self._events: deque[Event] = deque()
         self._pg: Task | None = None
@@ -187,12 +187,12 @@ class SimAgent:
             case Barrier():
                 if self._barrier is not None:
                     self._barrier.cancel()
-                work = self.port.barrier(synchronous_standby_names(effect.rule))
+                work = self.port.barrier(synchronous_standby_names(effect.sync_set))
                 fails = self.world.rates.effect_fails
                 self._barrier = Task(
                     self.world, self.proc, work, lambda r, e: self._answered(effect, r, e), fails
                 )
-            case Copy():
+            case PrepareClone():
                 if self._copy is not None:
                     self._copy.cancel()
                 self._copy = self._spawn(
@@ -207,7 +207,7 @@ class SimAgent:
                 asked_at = self.node.clock()
                 self._spawn(
                     self.port.set_deadline(number, at),
-                    lambda r, e: None if e else self.post(DeadlineKept(at, asked_at)),
+                    lambda r, e: None if e else self.post(DeadlineConfirmed(at, asked_at)),
                 )
             case _ if isinstance(effect, PostgresEffect):
                 self._postgres(effect)
@@ -232,11 +232,11 @@ class SimAgent:
             case Detach():
                 self.node.replace_agent()
 
-    def _run_copy(self, effect: Copy) -> Work:
-        source, of = effect.source, effect.of or effect.source
-        yield from self.port.copy(self._upstream(source), self._upstream(of), effect.term)
+    def _run_copy(self, effect: PrepareClone) -> Work:
+        source, of = effect.source, effect.donor or effect.source
+        yield from self.port.prepare_clone(self._upstream(source), self._upstream(of), effect.term)
 
-    def _copied(self, effect: Copy, error: Exception | None) -> None:
+    def _copied(self, effect: PrepareClone, error: Exception | None) -> None:
         self.post(Done(effect) if error is None else Failed(effect, str(error)))
 
     def _put_newest(self) -> Work:
@@ -268,7 +268,14 @@ class SimAgent:
         else:
             told = isinstance(
                 effect,
-                Barrier | Seal | CatchUp | CompleteLog | Follow | Promote | ApplyRule | Checkpoint,
+                Barrier
+                | Seal
+                | CatchUp
+                | CompleteWal
+                | Follow
+                | Promote
+                | ApplySyncSet
+                | Checkpoint,
             )
             self.post(Done(effect, result, None if told else self.port.look()))
 
@@ -286,28 +293,30 @@ class SimAgent:
         port, label = self.port, self.state.me.label
         match effect:
             case Start(_, rule, upstream, deadline, called):
-                names = standby_names() if rule is None else synchronous_standby_names(rule)
+                names = placeholder_names() if rule is None else synchronous_standby_names(rule)
                 source = self._upstream(upstream) if upstream is not None else None
                 yield from port.start(called or label, names, source, rule is None, deadline)
-            case Admit():
+            case AdmitClients():
                 yield from port.admit()
             case Stop(immediate):
                 yield from port.stop(immediate)
             case Follow(upstream, _, called):
-                yield from port.follow(called or label, standby_names(), self._upstream(upstream))
+                yield from port.follow(
+                    called or label, placeholder_names(), self._upstream(upstream)
+                )
             case Seal(round_):
-                return (yield from port.seal(round_, standby_names()))
+                return (yield from port.seal(round_, placeholder_names()))
             case CatchUp(round_, source, until):
                 where = self._upstream(source)
-                return (yield from port.catch_up(round_, standby_names(), where, until))
-            case ReadLog(round_):
-                return (yield from port.read_log(round_))
-            case CompleteLog(round_, source, until):
+                return (yield from port.catch_up(round_, placeholder_names(), where, until))
+            case ReadWalEnd(round_):
+                return (yield from port.read_wal_end(round_))
+            case CompleteWal(round_, source, until):
                 where = self._upstream(source)
-                return (yield from port.complete_log(round_, standby_names(), where, until))
+                return (yield from port.complete_wal(round_, placeholder_names(), where, until))
             case Promote(term, standbys):
-                return (yield from port.promote(term, standby_names(), standbys))
-            case ApplyRule(rule, checkpoint, every):
+                return (yield from port.promote(term, placeholder_names(), standbys))
+            case ApplySyncSet(rule, checkpoint, every):
                 yield from port.apply_names(synchronous_standby_names(rule), checkpoint, every)
             case Checkpoint():
                 yield from port.checkpoint()
@@ -405,7 +414,7 @@ class SimAgent:
     def _settled(self) -> bool:
         state, register = self.state, self.state.register
         if state.is_primary and register is not None and register.rules:
-            heard = (state.peer(m.name).heard_at for m in register.rule.members)
+            heard = (state.peer(m.name).heard_at for m in register.sync_set.members)
             silent = any(self.node.clock() - at > SILENT_AFTER for at in heard)
             return serving(state) and len(register.rules) == 1 and not silent
         if not state.postgres.streaming or register is None:

@@ -6,7 +6,7 @@ from random import Random
 from pgregent.core.events import RestoreDcs
 from pgregent.core.synchronous_standbys import can_elect, satisfies_all
 from pgregent.core.types import Register, Stage
-from pgregent.core.wal_high_water import is_short
+from pgregent.core.wal_high_water import has_lost_wal
 from tests.sim.cluster import Cluster
 from tests.sim.fake_link import FAST
 from tests.sim.node import Node
@@ -91,7 +91,7 @@ class Chaos:
         there = disk.exists and disk.usable and not disk.foreign
         known = (n.agent.state for n in self.nodes() if n.agent is not None)
         counts = there and node.store.stage is Stage.NONE
-        return counts and not any(is_short(state, me, disk.position) for state in known)
+        return counts and not any(has_lost_wal(state, me, disk.position) for state in known)
 
     def holds_all(self, nodes: Iterable[Node]) -> bool:
         """Whether these hold whatever the register says may be only there."""
@@ -111,7 +111,7 @@ class Chaos:
         if register is None or not register.rules or not known:
             return False
         holders = frozenset(n.store.incarnation for n in nodes if self.whole(n))
-        return register.rule.asynchronous and can_elect(register, holders)
+        return register.sync_set.asynchronous and can_elect(register, holders)
 
     # --- healing -------------------------------------------------------------------------------
 

@@ -7,12 +7,12 @@ from pathlib import Path
 import click
 
 from pgregent.core.errors import Refused
-from tests.sim.nightly import TALLY, Proof
+from tests.sim.nightly import TALLY, StoredTally
 from tests.sim.nightly import report as write_report
 from tests.sim.pool import cores, play_on_all_cores
 from tests.sim.schedule import ONE_FAULT, SITES, THEMES, Outcome, play, replay
 from tests.sim.shrink import shrink as shrunk
-from tests.sim.tally import ENOUGH, Tally
+from tests.sim.tally import COVERAGE_MIN_SCHEDULES, Tally
 from tests.sim.tape import Tape
 from tests.sim.tapefile import REGRESSIONS, load, save
 from tests.sim.world import transcript
@@ -86,11 +86,11 @@ def run(
     )
     for _, part in parts:
         tally.add(part)
-        for seed, problem in part.bad.items():
+        for seed, problem in part.failures.items():
             click.echo(f"seed {seed}: {problem}")
     failed = _report(tally, with_missing=not theme)
     if cut:
-        for seed in sorted(tally.bad)[:SHRUNK_AT_MOST]:
+        for seed in sorted(tally.failures)[:SHRUNK_AT_MOST]:
             _shrink(play(seed, theme), keep / f"seed-{seed}.json", SHRINK_SECONDS)
     sys.exit(failed)
 
@@ -98,20 +98,22 @@ def run(
 def _report(tally: Tally, *, with_missing: bool) -> bool:
     """Print the sums; whether something is wrong."""
     speed = tally.schedules / tally.cpu_s if tally.cpu_s else 0.0
-    _table("struck", tally.struck)
-    _table("while there was", tally.during)
+    _table("struck", tally.fault_counts)
+    _table("while there was", tally.phase_counts)
     click.echo(
         f"{tally.schedules} schedules, {tally.events} events (at least {tally.fewest_events} each),"
         f" {tally.acked} acknowledged writes, {tally.terms} terms; {speed:.1f} schedules and "
         f"{tally.events / max(tally.cpu_s, 0.001):,.0f} events per second and core; "
-        f"{len(tally.bad)} bad"
+        f"{len(tally.failures)} bad"
     )
     missing = tally.missing() if with_missing else []
     for name in missing:
         click.echo(f"never struck in {tally.schedules} schedules: {name}")
-    if with_missing and tally.schedules < ENOUGH:
-        click.echo(f"(whether everything struck is asked from {ENOUGH} schedules on)")
-    return bool(tally.bad or missing)
+    if with_missing and tally.schedules < COVERAGE_MIN_SCHEDULES:
+        click.echo(
+            f"(whether everything struck is asked from {COVERAGE_MIN_SCHEDULES} schedules on)"
+        )
+    return bool(tally.failures or missing)
 
 
 def _table(title: str, counts: dict[str, int]) -> None:
@@ -203,17 +205,17 @@ def nightly(
     changed they begin anew.
     """
     try:
-        proof = Proof(path)
+        proof = StoredTally(path)
     except Refused as refused:
         raise click.UsageError(str(refused)) from refused
-    had = len(proof.tally.bad)
+    had = len(proof.tally.failures)
     try:
         proof.play(schedules, jobs or cores(), lambda p: _progress(p, schedules), limit)
     except KeyboardInterrupt:
         click.echo("\nstopped; what was played is kept")
     click.echo("")
     failed = _report(proof.tally, with_missing=True)
-    for seed in sorted(proof.tally.bad)[had:][:SHRUNK_AT_MOST]:
+    for seed in sorted(proof.tally.failures)[had:][:SHRUNK_AT_MOST]:
         _shrink(play(seed), keep / f"seed-{seed}.json", SHRINK_SECONDS)
     sys.exit(failed)
 
@@ -224,10 +226,10 @@ def report_command() -> None:
     write_report()
 
 
-def _progress(proof: Proof, schedules: int) -> None:
+def _progress(proof: StoredTally, schedules: int) -> None:
     tally = proof.tally
     done = f"core {proof.core}: {tally.schedules} of {schedules} schedules"
-    click.echo(f"\r{done}, {len(tally.bad)} bad, seed {proof.next - 1} ", nl=False)
+    click.echo(f"\r{done}, {len(tally.failures)} bad, seed {proof.next - 1} ", nl=False)
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
-from pgregent.core.routes import Heard, route
+from pgregent.core.routes import TimedRecord, route
 from pgregent.core.types import PgState, Record, Register, Settings
 from tests.sim.agent import Channel
 from tests.sim.fake_dcs import FakeDcs
@@ -21,7 +21,7 @@ class Gate:
 
     def __init__(self, cluster: "Cluster", name: str) -> None:
         self.cluster, self.name, self.world = cluster, name, cluster.world
-        self.records: dict[str, Heard] = {}
+        self.records: dict[str, TimedRecord] = {}
         self.newest: Register | None = None
         self.term = 0
         self.acked = 0
@@ -33,7 +33,7 @@ class Gate:
         name, register = record.incarnation.name, record.register
         before = self.records.get(name)
         if before is None or record.beat >= before.record.beat:
-            self.records[name] = Heard(record, self.world.now)
+            self.records[name] = TimedRecord(record, self.world.now)
         if register is not None and (self.newest is None or register.seq > self.newest.seq):
             self.newest = register
 

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from pgregent.core.types import Durable, PgState, Stage
-from pgregent.core.wal_high_water import is_short
+from pgregent.core.wal_high_water import has_lost_wal
 from tests.sim.chaos import Chaos
 from tests.sim.fake_wal import Disk
 from tests.sim.node import Node
@@ -243,7 +243,7 @@ def fill_disk(chaos: Chaos) -> bool:
 def lose_data(chaos: Chaos) -> bool:
     """Only where the rules tolerate it: every other log that they name is there."""
     node, register = chaos.node(), chaos.cluster.checker.forgotten or chaos.register
-    if register is None or not register.rules or register.rule.k == 0:
+    if register is None or not register.rules or register.sync_set.k == 0:
         return False
     named = {m for r in register.rules for m in (r.writer, *r.members)}
     whole = {n.store.incarnation for n in chaos.nodes() if chaos.whole(n)}
@@ -284,8 +284,8 @@ def _restore(chaos: Chaos, node: Node, snapshot: tuple[Disk, Durable]) -> None:
     if any(s.switchover is not None or s.leaving is not None for s in agents):
         return
     known = len(agents) == len(others) and all(
-        is_short(state, durable.incarnation, disk.position)
-        and not any(is_short(state, n.store.incarnation, n.disk.position) for n in others)
+        has_lost_wal(state, durable.incarnation, disk.position)
+        and not any(has_lost_wal(state, n.store.incarnation, n.disk.position) for n in others)
         for state in agents
     )
     told = (r.proved.get(durable.incarnation.id) for r in chaos.cluster.dcs.members.values())

@@ -377,7 +377,7 @@ class Checker:
             if node is primary:
                 continue
             receiver = node.server.receiver if node.server else None
-            relay = self.nodes.get(node.settings.relay, primary)
+            relay = self.nodes.get(node.settings.replicate_from, primary)
             streams = receiver is not None and receiver.upstream in (server, relay.server)
             past_fork = receiver is not None and receiver.timeline != server.timeline
             if not streams or past_fork or not node.agent or node.agent.state.register != register:
@@ -386,8 +386,8 @@ class Checker:
                 return f"{node.name} is behind"
         seen = {link.standby.node.name for link in server.senders}
         wanted = self._settled_rule(primary, [n for n in expected if n.name in seen])
-        if (register.rule.k, {m.name for m in register.rule.members}) != wanted:
-            return f"the rule is {register.rule}"
+        if (register.sync_set.k, {m.name for m in register.sync_set.members}) != wanted:
+            return f"the rule is {register.sync_set}"
         return self._reasons(register, expected)
 
     @staticmethod
@@ -395,7 +395,10 @@ class Checker:
         """The k and the members of the rule while these standbys stream from the primary."""
         if not primary.settings.synchronous:
             return 0, {n.name for n in standbys}
-        k, may = primary.settings.nodes_wanted_k, [n for n in standbys if not n.settings.nosync]
+        k, may = (
+            primary.settings.synchronous_node_count,
+            [n for n in standbys if not n.settings.nosync],
+        )
         ranks = sorted(n.settings.sync_priority for n in may if not n.settings.nofailover)
         least = ranks[-k] if len(ranks) >= k else 0
         return min(k, len(may)), {n.name for n in may if n.settings.sync_priority >= least}
@@ -410,7 +413,7 @@ class Checker:
             source = feeds.upstream.node.name if feeds else name
             begins = f"streaming from {source} in term {term}"
             if node.name == name:
-                begins = f"primary of term {term}; {register.rule.effect}"
+                begins = f"primary of term {term}; {register.sync_set.effect}"
             if not why.startswith(begins):
                 return f"L3: {node.name} says {why!r}, not {begins!r}"
         return ""

@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 
 from pgregent.core import cluster_view, primary, publish, standby, step, synchronous_standbys
-from pgregent.core.effects import ApplyRule, Follow
+from pgregent.core.effects import ApplySyncSet, Follow
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import Sealed
 from pgregent.core.failover import election, voting
 from pgregent.core.operations import switchover
-from pgregent.core.requests import do
+from pgregent.core.requests import request
 from pgregent.core.state import State
 from pgregent.core.types import (
     Durable,
@@ -21,8 +21,8 @@ from pgregent.core.types import (
     Position,
     Record,
     Register,
-    Rule,
     Stage,
+    SyncSet,
     Vote,
 )
 from tests.sim import scenes
@@ -41,39 +41,39 @@ NO_BARRIER_SEED = 50
 def one_seal_too_few(patch: Patch) -> None:
     """An election is content with one member less than it takes."""
 
-    def satisfied_by(self: Rule, holders: frozenset[Incarnation]) -> bool:
+    def satisfied_by(self: SyncSet, holders: frozenset[Incarnation]) -> bool:
         have = sum(m in holders for m in self.members)
         return self.writer in holders or have >= max(1, len(self.members) - self.k)
 
-    patch.setattr(Rule, "satisfied_by", satisfied_by)
+    patch.setattr(SyncSet, "satisfied_by", satisfied_by)
 
 
 def older_rules_dropped_at_the_appointment(patch: Patch) -> None:
     """The new term's rule replaces those under which commits were acknowledged."""
-    whole = election.appoint
+    whole = election.with_winner
 
     def appoint(*args: Any) -> Register:
         register = whole(*args)
         return dataclasses.replace(register, rules=register.rules[-1:])
 
-    patch.setattr(voting, "appoint", appoint)
+    patch.setattr(voting, "with_winner", appoint)
 
 
 def rule_replaced(patch: Patch) -> None:
     """A change of the rule forgets the one before at once."""
-    whole = synchronous_standbys.appended
+    whole = synchronous_standbys.with_set_appended
 
     def appended(*args: Any) -> Register:
         register = whole(*args)
         return dataclasses.replace(register, rules=register.rules[-1:])
 
-    patch.setattr(primary, "appended", appended)
+    patch.setattr(primary, "with_set_appended", appended)
 
 
 def term_blind(patch: Patch) -> None:
     """The highest LSN wins, whatever its timeline."""
 
-    whole = election._has_all
+    whole = election._member_with_all_commits
 
     def flat(vote: Vote) -> Vote:
         return dataclasses.replace(vote, position=Position(1, vote.position.lsn))
@@ -83,7 +83,7 @@ def term_blind(patch: Patch) -> None:
     ) -> Incarnation | None:
         return whole(register, {m: flat(v) for m, v in cast.items()}, among)
 
-    patch.setattr(election, "_has_all", has_all)
+    patch.setattr(election, "_member_with_all_commits", has_all)
 
 
 def vote_without_a_seal(patch: Patch) -> None:
@@ -109,8 +109,8 @@ def vote_before_the_walreceiver_is_gone(patch: Patch) -> None:
 def no_barrier(patch: Patch) -> None:
     """The older rules are dropped as soon as the names are in force."""
 
-    def commit_barrier(state: State, rule: Rule, term: int) -> None:
-        state.server.barriered = rule
+    def commit_barrier(state: State, rule: SyncSet, term: int) -> None:
+        state.server.confirmed = rule
 
     patch.setattr(primary, "commit_barrier", commit_barrier)
 
@@ -134,10 +134,10 @@ def stale_grants(patch: Patch) -> None:
     def always(state: State) -> bool:
         return True
 
-    patch.setattr("pgregent.core.lease.stopped_at", forever)
-    patch.setattr(primary, "authority_until", forever)
+    patch.setattr("pgregent.core.lease.guard_deadline", forever)
+    patch.setattr(primary, "lease_end", forever)
     for module in (primary, publish):
-        patch.setattr(module, "has_authority", always)
+        patch.setattr(module, "has_lease", always)
 
 
 def rejoin_before_the_barrier(patch: Patch) -> None:
@@ -201,15 +201,15 @@ def restore_command_left_on(patch: Patch) -> None:
 
 def rule_before_cas(patch: Patch) -> None:
     """New names are put into force while the register does not list them yet."""
-    write = primary.write
+    write = primary.write_register
 
     def apply_and_write(state: State, register: Register) -> None:
         before = state.register
         if before is not None and register.rules[-1] != before.rules[-1]:
-            state.out.append(ApplyRule(register.rule, checkpoint=False))
+            state.out.append(ApplySyncSet(register.sync_set, checkpoint=False))
         write(state, register)
 
-    patch.setattr(primary, "write", apply_and_write)
+    patch.setattr(primary, "write_register", apply_and_write)
 
 
 def barrier_on_an_old_connection(patch: Patch) -> None:
@@ -244,13 +244,13 @@ def rewound_counts(patch: Patch) -> None:
         yield from rewind(self, source)
         self.node.disk.needed_lsn = 0
 
-    patch.setattr(standby, "remake", remake)
+    patch.setattr(standby, "new_incarnation", remake)
     patch.setattr(Port, "rewind", at_once)
 
 
 def authority_from_the_reply(patch: Patch) -> None:
     """Authority is counted from when the answer came."""
-    register_read, peer_heard = cluster_view.register_read, cluster_view.peer_heard
+    register_read, peer_heard = cluster_view.handle_register_read, cluster_view.handle_peer_record
 
     def read(state: State, register: Register | None, asked_at: float, members: Any) -> None:
         register_read(state, register, state.now, members)
@@ -261,8 +261,8 @@ def authority_from_the_reply(patch: Patch) -> None:
         if peer.granted_term:
             peer.granted_at = state.now
 
-    patch.setattr(step, "register_read", read)
-    patch.setattr(step, "peer_heard", heard)
+    patch.setattr(step, "handle_register_read", read)
+    patch.setattr(step, "handle_peer_record", heard)
 
 
 def open_before_the_barrier(patch: Patch) -> None:
@@ -287,9 +287,9 @@ def ineligible_leader_skipped(patch: Patch) -> None:
         def humble(vote: Vote) -> Vote:
             return vote if vote.eligible else dataclasses.replace(vote, position=Position(0, 0))
 
-        return election.choose(register, {m: humble(v) for m, v in cast.items()})
+        return election.choose_winner(register, {m: humble(v) for m, v in cast.items()})
 
-    patch.setattr(voting, "choose", choose)
+    patch.setattr(voting, "choose_winner", choose)
 
 
 def lost_cas_settled_by_a_read(patch: Patch) -> None:
@@ -314,7 +314,7 @@ def seal_lifted_on_a_timeout(patch: Patch) -> None:
         if register is None or not register.electing or state.server.vote is None:
             return
         if state.now - state.voted_at > 0.2:
-            do(state, Follow(register.primary, register.term))
+            request(state, Follow(register.primary, register.term))
 
     patch.setattr(step, "plan_standby", plan)
 
@@ -342,7 +342,7 @@ def recreated_counts(patch: Patch) -> None:
 
 def older_register_accepted(patch: Patch) -> None:
     """What the DCS shows is believed, also when more was seen before."""
-    whole = cluster_view.register_read
+    whole = cluster_view.handle_register_read
 
     def read(state: State, register: Register | None, asked_at: float, members: Any) -> None:
         known = state.register
@@ -350,7 +350,7 @@ def older_register_accepted(patch: Patch) -> None:
             state.durable = dataclasses.replace(state.durable, register=register)
         whole(state, register, asked_at, members)
 
-    patch.setattr(step, "register_read", read)
+    patch.setattr(step, "handle_register_read", read)
 
 
 def rewind_without_checkpoint(patch: Patch) -> None:
@@ -397,9 +397,9 @@ def shorter_log_counts(patch: Patch) -> None:
     def never(*args: Any) -> bool:
         return False
 
-    patch.setattr(election, "is_short", never)
+    patch.setattr(election, "has_lost_wal", never)
     for module in (primary, voting):
-        patch.setattr(module, "disown_if_short", never)
+        patch.setattr(module, "reset_if_wal_lost", never)
 
 
 Mutant = Callable[[Patch], None]

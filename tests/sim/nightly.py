@@ -17,7 +17,7 @@ TALLY = PAGE.parent / "proof" / "simulation.json"
 SAVE_EVERY = 10.0
 
 
-class Proof:
+class StoredTally:
     """The stored totals of one version of the core. A changed core restarts with new seeds."""
 
     def __init__(self, path: Path = TALLY, core: str = "") -> None:
@@ -45,32 +45,38 @@ class Proof:
         """Replace the file atomically."""
         found = {"core": self.core, "seeds": [self.first, self.next - 1], **self.tally.as_json()}
         self.path.parent.mkdir(parents=True, exist_ok=True)
-        beside = self.path.with_suffix(".new")
-        beside.write_text(json.dumps(found, indent=2) + "\n")
-        os.replace(beside, self.path)
+        temporary = self.path.with_suffix(".new")
+        temporary.write_text(json.dumps(found, indent=2) + "\n")
+        os.replace(temporary, self.path)
 
     def play(
-        self, schedules: int, jobs: int, told: Callable[["Proof"], None], limit: float | None
+        self,
+        schedules: int,
+        jobs: int,
+        on_progress: Callable[["StoredTally"], None],
+        limit: float | None,
     ) -> None:
         """Run until the total is `schedules`, or `limit` seconds have passed. The totals are saved
         even after Ctrl-C."""
-        lacking = schedules - self.tally.schedules
-        if lacking <= 0:
+        remaining = schedules - self.tally.schedules
+        if remaining <= 0:
             return
-        parts = play_on_all_cores(self.next, self.next + lacking - 1, jobs=jobs, seconds=limit)
+        parts = play_on_all_cores(self.next, self.next + remaining - 1, jobs=jobs, seconds=limit)
         try:
-            self._add(parts, told)
+            self._add(parts, on_progress)
         finally:
             self.save()
 
-    def _add(self, parts: Iterator[tuple[range, Tally]], told: Callable[["Proof"], None]) -> None:
+    def _add(
+        self, parts: Iterator[tuple[range, Tally]], on_progress: Callable[["StoredTally"], None]
+    ) -> None:
         saved_at = time.monotonic()
         for seeds, tally in parts:
             played = copy.deepcopy(self.tally)
             played.add(tally)
             # In one statement, which Ctrl-C cannot interrupt half-way.
             self.tally, self.next = played, seeds.stop
-            told(self)
+            on_progress(self)
             if time.monotonic() - saved_at > SAVE_EVERY:
                 self.save()
                 saved_at = time.monotonic()
@@ -79,14 +85,14 @@ class Proof:
 def report(page: Path = PAGE, path: Path = TALLY) -> None:
     """Write the stored totals into the page, with a note if the core has changed since."""
     core = json.loads(path.read_text())["core"] if path.exists() else ""
-    fill(page, "simulation", _summary(Proof(path, core)))
+    fill(page, "simulation", _summary(StoredTally(path, core)))
 
 
-def _summary(proof: Proof) -> str:
+def _summary(proof: StoredTally) -> str:
     tally = proof.tally
     if not tally.schedules:
         return "No runs have been recorded yet.\n"
-    faults, bad = sum(tally.struck.values()), len(tally.bad)
+    faults, bad = sum(tally.fault_counts.values()), len(tally.failures)
     result = f"{bad} {'run' if bad == 1 else 'runs'} failed" if bad else "No run failed"
     return (
         f"{tally.schedules:,} runs had {faults:,} faults, {tally.terms:,} terms and "

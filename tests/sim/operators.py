@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from pgregent.core.events import AcceptLoss, Reinitialize, Restart, RestoreDcs, Switchover
-from pgregent.core.operations.accepted_loss import SIGN_OF_LIFE, loss_refusal, missing_members
+from pgregent.core.operations.accepted_loss import ALIVE_WITHIN, loss_refusal, missing_members
 from pgregent.core.types import PgState
 from tests.sim.chaos import Chaos
 from tests.sim.faults import fault
@@ -163,7 +163,7 @@ def change_k(chaos: Chaos) -> bool:
     waits = chaos.nodes()[0].settings.synchronous
     if chaos.cluster.changes_mode:
         waits = chaos.random.random() < 0.5
-    changed = {"nodes_wanted_k": wanted, "minimum_k": minimum * waits, "synchronous": waits}
+    changed = {"synchronous_node_count": wanted, "minimum_k": minimum * waits, "synchronous": waits}
     for node in chaos.nodes():
         node.settings = replace(node.settings, **changed)
         _restart_agent(chaos, node)
@@ -256,9 +256,9 @@ def _burn(chaos: Chaos, primary: Node, node: Node) -> None:
     node.start_agent()
     for other in chaos.nodes():
         if other is not node:
-            wait = chaos.random.uniform(1.0, 3 * SIGN_OF_LIFE)
+            wait = chaos.random.uniform(1.0, 3 * ALIVE_WITHIN)
             chaos.world.call(wait, None, other.start_agent)
-    chaos.world.call(SIGN_OF_LIFE, None, _accept_loss, chaos, node, 20)
+    chaos.world.call(ALIVE_WITHIN, None, _accept_loss, chaos, node, 20)
 
 
 def _accept_loss(chaos: Chaos, node: Node, tries: int) -> None:

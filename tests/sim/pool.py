@@ -30,7 +30,7 @@ def play_all(seeds: range, theme: str = "") -> Tally:
             tally.count(seed, play(seed, theme))
         except Exception as error:
             # A mistake of the simulator, most likely; not a reason to lose a night's work.
-            tally.add(Tally(1, bad={seed: f"raised {error!r}"}))
+            tally.add(Tally(1, failures={seed: f"raised {error!r}"}))
     tally.cpu_s = time.process_time() - began
     return tally
 

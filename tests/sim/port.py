@@ -240,14 +240,14 @@ class Port:
             yield POLL
         return (yield from self.seal(round_, names))
 
-    def read_log(self, round_: int) -> Work:
+    def read_wal_end(self, round_: int) -> Work:
         yield self.world.between(0.01, 0.1)
         disk = self.node.disk
         if self.node.server is not None or not disk.usable or not disk.exists:
             raise Unavailable("postgres", "it runs, or has no data")
         return Sealed(round_, disk.position, max(disk.histories, default=1))
 
-    def complete_log(self, round_: int, names: str, source: str, until: int) -> Work:
+    def complete_wal(self, round_: int, names: str, source: str, until: int) -> Work:
         """The source's agent sends what is on its disk, and recovery reads that."""
         node, other = self.node, self.node.cluster[source]
         yield self.world.between(0.005, 0.2)
@@ -406,7 +406,7 @@ class Port:
         """Before it, the control file of a new primary shows the timeline before."""
         source.checkpoint()
 
-    def copy(self, source: str, of: str = "", term: int = 0) -> Work:
+    def prepare_clone(self, source: str, of: str = "", term: int = 0) -> Work:
         """Beside the data directory, whose server may run; lost with the same disk."""
         yield self.world.between(0.01, 0.1)
         server = self._source(source, None)
@@ -440,7 +440,7 @@ class Port:
 
     def clone(self, source: str, of: str = "", term: int = 0) -> Work:
         node = self.node
-        yield from self.copy(source, of, term)
+        yield from self.prepare_clone(source, of, term)
         copied = node.disk.beside
         if copied is None:
             raise Refused("the disk was lost meanwhile")

@@ -6,7 +6,7 @@ from typing import Any
 
 from pgregent.core.effects import WriteRegister
 from pgregent.core.events import Switchover
-from pgregent.core.failover.election import choose, elect, votes
+from pgregent.core.failover.election import choose_winner, votes, with_election
 from pgregent.core.state import State
 from pgregent.core.types import Stage
 from tests.sim.cluster import Cluster
@@ -66,7 +66,9 @@ def succession_while_the_primary_works(seed: int) -> str:
     dcs = cluster.dcs
 
     assert dcs.register is not None
-    dcs.apply(WriteRegister(dcs.register.seq, elect(dcs.register, "they hear nothing of n1")))
+    dcs.apply(
+        WriteRegister(dcs.register.seq, with_election(dcs.register, "they hear nothing of n1"))
+    )
     if not cluster.run(1.0, _all(cluster, ["n2", "n3"], _is_electing)):
         return ""  # One had both votes before the other knew.
     dcs.away = True
@@ -74,7 +76,7 @@ def succession_while_the_primary_works(seed: int) -> str:
         return ""  # One is seen to have had more before its vote.
     agent = cluster["n2"].agent
     assert agent is not None and dcs.register is not None
-    winner = choose(dcs.register, votes(agent.state, dcs.register))
+    winner = choose_winner(dcs.register, votes(agent.state, dcs.register))
     _block(cluster, "sql", ("n1", winner.name if winner else "n2"))
     cluster.run(0.3)
     dcs.away = False
@@ -96,7 +98,7 @@ def successor_dies_while_the_old_primary_comes_back(seed: int) -> str:
     assert register is not None
     cluster.primary.kill()
     cluster["n1"].start_agent()
-    cluster.dcs.apply(WriteRegister(register.seq, elect(register, "it is dead")))
+    cluster.dcs.apply(WriteRegister(register.seq, with_election(register, "it is dead")))
     assert cluster.run(1.0, _all(cluster, [other], _is_electing))
     cluster.dcs.away = True
     cluster.run(2.0, _all(cluster, ["n1", other], _has_voted))
@@ -139,7 +141,9 @@ def _forgetful_member(seed: int, forget: Callable[[Cluster], None]) -> str:
     _block(cluster, "peers", ("n1", "n2"), ("n1", "n3"))
     _block(cluster, "dcs", ("n1", "dcs"))
     assert dcs.register is not None
-    dcs.apply(WriteRegister(dcs.register.seq, elect(dcs.register, "they hear nothing of n1")))
+    dcs.apply(
+        WriteRegister(dcs.register.seq, with_election(dcs.register, "they hear nothing of n1"))
+    )
     assert cluster.run(1.0, _all(cluster, ["n2", "n3"], _is_electing))
     dcs.away = True
     assert cluster.run(1.0, _all(cluster, ["n2", "n3"], _has_voted))
@@ -233,7 +237,7 @@ def names_without_their_rule(seed: int) -> str:
 def _members(cluster: Cluster) -> list[str]:
     register = cluster.dcs.register
     one = register is not None and len(register.rules) == 1
-    return [m.name for m in register.rule.members] if register and one else []
+    return [m.name for m in register.sync_set.members] if register and one else []
 
 
 def handover_lands_late(seed: int) -> str:
@@ -264,7 +268,7 @@ def promotion_outlasts_its_term(seed: int) -> str:
     assert cluster.run(5.0, lambda: _is_promoting(cluster))
     register = cluster.dcs.register
     assert register is not None
-    cluster.dcs.apply(WriteRegister(register.seq, elect(register, "it takes too long")))
+    cluster.dcs.apply(WriteRegister(register.seq, with_election(register, "it takes too long")))
     cluster.run(0.5, _all(cluster, ["n2", "n3"], _is_electing))
     cluster.dcs.away = True
     cluster.run(3.0)
@@ -289,7 +293,9 @@ def stale_answer(seed: int) -> str:
     cluster.world.net.blocked.add(("dcs", "n1", "dcs"))
     register = cluster.dcs.register
     assert register is not None
-    cluster.dcs.apply(WriteRegister(register.seq, elect(register, "they hear nothing of n1")))
+    cluster.dcs.apply(
+        WriteRegister(register.seq, with_election(register, "they hear nothing of n1"))
+    )
     cluster.run(4.5)
     cluster.world.thaw(agent.proc)
     cluster.run(4.0)
@@ -298,12 +304,14 @@ def stale_answer(seed: int) -> str:
 
 def follower_past_the_fork(seed: int) -> str:
     """n4 has not voted, and takes more of n1's WAL while it turns to n2; then n2 and n3 die."""
-    cluster = _cluster(seed, nodes=4, nodes_wanted_k=2)
+    cluster = _cluster(seed, nodes=4, synchronous_node_count=2)
     dcs, n4, old = cluster.dcs, cluster["n4"], cluster["n1"].server
     assert dcs.register is not None and old is not None and n4.agent is not None
     _block(cluster, "peers", *(("n1", f"n{n}") for n in (2, 3, 4)), ("n2", "n4"), ("n3", "n4"))
     _block(cluster, "dcs", ("n1", "dcs"), ("n4", "dcs"))
-    dcs.apply(WriteRegister(dcs.register.seq, elect(dcs.register, "they hear nothing of n1")))
+    dcs.apply(
+        WriteRegister(dcs.register.seq, with_election(dcs.register, "they hear nothing of n1"))
+    )
     assert cluster.run(2.0, _all(cluster, ["n2", "n3"], _is_electing))
     _block(cluster, "sql", ("n1", "n4"))
     assert cluster.run(5.0, lambda: dcs.register is not None and dcs.register.term == 2)
@@ -335,7 +343,9 @@ def sealed_beside_the_archive(seed: int) -> str:
     _block(cluster, "peers", ("n1", "n2"), ("n1", "n3"))
     _block(cluster, "dcs", ("n1", "dcs"))
     assert dcs.register is not None
-    dcs.apply(WriteRegister(dcs.register.seq, elect(dcs.register, "they hear nothing of n1")))
+    dcs.apply(
+        WriteRegister(dcs.register.seq, with_election(dcs.register, "they hear nothing of n1"))
+    )
     assert cluster.run(1.0, _all(cluster, ["n2", "n3"], _is_electing))
     dcs.away = True
     cluster.run(2.0)

@@ -178,7 +178,7 @@ class Schedule:
         waits: bool = tape.choose("synchronous", *[True] * 5, False)
         settings: dict[str, Any] = {
             "synchronous": waits,
-            "nodes_wanted_k": tape.choose("k", 1, 1, 1, 2) if nodes > 2 else 1,
+            "synchronous_node_count": tape.choose("k", 1, 1, 1, 2) if nodes > 2 else 1,
             "minimum_k": tape.choose("minimum_k", 0, 0, 0, 1) if nodes > 1 and waits else 0,
             "standby_grace": tape.choose("standby_grace", *graces),
             "lease": tape.choose("lease", *leases),
@@ -200,7 +200,7 @@ class Schedule:
             node.settings = replace(
                 node.settings,
                 priority=priority,
-                relay=relay,
+                replicate_from=relay,
                 clone_source=source,
                 sync_priority=rank,
             )

@@ -53,7 +53,7 @@ class SiteChecker(Checker):
         for node in self.nodes.values():
             state = node.agent.state if node.agent else None
             receiver = node.server.receiver if node.server else None
-            sources = [leader, self.nodes.get(node.settings.relay)]
+            sources = [leader, self.nodes.get(node.settings.replicate_from)]
             streams = receiver and receiver.upstream.node in (
                 [remote] if node is leader else sources
             )

@@ -11,9 +11,9 @@ from tests.sim.phases import PHASES
 from tests.sim.schedule import FAULTS, Outcome
 
 CORE = Path(__file__).parents[2] / "src/pgregent/core"
-BY_COMMANDS = frozenset({"adoption.py", "release.py", "standby_adoption.py"})
+MIGRATION_FILES = frozenset({"adoption.py", "release.py", "standby_adoption.py"})
 """Files of the core that only commands use, while no agent runs; `step` never calls them."""
-ENOUGH = 2000
+COVERAGE_MIN_SCHEDULES = 2000
 """The number of schedules after which every fault and phase must have occurred."""
 
 
@@ -27,9 +27,9 @@ class Tally:
     terms: int = 0
     cpu_s: float = 0.0
     fewest_events: int = 0
-    bad: dict[int, str] = field(default_factory=dict[int, str])
-    struck: Counter[str] = field(default_factory=Counter[str])
-    during: Counter[str] = field(default_factory=Counter[str])
+    failures: dict[int, str] = field(default_factory=dict[int, str])
+    fault_counts: Counter[str] = field(default_factory=Counter[str])
+    phase_counts: Counter[str] = field(default_factory=Counter[str])
 
     def count(self, seed: int, outcome: Outcome) -> None:
         """Add one schedule."""
@@ -57,16 +57,16 @@ class Tally:
         self.terms += other.terms
         self.cpu_s += other.cpu_s
         self.fewest_events = min(fewest, default=0)
-        self.bad.update(other.bad)
-        self.struck.update(other.struck)
-        self.during.update(other.during)
+        self.failures.update(other.failures)
+        self.fault_counts.update(other.fault_counts)
+        self.phase_counts.update(other.phase_counts)
 
     def missing(self) -> list[str]:
         """Return the faults and phases that never occurred, once enough schedules have run."""
-        if self.schedules < ENOUGH:
+        if self.schedules < COVERAGE_MIN_SCHEDULES:
             return []
-        phases = [f"while there was: {phase}" for phase in PHASES if not self.during[phase]]
-        return [name for name in FAULTS if not self.struck[name]] + phases
+        phases = [f"while there was: {phase}" for phase in PHASES if not self.phase_counts[phase]]
+        return [name for name in FAULTS if not self.fault_counts[name]] + phases
 
     def as_json(self) -> dict[str, Any]:
         """Return the totals as stored in docs/proof/simulation.json."""
@@ -77,9 +77,11 @@ class Tally:
             "terms": self.terms,
             "cpu_s": round(self.cpu_s),
             "fewest_events": self.fewest_events,
-            "bad": {str(seed): problem for seed, problem in sorted(self.bad.items())},
-            "struck": {name: self.struck[name] for name in sorted({*FAULTS, *self.struck})},
-            "during": {name: self.during[name] for name in PHASES},
+            "bad": {str(seed): problem for seed, problem in sorted(self.failures.items())},
+            "struck": {
+                name: self.fault_counts[name] for name in sorted({*FAULTS, *self.fault_counts})
+            },
+            "during": {name: self.phase_counts[name] for name in PHASES},
         }
 
     @staticmethod
@@ -100,9 +102,11 @@ class Tally:
 def core_hash(core: Path = CORE) -> str:
     """Hash the names and code of the core's simulated files, without comments and docstrings."""
     found = hashlib.sha256()
-    for path in sorted(p for p in core.rglob("*.py") if p.name not in BY_COMMANDS):
+    for path in sorted(p for p in core.rglob("*.py") if p.name not in MIGRATION_FILES):
         found.update(f"{path.relative_to(core).as_posix()}\0".encode())
-        found.update(ast.dump(_Code().visit(ast.parse(path.read_text()))).encode() + b"\0")
+        found.update(
+            ast.dump(_StripDocstrings().visit(ast.parse(path.read_text()))).encode() + b"\0"
+        )
     return found.hexdigest()[:16]
 
 
@@ -111,7 +115,7 @@ def version_note(core: str) -> str:
     return "" if core == core_hash() else "This was counted on an earlier version of pgregent.\n"
 
 
-class _Code(ast.NodeTransformer):
+class _StripDocstrings(ast.NodeTransformer):
     """Removes docstrings: strings that stand alone as a statement."""
 
     def visit_Expr(self, node: ast.Expr) -> ast.Expr | None:

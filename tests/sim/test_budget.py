@@ -22,7 +22,7 @@ def test_nothing_is_lost_and_everything_heals(capsys: pytest.CaptureFixture[str]
         tally.add(part)
     with capsys.disabled():
         print(f" {tally.schedules} schedules, {tally.events} events, {tally.terms} terms", end="")
-    bad = [f"seed {seed}: {problem}" for seed, problem in sorted(tally.bad.items())]
+    bad = [f"seed {seed}: {problem}" for seed, problem in sorted(tally.failures.items())]
     assert not bad, "\n".join([*bad, "see pgregent-sim replay SEED, pgregent-sim shrink SEED"])
     assert not tally.missing(), "never struck"
     assert tally.schedules >= 20 and tally.events >= 500 * tally.schedules

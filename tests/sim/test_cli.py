@@ -10,7 +10,7 @@ from click.testing import CliRunner
 from tests.sim import cli, mutants
 from tests.sim.pool import play_all
 from tests.sim.schedule import play, replay
-from tests.sim.tally import ENOUGH, Tally
+from tests.sim.tally import COVERAGE_MIN_SCHEDULES, Tally
 from tests.sim.tapefile import load, save
 
 
@@ -52,12 +52,12 @@ def test_what_strikes_is_counted(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_a_zero_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     def played(*args: Any, **options: Any) -> Iterator[tuple[range, Tally]]:
-        yield range(1, ENOUGH + 1), Tally(ENOUGH, cpu_s=1.0)
+        yield range(1, COVERAGE_MIN_SCHEDULES + 1), Tally(COVERAGE_MIN_SCHEDULES, cpu_s=1.0)
 
     monkeypatch.setattr(cli, "play_on_all_cores", played)
-    code, told = _call("run", "--seeds", f"1-{ENOUGH}")
-    assert code == 1 and f"never struck in {ENOUGH} schedules: kill node" in told
-    assert f"never struck in {ENOUGH} schedules: while there was: promotion" in told
+    code, told = _call("run", "--seeds", f"1-{COVERAGE_MIN_SCHEDULES}")
+    assert code == 1 and f"never struck in {COVERAGE_MIN_SCHEDULES} schedules: kill node" in told
+    assert f"never struck in {COVERAGE_MIN_SCHEDULES} schedules: while there was: promotion" in told
 
 
 def test_a_story_can_be_of_some_only() -> None:

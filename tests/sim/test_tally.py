@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from pgregent.core.errors import Refused
-from tests.sim.nightly import Proof, report
+from tests.sim.nightly import StoredTally, report
 from tests.sim.phases import PHASES
 from tests.sim.pool import CHUNK, play_all, play_on_all_cores
 from tests.sim.schedule import FAULTS
-from tests.sim.tally import BY_COMMANDS, CORE, ENOUGH, Tally, core_hash
+from tests.sim.tally import CORE, COVERAGE_MIN_SCHEDULES, MIGRATION_FILES, Tally, core_hash
 
 ROOT = Path(__file__).parents[2]
 
@@ -34,28 +34,28 @@ def test_two_processes_count_what_one_does() -> None:
     assert together == alone
 
 
-def test_none_is_begun_after_the_time() -> None:
+def test_no_schedule_starts_after_the_time_limit() -> None:
     assert not [*play_on_all_cores(1, None, jobs=2, seconds=0.0)]
 
 
-def test_a_mistake_of_the_simulator_counts_as_bad(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_exception_in_the_simulator_counts_as_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:
     def play(seed: int, theme: str) -> None:
         raise KeyError(seed)
 
     monkeypatch.setattr("tests.sim.pool.play", play)
-    assert play_all(range(3, 5)).bad == {3: "raised KeyError(3)", 4: "raised KeyError(4)"}
+    assert play_all(range(3, 5)).failures == {3: "raised KeyError(3)", 4: "raised KeyError(4)"}
 
 
-def _everything_struck() -> Tally:
-    return Tally(ENOUGH, struck=Counter(FAULTS), during=Counter(PHASES))
+def _tally_with_full_coverage() -> Tally:
+    return Tally(COVERAGE_MIN_SCHEDULES, fault_counts=Counter(FAULTS), phase_counts=Counter(PHASES))
 
 
-def test_a_zero_is_told_once_enough_was_played() -> None:
-    tally = _everything_struck()
+def test_missing_faults_are_reported_after_enough_schedules() -> None:
+    tally = _tally_with_full_coverage()
     assert tally.missing() == []
-    del tally.struck["kill node"], tally.during["promotion"]
+    del tally.fault_counts["kill node"], tally.phase_counts["promotion"]
     assert tally.missing() == ["kill node", "while there was: promotion"]
-    tally.schedules = ENOUGH - 1
+    tally.schedules = COVERAGE_MIN_SCHEDULES - 1
     assert tally.missing() == []
 
 
@@ -74,26 +74,28 @@ def test_a_hash_is_of_names_and_code(tmp_path: Path) -> None:
     assert core_hash(tmp_path) == hashes[-1]
 
 
-def test_the_sum_goes_on_where_it_ended(tmp_path: Path) -> None:
+def test_totals_continue_from_the_stored_file(tmp_path: Path) -> None:
     path = tmp_path / "proof/tally.json"
-    Proof(path, "one core").play(5, 1, lambda _: None, None)
-    again = Proof(path, "one core")
+    StoredTally(path, "one core").play(5, 1, lambda _: None, None)
+    again = StoredTally(path, "one core")
     assert (again.first, again.next, again.tally.schedules) == (1, 6, 5)
     again.play(8, 1, lambda _: None, None)
-    whole = Proof(path, "one core").tally
+    whole = StoredTally(path, "one core").tally
     assert json.loads(path.read_text())["seeds"] == [1, 8]
     alone = play_all(range(1, 9))
     alone.cpu_s = whole.cpu_s
     assert whole == alone
-    other = Proof(path, "another core")
+    other = StoredTally(path, "another core")
     assert (other.first, other.next, other.tally) == (9, 9, Tally())
 
 
-def test_the_page_shows_what_was_played_on_this_core(tmp_path: Path) -> None:
+def test_the_page_shows_stored_totals_and_marks_an_earlier_core(tmp_path: Path) -> None:
     path, page = tmp_path / "tally.json", tmp_path / "page.md"
     page.write_text("before\n<!-- simulation -->\nold\n<!-- end of simulation -->\nafter\n")
-    proof = Proof(path)
-    proof.tally = Tally(1200, acked=3400, bad={7: "S1"}, struck=Counter({"kill node": 5600}))
+    proof = StoredTally(path)
+    proof.tally = Tally(
+        1200, acked=3400, failures={7: "S1"}, fault_counts=Counter({"kill node": 5600})
+    )
     proof.save()
     report(page, path)
     text = page.read_text()
@@ -112,11 +114,11 @@ def test_a_file_that_is_no_tally_is_refused(text: str, tmp_path: Path) -> None:
     path = tmp_path / "tally.json"
     path.write_text(text)
     with pytest.raises(Refused, match=r"tally\.json: not a tally"):
-        Proof(path)
+        StoredTally(path)
     assert path.read_text() == text
 
 
-def test_what_was_played_is_kept_when_it_is_interrupted(tmp_path: Path) -> None:
+def test_totals_are_saved_on_interrupt(tmp_path: Path) -> None:
     path = tmp_path / "tally.json"
     command = [sys.executable, "-u", "-m", "tests.sim.cli", "nightly", "--jobs", "2"]
     command += ["--tally", str(path), "--keep", str(tmp_path)]
@@ -137,7 +139,7 @@ def test_what_was_played_is_kept_when_it_is_interrupted(tmp_path: Path) -> None:
     assert found["seeds"] == [1, found["schedules"]]
 
 
-def test_what_commands_decide_is_not_part_of_the_step() -> None:
-    assert {path.name for path in CORE.glob("migration/[!_]*.py")} == BY_COMMANDS
+def test_the_step_does_not_import_migration_files() -> None:
+    assert {path.name for path in CORE.glob("migration/[!_]*.py")} == MIGRATION_FILES
     for path in CORE.rglob("*.py"):
-        assert path.name in BY_COMMANDS or "core.migration" not in path.read_text(), path
+        assert path.name in MIGRATION_FILES or "core.migration" not in path.read_text(), path

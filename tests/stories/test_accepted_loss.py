@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from pgregent.api.loss_estimate import loss
+from pgregent.api.loss_estimate import estimate_loss
 from pgregent.core.effects import Promote
 from pgregent.core.events import AcceptLoss, RestoreDcs
 from pgregent.core.operations.accepted_loss import loss_refusal, missing_members
@@ -195,7 +195,7 @@ def test_the_reason_for_giving_up_is_kept_for_the_operator() -> None:
     agent = story["n2"].agent
     assert agent is not None
     story.until("n2 gives up", lambda: agent.state.accepted_loss is None, 5.0)
-    shown = loss(agent.state)
+    shown = estimate_loss(agent.state)
     assert shown is not None and "n1" in shown["given_up"]
 
 

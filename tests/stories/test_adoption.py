@@ -8,31 +8,31 @@ import pytest
 from pgregent.core.dcs_restore import restore_by_operator
 from pgregent.core.effects import WriteRegister
 from pgregent.core.errors import Refused
-from pgregent.core.failover.election import choose
+from pgregent.core.failover.election import choose_winner
 from pgregent.core.migration.adoption import (
     DataDir,
-    Ended,
+    EndedTimeline,
     Join,
-    Nothing,
-    PatronisWord,
+    NothingToDo,
+    PatroniState,
     TakeOver,
     adopt,
     first_member,
-    overtaken,
+    why_superseded,
 )
-from pgregent.core.migration.release import GiveBack, Stopped, release
+from pgregent.core.migration.release import Release, Stopped, release
 from pgregent.core.migration.standby_adoption import adopt_standby
 from pgregent.core.rejoin import Rejoin, rejoin
-from pgregent.core.types import Durable, Incarnation, Position, Register, Rule, Vote
+from pgregent.core.types import Durable, Incarnation, Position, Register, SyncSet, Vote
 from tests.stories.story import Story
 
 NOW = 1_700_000_000.0
 A, B = Incarnation("a", "1"), Incarnation("b", "2")
-LINEAGE = (Ended(1, 100), Ended(2, 200))
-TOLD = (Ended(1, 100, "first", 5.0, "b"), Ended(2, 200, "second", 6.0, "a"))
-NO_WORD = PatronisWord()
-RUNNING = PatronisWord(running=("b",))
-WORD = PatronisWord(system_id="7", primary="a", log_end=300, history=TOLD)
+LINEAGE = (EndedTimeline(1, 100), EndedTimeline(2, 200))
+TOLD = (EndedTimeline(1, 100, "first", 5.0, "b"), EndedTimeline(2, 200, "second", 6.0, "a"))
+NO_WORD = PatroniState()
+RUNNING = PatroniState(running=("b",))
+WORD = PatroniState(system_id="7", primary="a", wal_end=300, history=TOLD)
 PRIMARY = DataDir("7", 3, False, 300, LINEAGE)
 STANDBY = DataDir("7", 3, True, 300, LINEAGE)
 
@@ -52,8 +52,8 @@ HELD = replace(REGISTER, seq=REGISTER.seq + 1)
 def given_back(register: Register = REGISTER) -> Register:
     stopped = Stopped(register.term, clean=True, was_primary=True)
     own = Durable(register.primary, register)
-    found = release(own, stopped, register, live=(), word=NO_WORD)
-    assert isinstance(found, GiveBack)
+    found = release(own, stopped, register, live=(), patroni=NO_WORD)
+    assert isinstance(found, Release)
     assert found.expected == register.seq
     return found.register
 
@@ -61,7 +61,7 @@ def given_back(register: Register = REGISTER) -> Register:
 def test_the_primary_is_in_office_in_the_term_of_its_timeline() -> None:
     found = taken_over()
     assert (found.expected, found.register.term, found.register.primary) == (0, 3, A)
-    assert found.register.rules == (Rule(A, 0, ()),)
+    assert found.register.rules == (SyncSet(A, 0, ()),)
     assert found.register.system_id == "7"
     assert (found.durable.incarnation, found.durable.promoted) == (A, 3)
     assert found.durable.register is None, "it is not there yet"
@@ -69,7 +69,7 @@ def test_the_primary_is_in_office_in_the_term_of_its_timeline() -> None:
 
 def test_one_that_may_never_acknowledge_alone_does_not_at_first_either() -> None:
     found = adopt(Durable(A), PRIMARY, WORD, None, now=NOW, strict=True)
-    assert isinstance(found, TakeOver) and found.register.rules == (Rule(A, 0, (), strict=True),)
+    assert isinstance(found, TakeOver) and found.register.rules == (SyncSet(A, 0, (), strict=True),)
 
 
 def test_what_patroni_told_of_earlier_timelines_is_kept() -> None:
@@ -99,10 +99,10 @@ def test_a_log_of_an_earlier_timeline_is_told_from_a_diverged_one(
 
 
 def test_a_standby_that_was_left_on_an_earlier_timeline_may_vote_but_not_win() -> None:
-    electing = replace(REGISTER, rules=(Rule(A, 1, (B,)),), electing=True)
+    electing = replace(REGISTER, rules=(SyncSet(A, 1, (B,)),), electing=True)
     ahead, behind = (Vote(electing.round, Position(t, 200), t, True) for t in (3, 2))
-    assert choose(electing, {A: ahead, B: behind}) == A
-    assert choose(replace(electing, rules=(Rule(A, 0, ()),)), {B: ahead}) is None
+    assert choose_winner(electing, {A: ahead, B: behind}) == A
+    assert choose_winner(replace(electing, rules=(SyncSet(A, 0, ()),)), {B: ahead}) is None
 
 
 def test_seq_and_round_are_above_all_of_an_earlier_life() -> None:
@@ -124,7 +124,7 @@ def test_seq_and_round_are_above_all_of_an_earlier_life() -> None:
         ({}, {"system_id": "8"}, REGISTER, "system identifier 8"),
         ({"primary": "b"}, {"is_standby": True}, None, "adopt the primary first: it is b"),
         (
-            {"primary": "", "history": (Ended(2, 1, "", 0.0, "b"),)},
+            {"primary": "", "history": (EndedTimeline(2, 1, "", 0.0, "b"),)},
             {"is_standby": True},
             None,
             "adopt the primary first: it is b",
@@ -134,8 +134,8 @@ def test_seq_and_round_are_above_all_of_an_earlier_life() -> None:
         ({"leader": "b"}, {}, None, "Patroni's last primary is b (key `leader`)"),
         ({"primary": "b"}, {}, None, "Patroni's last primary is b (key `sync`)"),
         ({}, {"timeline": 2}, None, "on timeline 2, but Patroni's key `history` shows time"),
-        ({}, {"log_end": 0}, None, "neither running nor shut down cleanly"),
-        ({}, {"log_end": 299}, None, "ends 1 bytes before the position in Patroni's key `status`"),
+        ({}, {"wal_end": 0}, None, "neither running nor shut down cleanly"),
+        ({}, {"wal_end": 299}, None, "ends 1 bytes before the position in Patroni's key `status`"),
     ],
 )
 def test_refused(
@@ -151,7 +151,7 @@ def test_interrupted_anywhere_it_goes_on() -> None:
     assert taken_over(first.durable) == first, "the register was not written"
     again = adopt(first.durable, PRIMARY, WORD, first.register, now=NOW + 1)
     assert again == replace(first, expected=first.register.seq), "it was, and that is not on disk"
-    assert isinstance(adopt(AFTER, PRIMARY, WORD, first.register, now=NOW + 1), Nothing)
+    assert isinstance(adopt(AFTER, PRIMARY, WORD, first.register, now=NOW + 1), NothingToDo)
 
 
 def test_two_hosts_are_not_both_adopted_as_the_primary() -> None:
@@ -171,22 +171,22 @@ def test_a_standby_joins() -> None:
     with pytest.raises(Refused, match="on timeline 4, past the primary's timeline 3"):
         adopt(Durable(B), replace(STANDBY, timeline=4), WORD, REGISTER, now=NOW)
     there = Durable(B, REGISTER)
-    assert isinstance(adopt(there, STANDBY, WORD, REGISTER, now=NOW), Nothing)
+    assert isinstance(adopt(there, STANDBY, WORD, REGISTER, now=NOW), NothingToDo)
 
 
 def test_a_standby_of_another_timeline_of_the_same_number_is_refused() -> None:
     """PostgreSQL cannot tell them apart: it would stream, acknowledge, and never replay."""
-    for lineage in ((Ended(1, 100), Ended(2, 199)), (Ended(1, 200),)):
+    for lineage in ((EndedTimeline(1, 100), EndedTimeline(2, 199)), (EndedTimeline(1, 200),)):
         other = replace(STANDBY, lineage=lineage)
         with pytest.raises(Refused, match="timeline 3 is not the primary's: it forks from timel"):
             adopt(Durable(B), other, WORD, REGISTER, now=NOW)
-    earlier = replace(STANDBY, timeline=2, lineage=(Ended(1, 99),))
+    earlier = replace(STANDBY, timeline=2, lineage=(EndedTimeline(1, 99),))
     with pytest.raises(Refused, match="timeline 2 is not the primary's"):
         adopt(Durable(B), earlier, WORD, REGISTER, now=NOW)
     unknown = replace(STANDBY, lineage=())
     assert isinstance(adopt(Durable(B), unknown, WORD, REGISTER, now=NOW), Join), "as in a backup"
     # Where the term's promotion is not recorded yet, its start is a bound.
-    rules = (Rule(A, 0, ()), Rule(B, 0, ()))
+    rules = (SyncSet(A, 0, ()), SyncSet(B, 0, ()))
     promoting = replace(HELD, primary=B, rules=rules)
     joins = adopt(Durable(Incarnation("c", "3")), other, WORD, promoting, now=NOW)
     assert isinstance(joins, Join)
@@ -206,17 +206,17 @@ def test_a_member_of_an_earlier_life_is_not_adopted_over(
         adopt(AFTER, PRIMARY, WORD, register, now=NOW)
 
 
-LATER = (*TOLD, Ended(3, 300, "", 0.0, "b"))
+LATER = (*TOLD, EndedTimeline(3, 300, "", 0.0, "b"))
 
 
 @pytest.mark.parametrize(
     ("register", "word", "who"),
     [
         (REGISTER, WORD, ""),
-        (REGISTER, PatronisWord(), ""),
+        (REGISTER, PatroniState(), ""),
         (REGISTER, replace(WORD, primary="b"), "b"),
         (REGISTER, replace(WORD, history=LATER), "a"),
-        (REGISTER, replace(WORD, primary="", history=(Ended(3, 300),)), "another host"),
+        (REGISTER, replace(WORD, primary="", history=(EndedTimeline(3, 300),)), "another host"),
         # An asynchronous Patroni has led again.
         (REGISTER, replace(WORD, primary="", history=()), "another host"),
         # Once agents have acted, `sync` is theirs, and may be older than the register.
@@ -229,8 +229,8 @@ LATER = (*TOLD, Ended(3, 300, "", 0.0, "b"))
         (replace(HELD, term=0, terms=()), WORD, ""),
     ],
 )
-def test_patroni_has_made_a_primary_since(register: Register, word: PatronisWord, who: str) -> None:
-    found = overtaken(register, word)
+def test_patroni_has_made_a_primary_since(register: Register, word: PatroniState, who: str) -> None:
+    found = why_superseded(register, word)
     assert bool(found) == bool(who)
     assert f"it has promoted {who} since" in found or not who
 
@@ -245,12 +245,12 @@ def test_a_server_that_ran_alone_is_the_first_member() -> None:
     assert isinstance(found, TakeOver)
     register = found.register
     assert (found.expected, register.term, register.primary, register.system_id) == (0, 3, A, "7")
-    assert (found.durable.promoted, register.rules) == (3, (Rule(A, 0, ()),))
+    assert (found.durable.promoted, register.rules) == (3, (SyncSet(A, 0, ()),))
     assert register.why == "a was adopted as a standalone server"
     again = first_member(found.durable, ALONE, NO_WORD, register, now=NOW + 1)
     assert again == replace(found, expected=register.seq), "interrupted before it was on disk"
     done = first_member(replace(found.durable, register=register), ALONE, NO_WORD, register, now=1)
-    assert isinstance(done, Nothing)
+    assert isinstance(done, NothingToDo)
 
 
 def test_the_primary_of_an_asynchronous_cluster_has_standbys() -> None:
@@ -273,11 +273,11 @@ def test_the_primary_of_an_asynchronous_cluster_has_standbys() -> None:
         (Durable(A), {}, NO_WORD, given_back(), "run `pgregent adopt` without --standalone"),
         (AFTER, {}, NO_WORD, None, "belongs to a cluster whose register is not in this scope"),
         (Durable(A), {"is_standby": True}, NO_WORD, None, "is a standby's: run this on its prim"),
-        (Durable(A), {"log_end": 0}, NO_WORD, None, "neither running nor shut down cleanly"),
+        (Durable(A), {"wal_end": 0}, NO_WORD, None, "neither running nor shut down cleanly"),
     ],
 )
 def test_a_server_that_does_not_run_alone_is_refused(
-    own: Durable, data: dict[str, Any], word: PatronisWord, register: Register | None, why: str
+    own: Durable, data: dict[str, Any], word: PatroniState, register: Register | None, why: str
 ) -> None:
     with pytest.raises(Refused) as refused:
         first_member(own, replace(ALONE, **data), word, register, now=NOW)
@@ -294,7 +294,7 @@ def test_released_by_its_primary_the_register_is_newer_and_empty() -> None:
     assert (found.seq, found.term, found.released) == (REGISTER.seq + 1, 0, True)
     assert found.round == REGISTER.round
     assert found.system_id == "7"
-    assert release(Durable(B), STOPPED, found, live=(), word=NO_WORD) is None, "files only"
+    assert release(Durable(B), STOPPED, found, live=(), patroni=NO_WORD) is None, "files only"
 
 
 @pytest.mark.parametrize(
@@ -331,17 +331,17 @@ def test_a_register_that_the_operator_restored_is_not_an_adoptions() -> None:
     restored = state.cas.register
     own, unclean = Durable(restored.primary, restored), Stopped(1, clean=False, was_primary=True)
     with pytest.raises(Refused, match="was not shut down cleanly"):
-        release(own, unclean, restored, live=(), word=NO_WORD)
+        release(own, unclean, restored, live=(), patroni=NO_WORD)
 
 
 def test_undone_before_any_agent_ran() -> None:
     """Whatever runs is Patroni's, and nothing of ours was ever in force."""
     unclean = Stopped(3, clean=False, was_primary=False)
 
-    found = release(AFTER, unclean, REGISTER, live=(), word=RUNNING)
+    found = release(AFTER, unclean, REGISTER, live=(), patroni=RUNNING)
     assert found is not None and found.register.released
     with pytest.raises(Refused, match="release the primary, a, first"):
-        release(Durable(B), unclean, REGISTER, live=(), word=RUNNING)
+        release(Durable(B), unclean, REGISTER, live=(), patroni=RUNNING)
 
 
 OVERTAKEN = replace(WORD, primary="b", history=LATER, running=("b",))
@@ -363,20 +363,20 @@ def test_nobody_is_told_to_move_away_what_patronis_primary_has(
 def test_undone_where_patroni_has_made_a_primary_since(own: Durable, register: Register) -> None:
     """On any host, since the primary's may be lost; Patroni's keys stay."""
     unclean = Stopped(4, clean=False, was_primary=False)
-    found = release(own, unclean, register, live=(), word=OVERTAKEN)
-    assert found is not None and (found.expected, found.in_office) == (register.seq, False)
+    found = release(own, unclean, register, live=(), patroni=OVERTAKEN)
+    assert found is not None and (found.expected, found.is_last_primary) == (register.seq, False)
     assert found.register.released and found.register.seq > register.seq
     with pytest.raises(Refused, match="agents of this cluster still run"):
-        release(own, unclean, register, live=("c",), word=OVERTAKEN)
+        release(own, unclean, register, live=("c",), patroni=OVERTAKEN)
 
 
 def test_undone_where_the_dcs_was_emptied_too() -> None:
     """An agent with the copy would write it again, and is refused like one with the register."""
     unclean = Stopped(4, clean=False, was_primary=False)
-    found = release(Durable(A, HELD), unclean, None, live=(), word=OVERTAKEN)
+    found = release(Durable(A, HELD), unclean, None, live=(), patroni=OVERTAKEN)
     assert found is not None and (found.expected, found.register.seq) == (0, HELD.seq + 1)
     with pytest.raises(Refused, match="the DCS has no register"):
-        release(Durable(A, HELD), unclean, None, live=(), word=WORD)
+        release(Durable(A, HELD), unclean, None, live=(), patroni=WORD)
 
 
 def test_agents_that_come_late_to_a_released_cluster_end_and_write_nothing() -> None:
@@ -405,17 +405,17 @@ def test_the_first_host_of_a_standby_cluster_leads() -> None:
     assert again == TakeOver(Durable(B), led.register.seq, led.register)
     assert adopt_standby(Durable(A), STANDBY, word, led.register, now=NOW) == Join(Durable(A))
     member = Durable(B, led.register)
-    assert isinstance(adopt_standby(member, STANDBY, word, led.register, now=NOW), Nothing)
+    assert isinstance(adopt_standby(member, STANDBY, word, led.register, now=NOW), NothingToDo)
 
-    back = release(Durable(A), Stopped(3, True, False), led.register, live=(), word=NO_WORD)
-    assert back is not None and back.register.given_back and not back.in_office
+    back = release(Durable(A), Stopped(3, True, False), led.register, live=(), patroni=NO_WORD)
+    assert back is not None and back.register.is_released_to_patroni and not back.is_last_primary
     with pytest.raises(Refused, match="agents of this cluster still run: b"):
-        release(member, Stopped(3, True, False), led.register, live=("b",), word=NO_WORD)
+        release(member, Stopped(3, True, False), led.register, live=("b",), patroni=NO_WORD)
     with pytest.raises(
         Refused, match="this standby cluster, and its keys show that it has promoted a"
     ):
         adopt_standby(member, STANDBY, WORD, led.register, now=NOW)
-    assert overtaken(led.register, WORD) and not overtaken(led.register, WORD, promoted=3)
+    assert why_superseded(led.register, WORD) and not why_superseded(led.register, WORD, promoted=3)
 
 
 @pytest.mark.parametrize(
@@ -426,6 +426,6 @@ def test_the_first_host_of_a_standby_cluster_leads() -> None:
         (STANDBY, RUNNING, "Patroni still runs in this scope: found the keys of b"),
     ],
 )
-def test_a_standby_cluster_is_not_taken_over(data: DataDir, word: PatronisWord, why: str) -> None:
+def test_a_standby_cluster_is_not_taken_over(data: DataDir, word: PatroniState, why: str) -> None:
     with pytest.raises(Refused, match=why):
         adopt_standby(Durable(A), data, word, None, now=NOW)

@@ -3,7 +3,7 @@
 import pytest
 
 from pgregent.core.effects import WriteRegister
-from pgregent.core.failover.election import elect
+from pgregent.core.failover.election import with_election
 from pgregent.core.types import PgState
 from tests.stories.story import Story
 
@@ -108,7 +108,7 @@ def test_living_primary_takes_its_office_back() -> None:
         agents = [a for n in ("n2", "n3") if (a := story[n].agent) is not None]
         for agent in agents:
             agent.proc.frozen += 1
-        begun = elect(story.register, "somebody holds that n1 is dead")
+        begun = with_election(story.register, "somebody holds that n1 is dead")
         assert story.dcs.apply(WriteRegister(story.register.seq, begun))
         story.until("n1 takes it back", lambda: not story.register.electing, 3.0)
         for agent in agents:

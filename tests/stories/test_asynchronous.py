@@ -147,13 +147,13 @@ def test_the_old_primary_appoints_nobody_before_it_has_voted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """It takes longer than the lease to find where its log ends."""
-    read_log = Port.read_log
+    read_wal_end = Port.read_wal_end
 
     def slowly(self: Port, round_: int) -> Work:
         yield 3.0
-        return (yield from read_log(self, round_))
+        return (yield from read_wal_end(self, round_))
 
-    monkeypatch.setattr(Port, "read_log", slowly)
+    monkeypatch.setattr(Port, "read_wal_end", slowly)
     story = Story(2, synchronous=False, lease=2.0)
     lag(story, "n2")
     end = story["n1"].disk.end
@@ -247,7 +247,7 @@ def test_a_primary_whose_server_died_is_named_again_only_once(
         yield 0.1
         raise Unavailable("peer", "its disk does not answer")
 
-    monkeypatch.setattr(Port, "complete_log", fail)
+    monkeypatch.setattr(Port, "complete_wal", fail)
     story = Story(3, synchronous=False, lease=2.0)
     for name in ("n2", "n3"):
         lag(story, name)

@@ -27,7 +27,7 @@ def test_the_first_by_name_creates_the_cluster_once_a_late_dcs_answers(seed: int
 def test_a_claim_from_an_earlier_life_is_looked_up_before_the_server_starts() -> None:
     """This disk may be one from a snapshot, and the cluster have served for years."""
     claim = Register(1, 0, 0, N1, (), False, "", (), "n1 is creating the cluster")
-    state = State.of_new_life(Settings("n1"), Durable(N1, claim), 100.0, 1e9)
+    state = State.at_start(Settings("n1"), Durable(N1, claim), 100.0, 1e9)
     stopped = Postgres(PgState.STOPPED, disk_timeline=1, system_id="7")
     for now in (100.1, 100.2):
         assert not any(isinstance(e, Start) for e in step(state, Observed(stopped, 0), now, 1e9))

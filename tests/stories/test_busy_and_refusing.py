@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import replace
 
-from pgregent.core.effects import Copy, Deadline, Effect, Stop
+from pgregent.core.effects import Deadline, Effect, PrepareClone, Stop
 from pgregent.core.events import Observed, PeerHeard, RegisterRead, Tick
 from pgregent.core.state import State
 from pgregent.core.step import step
@@ -15,13 +15,13 @@ from pgregent.core.types import (
     Postgres,
     Record,
     Register,
-    Rule,
     Settings,
+    SyncSet,
     Term,
 )
 
 N1, N2 = Incarnation("n1", "a"), Incarnation("n2", "b")
-OFFICE = Register(9, 0, 1, N1, (Rule(N1, 1, (N2,)),), False, "1", (Term(1, N1, 0, 0),))
+OFFICE = Register(9, 0, 1, N1, (SyncSet(N1, 1, (N2,)),), False, "1", (Term(1, N1, 0, 0),))
 PRIMARY = Record(N1, 0, PgState.PRIMARY, Position(1, 9000), register=OFFICE, serving=True)
 STANDBY = Record(N2, 0, PgState.STANDBY, register=OFFICE, grant=1)
 
@@ -46,7 +46,7 @@ def _run(
 
 def test_a_standby_that_still_replays_is_not_copied() -> None:
     """Its connection broke. PostgreSQL starts a walreceiver once it has replayed what it has."""
-    state = State.of_new_life(Settings("n2"), Durable(N2, OFFICE), 100.0, 1e9)
+    state = State.at_start(Settings("n2"), Durable(N2, OFFICE), 100.0, 1e9)
     state.server.upstream, state.server.upstream_term = N1, 1
     effects = _run(
         state,
@@ -56,15 +56,18 @@ def test_a_standby_that_still_replays_is_not_copied() -> None:
             PgState.STANDBY, Position(1, 9000), 4000, answered_at=now, system_id="1"
         ),
     )
-    assert not [e for e in effects if isinstance(e, Copy | Stop)]
+    assert not [e for e in effects if isinstance(e, PrepareClone | Stop)]
 
 
 def test_a_primary_that_refuses_its_new_agent_goes_on() -> None:
     """The guard stops a primary at the end of the last deadline that it got."""
-    state = State.of_new_life(Settings("n1"), Durable(N1, OFFICE, promoted=1), 100.0, 1e9)
+    state = State.at_start(Settings("n1"), Durable(N1, OFFICE, promoted=1), 100.0, 1e9)
     refusal = 'password authentication failed for user "postgres"'
     effects = _run(
-        state, STANDBY, 20, lambda now: Postgres(PgState.UNKNOWN, answered_at=now, refusal=refusal)
+        state,
+        STANDBY,
+        20,
+        lambda now: Postgres(PgState.UNKNOWN, answered_at=now, login_error=refusal),
     )
     deadlines = [e.at for e in effects if isinstance(e, Deadline)]
     assert deadlines and deadlines[-1] is not None and deadlines[-1] > 120.0

@@ -25,7 +25,7 @@ def test_one_that_has_caught_up_is_past_the_fork(
         return sealed
 
     monkeypatch.setattr(Port, "catch_up", slowly)
-    story = Story(5, nodes_wanted_k=2, seed=seed)
+    story = Story(5, synchronous_node_count=2, seed=seed)
     story["n2"].settings = replace(story["n2"].settings, nofailover=True)
     story["n2"].kill_agent()
     story["n2"].start_agent()

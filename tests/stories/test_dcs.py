@@ -5,12 +5,12 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.core.dcs_restore import JUMP
+from pgregent.core.dcs_restore import SEQ_JUMP
 from pgregent.core.effects import WriteRegister
 from pgregent.core.events import CasAnswer, RegisterRead, RestoreDcs
 from pgregent.core.state import State
 from pgregent.core.step import step
-from pgregent.core.types import NOBODY, Durable, Incarnation, Register, Rule, Settings, Term
+from pgregent.core.types import NOBODY, Durable, Incarnation, Register, Settings, SyncSet, Term
 from tests.stories.story import Story
 
 N1 = Incarnation("n1", "a")
@@ -245,7 +245,7 @@ def test_older_rules_may_have_been_dropped_unheard() -> None:
     story["n2"].kill()
     story.until("n1 is alone", lambda: story.rule() == "the primary alone", 20.0)
     story.run(1.0)
-    hit = _kill_at(story, "n1", lambda r: len(r.rules) == 1 and r.rule.k == 1)
+    hit = _kill_at(story, "n1", lambda r: len(r.rules) == 1 and r.sync_set.k == 1)
     story["n2"].start_agent()
     story.until("the drop landed", lambda: bool(hit), 20.0)
     story.primary_is("n2", within=10.0)
@@ -260,7 +260,7 @@ def test_older_rules_may_have_been_dropped_unheard() -> None:
 
 def test_a_standby_may_have_left_the_rule_unheard() -> None:
     story = Story(standby_grace=1.0)
-    hit = _kill_at(story, "n1", lambda r: len(r.rules) == 1 and len(r.rule.members) == 1)
+    hit = _kill_at(story, "n1", lambda r: len(r.rules) == 1 and len(r.sync_set.members) == 1)
     story["n2"].kill()
     story.until("the drop landed", lambda: bool(hit), 20.0)
     story.primary_is("n3", within=10.0)
@@ -278,13 +278,13 @@ def test_register_of_another_cluster_is_not_overwritten() -> None:
     story = Story(nodes=1)
     other = Incarnation("o1", "o11")
     terms = (Term(1, other, 0, 0),)
-    theirs = Register(2, 0, 1, other, (Rule(other, 0, ()),), False, "another", terms, "created")
+    theirs = Register(2, 0, 1, other, (SyncSet(other, 0, ()),), False, "another", terms, "created")
     story.dcs.forget(theirs)
     story.run(5.0)
     assert story.dcs.register == theirs, story.transcript()
     agent = story["n1"].agent
     assert agent is not None
-    assert "another cluster" in agent.state.dcs_why
+    assert "another cluster" in agent.state.dcs_error
 
 
 def test_loss_is_over_when_a_newer_register_was_heard() -> None:
@@ -356,12 +356,12 @@ def test_dcs_answers_late() -> None:
 
 def test_a_register_is_never_written_again_under_an_earlier_number() -> None:
     """The first write, whose answer is lost, is undone; then the wall clock is set back."""
-    register = Register(9, 0, 1, N1, (Rule(N1, 0, ()),), False, "1", (Term(1, N1, 0, 0),))
-    state = State.of_new_life(Settings("n1"), Durable(N1, register, promoted=1), 50.0, 1e9)
+    register = Register(9, 0, 1, N1, (SyncSet(N1, 0, ()),), False, "1", (Term(1, N1, 0, 0),))
+    state = State.at_start(Settings("n1"), Durable(N1, register, promoted=1), 50.0, 1e9)
     numbers: list[int] = []
     for now, epoch in ((101.0, 1e9), (102.0, 1e9 - 1000.0)):
         effects = step(state, RegisterRead(None, now), now, epoch)
         (write,) = (e for e in effects if isinstance(e, WriteRegister))
         numbers.append(write.register.seq)
         step(state, CasAnswer(write, None, "connection lost", now), now, epoch)
-    assert numbers[1] >= numbers[0] + JUMP, "an earlier number"
+    assert numbers[1] >= numbers[0] + SEQ_JUMP, "an earlier number"

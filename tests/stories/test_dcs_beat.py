@@ -3,7 +3,7 @@
 import pytest
 
 from pgregent.core.events import Switchover
-from pgregent.core.explain import successors
+from pgregent.core.explain import failover_candidates
 from pgregent.core.publish import record_of
 from tests.stories.story import Story
 
@@ -75,6 +75,6 @@ def test_a_dcs_that_refuses_writes_counts_as_down(noticed: bool) -> None:
     story.run(8.0)
     assert "database space exceeded" in agent.state.switchover_failure
     assert story["n1"].starts == starts and story.serves("n1")
-    assert not successors(agent.state, record_of(agent.state), frozenset())
+    assert not failover_candidates(agent.state, record_of(agent.state), frozenset())
     story.dcs.full = False
     story.until("the DCS counts again", lambda: agent.state.dcs_ok, 1.5)

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from pgregent.core.events import PeerHeard
 from pgregent.core.publish import PUT_EVERY
-from pgregent.core.types import Incarnation, PgState, Position, Record, Register, Rule, Term
+from pgregent.core.types import Incarnation, PgState, Position, Record, Register, SyncSet, Term
 from tests.stories.story import Story
 
 
@@ -13,7 +13,7 @@ def test_members_of_another_cluster_depose_nobody() -> None:
     each puts its own key over that of its namesake, with a higher beat."""
     story = Story()
     primary = Incarnation("n1", "other1")
-    rules = (Rule(primary, 0, ()),)
+    rules = (SyncSet(primary, 0, ()),)
     register = Register(50, 3, 1, primary, rules, False, "other", (Term(1, primary, 0, 0),))
 
     def put(name: str, beat: int) -> None:

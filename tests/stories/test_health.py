@@ -2,7 +2,7 @@
 
 import pytest
 
-from pgregent.core.explain import if_dies, succession
+from pgregent.core.explain import explain_failover, explain_failures
 from pgregent.core.publish import record_of
 from pgregent.core.types import DURABILITY_REDUCED, Fault, Problem
 from tests.stories.story import Story
@@ -78,7 +78,7 @@ def test_a_standby_with_a_full_disk_is_not_appointed() -> None:
     assert agent is not None
     story["n2"].disk_is_full = True
     story.run(1.0)
-    promised = succession(agent.state, record_of(agent.state))
+    promised = explain_failover(agent.state, record_of(agent.state))
     story["n1"].kill()
     replaced(story, 15.0)
     assert [term.writer.name for term in story.register.terms] == ["n1", "n3"], "n2 was appointed"
@@ -91,4 +91,6 @@ def test_no_promise_while_a_setting_breaks_it() -> None:
     assert agent is not None
     story.observes("n1", problems=(Problem(DURABILITY_REDUCED, "commits of role shop"),))
     story.run(1.0)
-    assert "allows commits to be lost" in if_dies(agent.state, record_of(agent.state))["n1"]
+    assert (
+        "allows commits to be lost" in explain_failures(agent.state, record_of(agent.state))["n1"]
+    )

@@ -128,7 +128,7 @@ def test_who_fails_to_catch_up_does_not_confirm_what_it_lacks(
     """n3 streams from n2 when n4 is appointed by the vote that n3 gave before. If n3 got past the
     fork, PostgreSQL would count it as one that has what n4 writes."""
     broken = BrokenOff(monkeypatch, restarts=restarts)
-    story = broken.story = Story(5, nodes_wanted_k=2, seed=seed)
+    story = broken.story = Story(5, synchronous_node_count=2, seed=seed)
     story["n2"].settings = replace(story["n2"].settings, nofailover=True)
     story["n2"].kill_agent()
     story["n2"].start_agent()
@@ -163,15 +163,15 @@ def test_a_former_primary_that_cannot_read_its_log_starts_its_server(
     fails: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """pg_waldump is not there, say. PostgreSQL itself would find the end of the log."""
-    whole = Port.read_log
+    whole = Port.read_wal_end
 
-    def read_log(port: Port, round_: int) -> Work:
+    def read_wal_end(port: Port, round_: int) -> Work:
         if not fails:
             return (yield from whole(port, round_))
         yield 0.01
         raise Unavailable("postgres", "pg_waldump finds no end of the log")
 
-    monkeypatch.setattr(Port, "read_log", read_log)
+    monkeypatch.setattr(Port, "read_wal_end", read_wal_end)
     story = Story(2, synchronous=False, lease=2.0, maximum_lag=5000)
     lag(story, "n2")
     end = story["n1"].disk.end
@@ -184,14 +184,14 @@ def test_a_copy_that_nobody_waits_for_any_more_is_given_up(monkeypatch: pytest.M
     """The primary is not heard for 1.5 s, so the reinitialization is given up. Its copy goes on,
     and while `copied` stands, the adapter has the primary keep WAL for it
     (tests/conformance/test_reader5_copies.py)."""
-    whole = Port.copy
+    whole = Port.prepare_clone
 
     def slowly(port: Port, source: str, of: str, term: int) -> Work:
         yield 20.0
         yield from whole(port, source, of, term)
 
     story = Story()
-    monkeypatch.setattr(Port, "copy", slowly)
+    monkeypatch.setattr(Port, "prepare_clone", slowly)
     agent = story["n2"].agent
     assert agent is not None
     agent.post(Reinitialize())
@@ -201,4 +201,6 @@ def test_a_copy_that_nobody_waits_for_any_more_is_given_up(monkeypatch: pytest.M
     story.heal()
     story.run(60.0)
     state = state_of(story, "n2")
-    assert state.reinitializing or (state.copy, state.copied) == (None, None), story.transcript()
+    assert state.reinitializing or (state.clone_in_progress, state.clone_ready) == (None, None), (
+        story.transcript()
+    )

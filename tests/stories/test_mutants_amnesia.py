@@ -16,13 +16,13 @@ from pgregent.core.types import (
     Postgres,
     Record,
     Register,
-    Rule,
     Settings,
+    SyncSet,
     Term,
 )
 
 ME, N2, N3 = (Incarnation(name, "a") for name in ("n1", "n2", "n3"))
-RULE = Rule(ME, 1, (N2, N3))
+RULE = SyncSet(ME, 1, (N2, N3))
 REGISTER = Register(9, 4, 1, ME, (RULE,), False, "42", (Term(1, ME, 0, 0),))
 
 
@@ -75,6 +75,6 @@ def test_who_spoke_before_the_loss_does_not_agree() -> None:
 @pytest.mark.parametrize(("who", "enough"), [(N2, False), (N3, True)])
 def test_the_last_rule_counts(who: Incarnation, enough: bool) -> None:
     """That the older one was dropped may have landed unheard: then n3 alone could elect."""
-    register = replace(REGISTER, rules=(Rule(ME, 1, (N2,)), Rule(ME, 1, (N3,))))
+    register = replace(REGISTER, rules=(SyncSet(ME, 1, (N2,)), SyncSet(ME, 1, (N3,))))
     state = _lost(register)
     assert bool(_agrees(state, who, register, state.beat)) == enough

@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from pgregent.core.effects import Publish
-from pgregent.core.events import DeadlineKept, Event, PeerHeard, RegisterRead, Tick
-from pgregent.core.lease import authority_until
+from pgregent.core.events import DeadlineConfirmed, Event, PeerHeard, RegisterRead, Tick
+from pgregent.core.lease import lease_end
 from pgregent.core.publish import serving
 from pgregent.core.state import State
 from pgregent.core.step import step
@@ -16,8 +16,8 @@ from pgregent.core.types import (
     Postgres,
     Record,
     Register,
-    Rule,
     Settings,
+    SyncSet,
     Term,
 )
 
@@ -29,7 +29,7 @@ NEVER = float("-inf")
 def _primary(k: int = 1) -> State:
     """n1 in office since term 2, of three; the step at 10 s has just asked the others."""
     terms = (Term(1, N2, 0, 0), Term(2, ME, 1, 9))
-    register = Register(9, 4, 2, ME, (Rule(ME, k, (N2, N3)),), False, "42", terms)
+    register = Register(9, 4, 2, ME, (SyncSet(ME, k, (N2, N3)),), False, "42", terms)
     durable = Durable(ME, register, promoted=2)
     state = State(Settings("n1", lease=LEASE), durable, started_at=0.0, now=9.9)
     step(state, Tick(), 10.0)
@@ -44,38 +44,38 @@ def _answer(state: State, who: Incarnation, grant: int = 2) -> Event:
 
 def test_a_grant_counts_from_when_it_was_asked() -> None:
     state = _primary()
-    assert authority_until(state) == NEVER
+    assert lease_end(state) == NEVER
     step(state, _answer(state, N2), 13.0)
-    assert authority_until(state) == 10.0 + LEASE
+    assert lease_end(state) == 10.0 + LEASE
 
 
 def test_a_read_counts_from_when_it_was_asked() -> None:
     state = _primary()
     step(state, RegisterRead(state.register, 11.0), 13.0)
-    assert authority_until(state) == 11.0 + LEASE
+    assert lease_end(state) == 11.0 + LEASE
 
 
 def test_two_have_to_grant_where_two_have_to_confirm() -> None:
     state = _primary(k=2)
     asked = _answer(state, N3)
     step(state, _answer(state, N2), 10.1)
-    assert authority_until(state) == NEVER
+    assert lease_end(state) == NEVER
     step(state, Tick(), 12.0)
     step(state, _answer(state, N2), 12.1)
     step(state, asked, 12.2)
-    assert authority_until(state) == 10.0 + LEASE
+    assert lease_end(state) == 10.0 + LEASE
 
 
 def test_a_stranger_grants_nothing() -> None:
     state = _primary()
     step(state, _answer(state, replace(N2, id="b")), 10.1)
-    assert authority_until(state) == NEVER
+    assert lease_end(state) == NEVER
 
 
 def test_a_grant_is_of_a_term() -> None:
     state = _primary()
     step(state, _answer(state, N2, grant=1), 10.1)
-    assert authority_until(state) == NEVER
+    assert lease_end(state) == NEVER
 
 
 def test_who_has_no_authority_any_more_does_not_serve() -> None:
@@ -92,13 +92,13 @@ def test_the_older_rules_are_dropped_when_the_guard_has_its_deadline() -> None:
     """From then on others can be appointed; and this server may outlive its agent."""
     state = _primary()
     assert state.register is not None
-    rules = (Rule(N2, 1, (ME, N3)), *state.register.rules)
+    rules = (SyncSet(N2, 1, (ME, N3)), *state.register.rules)
     state.durable = replace(state.durable, register=replace(state.register, rules=rules))
     state.postgres = Postgres(PgState.PRIMARY, Position(2, 20))
-    state.server.applied = state.server.barriered = rules[-1]
+    state.server.applied = state.server.confirmed = rules[-1]
     step(state, _answer(state, N2), 10.1)
     assert state.cas is None
-    step(state, DeadlineKept(15.0, 10.1), 10.2)
+    step(state, DeadlineConfirmed(15.0, 10.1), 10.2)
     assert state.cas is not None and state.cas.register.rules == rules[-1:]
 
 

@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from pgregent.core.effects import WriteRegister
-from pgregent.core.failover.election import appoint, cancel, elect
+from pgregent.core.failover.election import with_election, with_election_cancelled, with_winner
 from pgregent.core.state import State
-from pgregent.core.types import Incarnation, Position, Rule, Stage, Term, Vote
+from pgregent.core.types import Incarnation, Position, Stage, SyncSet, Term, Vote
 from tests.stories.story import Story
 
 ALIVE = "is healthy and remains the primary"
@@ -24,7 +24,7 @@ def _electing(state: State) -> bool:
 
 
 def _begin_election(story: Story, why: str) -> None:
-    assert story.dcs.apply(WriteRegister(story.register.seq, elect(story.register, why)))
+    assert story.dcs.apply(WriteRegister(story.register.seq, with_election(story.register, why)))
 
 
 def _restore_backup(story: Story, name: str, records: int) -> None:
@@ -76,7 +76,7 @@ def test_one_promoted_by_hand_while_its_agent_was_down_does_not_vote(seed: int) 
     before = story.register
     term = Term(2, before.primary, 1, 0)
     appointed = replace(before, term=2, terms=(*before.terms, term))
-    assert story.dcs.apply(WriteRegister(before.seq, elect(appointed, "it is dead")))
+    assert story.dcs.apply(WriteRegister(before.seq, with_election(appointed, "it is dead")))
     story["n2"].start_agent()
     story.until("n2 is found out", lambda: story["n2"].store.stage is Stage.CLONE, 10.0)
     story.run(3.0)
@@ -221,7 +221,9 @@ def test_a_vote_is_of_one_election() -> None:
     story.block("dcs", "n3", "dcs")
     story.dcs.away = False
     register = story.register
-    assert story.dcs.apply(WriteRegister(register.seq, cancel(register, "n1 is alive")))
+    assert story.dcs.apply(
+        WriteRegister(register.seq, with_election_cancelled(register, "n1 is alive"))
+    )
 
     def follows(state: State) -> bool:
         return state.server.vote is None and state.postgres.streaming
@@ -297,16 +299,16 @@ def test_one_that_leaves_is_not_appointed_for_what_it_voted() -> None:
 
 
 def test_a_namesake_satisfies_no_rule() -> None:
-    rule = Rule(Incarnation("n1", "a"), 1, (Incarnation("n2", "b"),))
+    rule = SyncSet(Incarnation("n1", "a"), 1, (Incarnation("n2", "b"),))
     assert rule.satisfied_by(frozenset(rule.members))
     assert not rule.satisfied_by(frozenset({Incarnation("n2", "c")})), "the name counts"
 
 
 def test_a_term_is_above_the_timelines_of_all_voters() -> None:
     story = Story()
-    agent, register = story["n2"].agent, elect(story.register, "n1 is dead")
+    agent, register = story["n2"].agent, with_election(story.register, "n1 is dead")
     assert agent is not None
-    n2, n3 = register.rule.members
+    n2, n3 = register.sync_set.members
     vote = Vote(register.round, Position(1, 100), newest_history=0, eligible=True)
     cast = {n2: vote, n3: replace(vote, newest_history=4)}
-    assert appoint(agent.state, register, n2, cast, "").term == 5, "n3 has timeline 4"
+    assert with_winner(agent.state, register, n2, cast, "").term == 5, "n3 has timeline 4"

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from pgregent.core.effects import WriteRegister
-from pgregent.core.failover.election import elect
+from pgregent.core.failover.election import with_election
 from pgregent.core.types import NOBODY, PgState
 from tests.sim.fake_postgres import Server
 from tests.stories.story import Story
@@ -34,7 +34,9 @@ def test_a_server_that_may_still_promote_is_stopped_before_it_votes(agent_dies: 
         story[winner].kill_agent()
         story[winner].start_agent()
     register = story.register
-    assert story.dcs.apply(WriteRegister(register.seq, elect(register, "it takes too long")))
+    assert story.dcs.apply(
+        WriteRegister(register.seq, with_election(register, "it takes too long"))
+    )
 
     def voted() -> bool:
         agent = story[winner].agent
@@ -52,7 +54,9 @@ def test_a_server_that_may_still_promote_follows_nobody() -> None:
     story.isolate(winner, "peers", "dcs")
     story["n1"].start_agent()
     register = story.register
-    assert story.dcs.apply(WriteRegister(register.seq, elect(register, "it takes too long")))
+    assert story.dcs.apply(
+        WriteRegister(register.seq, with_election(register, "it takes too long"))
+    )
     story.until("another is appointed", lambda: story.register.term == 3, 10.0)
     # So nobody tells it of the election any more.
     story.run(1.0)
@@ -66,7 +70,7 @@ def test_a_primary_that_was_superseded_is_stopped_before_its_authority_ends() ->
     story = Story(lease=60.0)
     story.isolate("n1")
     register = story.register
-    assert story.dcs.apply(WriteRegister(register.seq, elect(register, "it is cut off")))
+    assert story.dcs.apply(WriteRegister(register.seq, with_election(register, "it is cut off")))
     story.until("one serves", lambda: story.serves("n2") or story.serves("n3"), 5.0)
     server = story["n1"].server
     assert server is not None and server.alive

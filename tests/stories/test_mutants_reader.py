@@ -5,7 +5,7 @@ from collections.abc import Callable
 from pgregent.core.effects import WriteRegister
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import Switchover
-from pgregent.core.failover.election import elect
+from pgregent.core.failover.election import with_election
 from pgregent.core.state import State
 from tests.sim.world import Work
 from tests.stories.story import Story
@@ -23,7 +23,7 @@ def _electing(state: State) -> bool:
 
 def _begin_election(story: Story) -> None:
     before = story.register
-    assert story.dcs.apply(WriteRegister(before.seq, elect(before, "it is dead")))
+    assert story.dcs.apply(WriteRegister(before.seq, with_election(before, "it is dead")))
 
 
 def _hand_over_to_n2(story: Story) -> None:

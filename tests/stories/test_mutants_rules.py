@@ -14,8 +14,8 @@ from pgregent.core.types import (
     Postgres,
     Record,
     Register,
-    Rule,
     Settings,
+    SyncSet,
     Term,
     Walsender,
 )
@@ -119,7 +119,7 @@ def test_the_rule_before_holds_until_a_barrier_shows_that_the_new_one_is_met() -
 def _two_are_wanted(seed: int, patch: pytest.MonkeyPatch) -> Story:
     """n2 alone confirmed until now; its walsender is held up, and sees no reload but where it
     reports a flush of what came after."""
-    story = Story(3, seed=seed, nodes_wanted_k=2, standby_grace=1.0)
+    story = Story(3, seed=seed, synchronous_node_count=2, standby_grace=1.0)
     story["n3"].kill()
     story.until("n2 confirms alone", lambda: story.rule() == "ANY 1 (n2)", 4.0)
     server = story["n1"].server
@@ -199,7 +199,7 @@ def test_who_streams_the_rest_of_an_older_timeline_does_not_count(
 ) -> None:
     """Past the fork, it confirms by LSN what it does not have."""
     me, other = Incarnation("n1", "a"), Incarnation("n2", "a")
-    rules = (Rule(me, 0, ()),)
+    rules = (SyncSet(me, 0, ()),)
     register = Register(9, 4, 2, me, rules, False, "42", (Term(1, other, 0, 0), Term(2, me, 1, 9)))
     state = State(Settings("n1"), Durable(me, register, promoted=2), started_at=0.0, now=1.0)
     sender = Walsender(other.label, streaming=True, flush_lsn=30)
@@ -218,7 +218,7 @@ def test_a_standby_tells_what_it_streams_once_it_has_turned_to_the_term(
     """Its walreceiver may have come back to the new primary by itself, and left a gap."""
     me, other = Incarnation("n1", "a"), Incarnation("n2", "a")
     terms = (Term(1, other, 0, 0), Term(2, other, 1, 9))
-    register = Register(9, 4, 2, other, (Rule(other, 0, ()),), False, "42", terms)
+    register = Register(9, 4, 2, other, (SyncSet(other, 0, ()),), False, "42", terms)
     state = State(Settings("n1"), Durable(me, register), started_at=0.0, now=1.0)
     state.postgres = Postgres(PgState.STANDBY, Position(2, 20), streaming=True, upstream_timeline=2)
     state.server.upstream, state.server.upstream_term = other, turned_to

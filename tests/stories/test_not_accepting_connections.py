@@ -88,7 +88,7 @@ def test_a_standby_was_starting_at_a_failover(has_agent: bool) -> None:
 
 def test_one_that_died_in_an_election_follows_though_it_does_not_open() -> None:
     """Its agent last knew of an election, in which its server might have taken WAL from a voter."""
-    story = Story(5, nodes_wanted_k=2)
+    story = Story(5, synchronous_node_count=2)
     story["n1"].kill()
 
     def votes() -> bool:

@@ -25,7 +25,7 @@ def test_nobody_would_take_over_while_all_standbys_lag() -> None:
     assert primary is not None and standby is not None
 
     def fate() -> str:
-        return explain.if_dies(standby.state, record_of(standby.state))["n1"]
+        return explain.explain_failures(standby.state, record_of(standby.state))["n1"]
 
     story.block("sql", "n1", "n2")
     story.run(2.0)

@@ -190,7 +190,7 @@ def test_a_copy_that_fails_ends_it(monkeypatch: pytest.MonkeyPatch) -> None:
 
     story = Story()
     before = story["n2"].store.incarnation
-    monkeypatch.setattr(Port, "copy", copy)
+    monkeypatch.setattr(Port, "prepare_clone", copy)
     assert ask(story, "n2") == ""
     story.run(2.0)
     story.expect("n2 reinitialize", "n2 failed", "n2 refused")

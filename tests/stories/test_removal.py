@@ -30,7 +30,9 @@ def test_nothing_is_left_of_it_and_it_may_come_back() -> None:
     story = Story(standby_grace=60.0)
     story["n3"].kill()
     story.run(7.0)
-    assert "n3" in [m.name for m in story.register.rule.members], "it leaves after standby_grace"
+    assert "n3" in [m.name for m in story.register.sync_set.members], (
+        "it leaves after standby_grace"
+    )
     assert known(story, "n3") == ["n1", "n2", "dcs", "slot"]
     assert ask(story, "n3") == ""
     story.until("nobody knows it", lambda: not known(story, "n3"), 5.0)

@@ -117,7 +117,7 @@ def test_strict_mode_waits_for_a_standby() -> None:
 
 def test_two_standbys_have_to_confirm() -> None:
     """ANY 2 of 3: any one of the standbys may then succeed, if two of them are there."""
-    story = Story(4, nodes_wanted_k=2)
+    story = Story(4, synchronous_node_count=2)
     assert story.rule() == "ANY 2 (n2, n3, n4)"
     story["n1"].kill()
     story["n2"].kill()
@@ -129,7 +129,7 @@ def test_two_standbys_have_to_confirm() -> None:
 
 def test_a_mixture_of_two_rules_is_listed_while_k_changes() -> None:
     """While walsenders reload one by one, a commit may be let through by one of n2 and n3."""
-    story = Story(3, nodes_wanted_k=2, standby_grace=2.0)
+    story = Story(3, synchronous_node_count=2, standby_grace=2.0)
     assert story.rule() == "ANY 2 (n2, n3)"
     story["n3"].kill()
     story.until("n3 leaves the rule", lambda: story.rule() == "ANY 1 (n2)", 4.0)
@@ -143,7 +143,7 @@ def test_a_mixture_of_two_rules_is_listed_while_k_changes() -> None:
 
 
 def test_a_rule_of_two_shrinks_to_who_is_left_and_grows_again() -> None:
-    story = Story(5, nodes_wanted_k=2, standby_grace=2.0)
+    story = Story(5, synchronous_node_count=2, standby_grace=2.0)
     for name in ("n5", "n4", "n3"):
         story[name].kill()
     story.until("n2 confirms alone", lambda: story.rule() == "ANY 1 (n2)", 8.0)
@@ -158,7 +158,7 @@ def test_a_rule_of_two_shrinks_to_who_is_left_and_grows_again() -> None:
 
 def test_a_minimum_of_two_is_kept() -> None:
     """Writes wait, and any two of the rule's members can elect."""
-    story = Story(4, nodes_wanted_k=2, minimum_k=2, standby_grace=1.0)
+    story = Story(4, synchronous_node_count=2, minimum_k=2, standby_grace=1.0)
     for name in ("n3", "n4"):
         story[name].kill()
     story.run(4.0)
@@ -212,7 +212,7 @@ def test_a_rule_that_cannot_be_stored_is_announced_once() -> None:
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_a_strict_new_primary_waits_for_standbys_that_are_slow_to_turn(seed: int) -> None:
     """Under a rule without standbys, nobody could take over from it."""
-    story = Story(4, minimum_k=1, nodes_wanted_k=2, seed=seed)
+    story = Story(4, minimum_k=1, synchronous_node_count=2, seed=seed)
     story["n1"].kill()
     story.until("one is appointed", lambda: story.register.term == 2, 3.0)
     successor = story.register.primary.name

@@ -4,15 +4,24 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.core.effect_results import effect_done
-from pgregent.core.effects import Clone, Copy, Follow, Rewind, Seal, Start, Stop, WriteRegister
+from pgregent.core.effect_results import handle_done
+from pgregent.core.effects import (
+    Clone,
+    Follow,
+    PrepareClone,
+    Rewind,
+    Seal,
+    Start,
+    Stop,
+    WriteRegister,
+)
 from pgregent.core.events import Done, Sealed
-from pgregent.core.failover.standby_leader import following, led_by
+from pgregent.core.failover.standby_leader import as_standby_cluster, led_by
 from pgregent.core.operations.reinitialize import begin_reinitialize
 from pgregent.core.problems import note_problems, problems
 from pgregent.core.standby_cluster import plan_demotion, plan_standby_cluster
 from pgregent.core.state import State
-from pgregent.core.synchronous_standbys import make_rule
+from pgregent.core.synchronous_standbys import make_sync_set
 from pgregent.core.types import (
     NEEDS_CLONE,
     Divergence,
@@ -36,9 +45,7 @@ NOW = 1000.0
 
 def member(register: Register, stage: Stage = Stage.NONE) -> State:
     """The state of A, whose server last started long ago."""
-    state = State.of_new_life(
-        Settings("a", follows=True), Durable(A, register, stage=stage), 0.0, 0.0
-    )
+    state = State.at_start(Settings("a", follows=True), Durable(A, register, stage=stage), 0.0, 0.0)
     state.now, state.dcs_ok, state.seq_seen_at = NOW, True, NOW - 100
     return state
 
@@ -90,7 +97,7 @@ def test_a_rewound_server_that_never_opens_is_cloned(leader: PgState) -> None:
 
 def test_a_member_streams_from_the_standby_that_the_operator_names() -> None:
     state = member(led_by(B, 5, 1, "7", "b leads"))
-    state.settings = replace(state.settings, relay="c")
+    state.settings = replace(state.settings, replicate_from="c")
     state.postgres = Postgres(PgState.STANDBY, Position(1, 100), streaming=True)
     hear(state, B)
     hear(state, C)
@@ -111,7 +118,7 @@ def test_a_lost_site_comes_back_without_taking_writes(stage: Stage) -> None:
     terms = (Term(3, A, 2, 50, "a was the primary", 0.0),)
     state = member(led_by(A, 5, 1, "7", ""), stage)
     register = replace(led_by(A, 5, 1, "7", ""), term=3, terms=terms, follows=False)
-    register = replace(register, rules=(make_rule(state, A, ()),), released=False)
+    register = replace(register, rules=(make_sync_set(state, A, ()),), released=False)
     state.durable = replace(state.durable, register=register, promoted=3)
     state.postgres = Postgres(PgState.STOPPED, disk_timeline=3)
     state.read_at = state.now
@@ -128,7 +135,7 @@ def test_a_promotion_takes_a_term_that_no_site_has_used(
     used: int, timeline: int, term: int
 ) -> None:
     state = member(led_by(A, 5, 1, "7", ""))
-    register = following(state, replace(led_by(A, 5, 1, "7", ""), term=used), "demoted")
+    register = as_standby_cluster(state, replace(led_by(A, 5, 1, "7", ""), term=used), "demoted")
     state.durable = replace(state.durable, register=register)
     state.settings = replace(state.settings, follows=False, promotes=True)
     end = Position(timeline, 100)
@@ -136,7 +143,7 @@ def test_a_promotion_takes_a_term_that_no_site_has_used(
     state.server.vote = Vote(1, end, timeline, True)
     plan(state)
     assert state.out == [Seal(1, read_archive=True)]
-    effect_done(state, Done(Seal(1, read_archive=True), Sealed(1, end, timeline)))
+    handle_done(state, Done(Seal(1, read_archive=True), Sealed(1, end, timeline)))
     plan(state)
     assert state.cas is not None and state.cas.register.term == term
 
@@ -160,14 +167,14 @@ def test_a_server_runs_until_its_copy_is_complete(leader: Incarnation, reinit: b
     if reinit:
         begin_reinitialize(state, from_leader=False)
     source = REMOTE if leader == A else B
-    assert plan(state) == [] and state.copy == Copy(source, 0)
-    effect_done(state, Done(Follow(source, 0)))
+    assert plan(state) == [] and state.clone_in_progress == PrepareClone(source, 0)
+    handle_done(state, Done(Follow(source, 0)))
     assert plan(state) == []
-    effect_done(state, Done(Copy(source, 0)))
+    handle_done(state, Done(PrepareClone(source, 0)))
     assert plan(state) == [Stop(immediate=False)]
     state.durable = replace(state.durable, register=led_by(B, 6, 1, "7", ""))
     stopped = Postgres(PgState.STOPPED, disk_timeline=1)
-    effect_done(state, Done(Stop(immediate=False), None, stopped))
+    handle_done(state, Done(Stop(immediate=False), None, stopped))
     assert plan(state) == [Clone(source, 0)]
 
 
@@ -179,7 +186,7 @@ def test_a_leader_without_logical_slots_lets_an_equal_member_be_promoted(lacks_s
     state.postgres = Postgres(PgState.STANDBY, end, lacks_slots=lacks_slots)
     hear(state, B)
     plan(state)
-    effect_done(state, Done(Seal(1, read_archive=True), Sealed(1, end, 1)))
+    handle_done(state, Done(Seal(1, read_archive=True), Sealed(1, end, 1)))
     plan(state)
     assert state.cas is not None
     assert state.cas.register.primary == (B if lacks_slots else A)
@@ -189,7 +196,7 @@ def test_a_leader_without_logical_slots_lets_an_equal_member_be_promoted(lacks_s
 def test_a_leader_that_cannot_stream_from_its_host_says_so(has_host: bool) -> None:
     state = member(led_by(A, 5, 1, "7", ""))
     state.settings = replace(state.settings, follows_host=has_host)
-    state.postgres = Postgres(PgState.STANDBY, Position(1, 100), restores=True)
+    state.postgres = Postgres(PgState.STANDBY, Position(1, 100), has_restore_command=True)
     state.server.upstream = REMOTE
     for _ in range(3):
         state.now += 61.0
@@ -223,4 +230,4 @@ def test_data_is_replaced_only_after_a_confirmed_divergence(found: Divergence, a
     """The upstream cluster may just have failed over, and a segment may still reach the archive."""
     state = member(led_by(A, 5, 1, "7", ""))
     state.postgres = Postgres(PgState.STANDBY, Position(1, 100), divergence=found)
-    assert bool(Stop(immediate=False) in plan(state) or state.copy) == acts
+    assert bool(Stop(immediate=False) in plan(state) or state.clone_in_progress) == acts

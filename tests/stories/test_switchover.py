@@ -52,7 +52,7 @@ def test_an_asynchronous_standby_of_a_standby_takes_over() -> None:
     story = Story(synchronous=False)
     node = story["n3"]
     assert node.agent is not None
-    node.settings = node.agent.state.settings = replace(node.settings, relay="n2")
+    node.settings = node.agent.state.settings = replace(node.settings, replicate_from="n2")
     story.until("n2 is alone in the rule", lambda: story.rule().endswith(" to n2"), 5.0)
     assert ask(story, "n1", "n3") == ""
     story.primary_is("n3", within=8.0)
@@ -197,8 +197,8 @@ def test_dcs_is_away() -> None:
     agent = story["n1"].agent
     assert agent is not None
     own = record_of(agent.state)
-    assert explain.succession(agent.state, own).endswith("the DCS is unavailable")
-    assert "no standby could take over" in explain.if_dies(agent.state, own)["n1"]
+    assert explain.explain_failover(agent.state, own).endswith("the DCS is unavailable")
+    assert "no standby could take over" in explain.explain_failures(agent.state, own)["n1"]
     story.heal()
     story.well()
     assert story.register.term == 1

@@ -63,7 +63,7 @@ def test_the_next_primary_never_acknowledges_alone(planned: bool, seed: int) -> 
     else:
         story.isolate("n1")
     story.until("the next term begins", lambda: story.register.term == 2, 5.0)
-    assert story.register.rule.k == 1
+    assert story.register.sync_set.k == 1
 
 
 def test_a_standby_that_confirms_nothing_displaces_nobody() -> None:
@@ -79,7 +79,7 @@ def test_a_standby_without_the_dcs_displaces_nobody() -> None:
 
 
 def test_lower_priorities_fill_the_count() -> None:
-    story = Story(5, nodes_wanted_k=2)
+    story = Story(5, synchronous_node_count=2)
     for name, priority in {"n3": 2, "n4": 2, "n5": 3}.items():
         _tag(story, name, sync_priority=priority)
     _rule_becomes(story, "ANY 2 (n3, n4, n5)")

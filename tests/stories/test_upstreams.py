@@ -8,7 +8,7 @@ from tests.stories.story import Story
 def _relay(story: Story, member: str, source: str) -> None:
     """The member's tags name another standby."""
     node = story[member]
-    node.settings = replace(node.settings, relay=source)
+    node.settings = replace(node.settings, replicate_from=source)
     assert node.agent is not None
     node.agent.state.settings = node.settings
 

@@ -11,7 +11,7 @@ from playwright.sync_api import Page, expect, sync_playwright
 
 from pgregent import __version__
 from pgregent.adapters.faults import frozen
-from pgregent.agent.downtime import PARTS
+from pgregent.agent.downtime import PHASES
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import kill_postgres, some
 
@@ -46,10 +46,12 @@ def page() -> Iterator[Page]:
         browser.close()
 
 
-def test_it_goes_on_without_its_agent_and_shows_the_failover(cluster: Cluster, page: Page) -> None:
+def test_page_switches_to_another_agent_and_shows_the_failover(
+    cluster: Cluster, page: Page
+) -> None:
     expect.set_options(timeout=WITHIN_MS)
-    mistakes: list[str] = []
-    page.on("pageerror", lambda error: mistakes.append(str(error)))
+    errors: list[str] = []
+    page.on("pageerror", lambda error: errors.append(str(error)))
     old = cluster.wait_healthy()
     page.goto(f"{cluster.members[old].api_url}/ui")
     title, link = page.locator("h1"), page.locator("#link")
@@ -66,15 +68,15 @@ def test_it_goes_on_without_its_agent_and_shows_the_failover(cluster: Cluster, p
         assert new == cluster.primary()
         outage = page.locator(".outage").first
         expect(outage.locator(".title")).to_have_text(f"{new} took over from {old}")
-        expect(outage.locator(".parts li")).to_have_count(len(PARTS))
+        expect(outage.locator(".parts li")).to_have_count(len(PHASES))
     # The page that is open now learns that the old primary is back.
     expect(page.get_by_label(f"{old}, streaming")).to_be_visible()
     with frozen({some(cluster.node(name).agent, "agent") for name in cluster.members}):
         expect(page.locator("#lost")).to_contain_text("Lost connection to")
-    assert not mistakes
+    assert not errors
 
 
-def test_an_operator_logs_in_and_has_the_cluster_changed(cluster: Cluster, page: Page) -> None:
+def test_operator_logs_in_and_changes_the_cluster(cluster: Cluster, page: Page) -> None:
     expect.set_options(timeout=WITHIN_MS)
     old = cluster.wait_healthy()
     new, other = (name for name in cluster.members if name != old)

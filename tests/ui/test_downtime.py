@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pgregent.agent.downtime import PARTS, Outage
+from pgregent.agent.downtime import PHASES, DowntimeTimer
 from pgregent.core.effects import Announce, Effect
 from pgregent.core.events import Switchover
 from pgregent.core.state import State
@@ -14,25 +14,25 @@ from pgregent.core.step import step
 from tests.sim import agent
 from tests.stories.story import Story
 
-Told = list[tuple[Announce, Mapping[str, int]]]
+Announcements = list[tuple[Announce, Mapping[str, int]]]
 
 
 @pytest.fixture
-def told(monkeypatch: pytest.MonkeyPatch) -> Told:
+def told(monkeypatch: pytest.MonkeyPatch) -> Announcements:
     """The announcements of new primaries, with the phases that their agents recorded."""
-    found: Told = []
-    outages: dict[int, Outage] = defaultdict(Outage)
+    found: Announcements = []
+    outages: dict[int, DowntimeTimer] = defaultdict(DowntimeTimer)
     kept: list[State] = []
 
     def watched(state: State, *given: Any) -> list[Effect]:
         if id(state) not in outages:
             kept.append(state)  # So that no later one gets its id.
         outage = outages[id(state)]
-        outage.look(state)
+        outage.observe(state)
         effects = step(state, *given)
         for effect in effects:
             if isinstance(effect, Announce):
-                parts = outage.parts(effect.outage)
+                parts = outage.phases(effect.outage)
                 if effect.event == "primary":
                     found.append((effect, parts))
         return effects
@@ -41,7 +41,7 @@ def told(monkeypatch: pytest.MonkeyPatch) -> Told:
     return found
 
 
-def test_a_failover_has_all_parts_and_a_switchover_no_election(told: Told) -> None:
+def test_a_failover_has_all_phases_and_a_switchover_no_election(told: Announcements) -> None:
     story = Story()
     story["n1"].kill_server()
     story.primary_is("n2", within=1.0)
@@ -49,7 +49,7 @@ def test_a_failover_has_all_parts_and_a_switchover_no_election(told: Told) -> No
     (created, nothing), (failover, parts) = told
     assert (created.member, nothing) == ("n1", {})
     assert failover.member == "n2"
-    assert tuple(parts) == PARTS
+    assert tuple(parts) == PHASES
     assert sum(parts.values()) == round(failover.outage * 1000) > 0
     old = story["n2"].agent
     assert old is not None
@@ -60,7 +60,9 @@ def test_a_failover_has_all_parts_and_a_switchover_no_election(told: Told) -> No
     assert sum(parts.values()) == round(switchover.outage * 1000)
 
 
-def test_downtime_does_not_count_while_a_primary_serves_without_its_agent(told: Told) -> None:
+def test_downtime_does_not_count_while_a_primary_serves_without_its_agent(
+    told: Announcements,
+) -> None:
     story = Story()
     story["n1"].kill_agent()
     story.until("another serves", lambda: story.serves("n2") or story.serves("n3"), 15.0)

@@ -14,13 +14,13 @@ import pytest
 from pgregent import __version__
 from pgregent.api import server
 from pgregent.api.events import Events
-from pgregent.api.forward import Forward
+from pgregent.api.forward import SignedClient
 from pgregent.api.ui import streams
 from pgregent.api.ui.site import Site
 from pgregent.core.state import State
 from tests.api import members
 from tests.api.members import LOOPBACK, node, primary
-from tests.api.test_cluster import reached_at, reports
+from tests.api.test_cluster import reports, set_api_url
 
 MAX_BYTES = 150_000
 SOON_S = 0.2
@@ -31,7 +31,7 @@ WITHIN_S = 5.0
 async def served(made: State) -> AsyncGenerator[str]:
     """The address of an agent with the page."""
     subject = node(made)
-    site = Site(subject, Events(subject, tuple, None), Forward(b"key", None))
+    site = Site(subject, Events(subject, tuple, None), SignedClient(b"key", None))
     ready = server.runner(server.application(site.routes()))
     await ready.setup()
     running = asyncio.create_task(site.run())
@@ -54,7 +54,7 @@ async def until(answer: aiohttp.ClientResponse, event: str, **wanted: Any) -> fl
             return time.monotonic()
 
 
-async def test_the_page_asks_nobody_else_and_is_small() -> None:
+async def test_the_page_is_small_and_loads_nothing_external() -> None:
     async with served(primary()) as url, aiohttp.ClientSession() as session:
         async with session.get(f"{url}/ui") as answer:
             page, policy = await answer.text(), answer.headers["Content-Security-Policy"]
@@ -76,7 +76,7 @@ async def test_the_page_asks_nobody_else_and_is_small() -> None:
         assert "innerHTML" not in text, name
 
 
-async def test_a_change_is_told_soon() -> None:
+async def test_a_change_is_sent_quickly() -> None:
     made = primary()
     async with (
         served(made) as url,
@@ -85,12 +85,12 @@ async def test_a_change_is_told_soon() -> None:
     ):
         await until(answer, "cluster", paused=False, primary="n1")
         changed = time.monotonic()
-        made.dcs_ok, made.dcs_why = False, "it is away"
+        made.dcs_ok, made.dcs_error = False, "it is away"
         dcs = {"ok": False, "why": "it is away", "lost": ""}
         assert await until(answer, "cluster", dcs=dcs) - changed < SOON_S
 
 
-async def test_there_is_an_end_to_pages_and_to_stalled_ones(
+async def test_open_pages_are_limited_and_stalled_ones_are_dropped(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(streams, "MAX_STREAMS", 2)
@@ -122,7 +122,7 @@ async def test_there_is_an_end_to_pages_and_to_stalled_ones(
 async def test_the_page_gets_each_members_version() -> None:
     state = primary()
     async with members.served(node(members.standby()), reports("0.1.0")) as older:
-        reached_at(state, "n2", older)
+        set_api_url(state, "n2", older)
         async with (
             served(state) as url,
             aiohttp.ClientSession() as session,

@@ -4,10 +4,10 @@ from dataclasses import replace
 from typing import Any
 
 from pgregent.api.node import Node
-from pgregent.api.ui.last_hour import EVERY, Hour
+from pgregent.api.ui.last_hour import INTERVAL_S, LastHour
 from pgregent.api.ui.view import view
 from pgregent.core.state import State
-from pgregent.core.types import Position, Rule, Term
+from pgregent.core.types import Position, SyncSet, Term
 from tests.api.members import END, EPOCH, N1, N2, N3, NOW, node, primary, standby, with_register
 
 PARTS = {"detected": 60, "agreed": 10, "promoted": 120, "opened": 10}
@@ -39,8 +39,8 @@ def test_who_is_the_primary_and_what_commits_wait_for() -> None:
     assert members["n2"]["why"] == "all is well"
 
 
-def test_asynchronous_replication_waits_for_nobody() -> None:
-    rule = Rule(N1, 0, (N2, N3), lease=5.0)
+def test_asynchronous_replication_has_no_synchronous_standby() -> None:
+    rule = SyncSet(N1, 0, (N2, N3), lease=5.0)
     found = shown(with_register(standby(), rules=(rule,)))
     assert found["commits"]["asynchronous"]
     assert not any(member["waited_for"] for member in found["members"])
@@ -53,7 +53,7 @@ def test_a_standby_that_is_missing() -> None:
     assert (lost["silent"], lost["streams_from"], lost["heard_at"]) == (True, None, EPOCH - 90)
 
 
-def test_an_election_tells_since_when_nobody_takes_writes() -> None:
+def test_an_election_shows_when_the_downtime_began() -> None:
     made = with_register(standby(), electing=True)
     told = made.peers["n1"].record
     assert told is not None
@@ -63,7 +63,7 @@ def test_an_election_tells_since_when_nobody_takes_writes() -> None:
     assert (found["electing"], found["served_at"]) == (True, EPOCH - 0.5)
 
 
-def test_outages_are_the_terms_with_what_their_primaries_told() -> None:
+def test_downtimes_combine_terms_with_their_primaries_events() -> None:
     terms = (
         Term(1, N2, 0, 0, "n2 created the cluster", EPOCH - 3000),
         Term(2, N3, 1, 0x2000000, "n2 was killed", EPOCH - 2000),
@@ -85,12 +85,12 @@ def test_outages_are_the_terms_with_what_their_primaries_told() -> None:
 def test_the_rate_is_that_of_the_last_seconds_and_the_lag_that_of_the_standbys() -> None:
     made = primary()
     seconds = 0.0
-    hour = Hour(Node(made, "demo", lambda: NOW + seconds))
-    assert hour.look().written is None
-    for _ in range(2 * EVERY):
+    hour = LastHour(Node(made, "demo", lambda: NOW + seconds))
+    assert hour.sample().written is None
+    for _ in range(2 * INTERVAL_S):
         seconds += 1
         made.postgres = replace(made.postgres, position=Position(3, END + int(seconds) * 1000))
-        reading = hour.look()
+        reading = hour.sample()
     assert reading.written == 1000
     # n2 and n3 have stayed where they were. The smallest distance of the last seconds counts.
     assert reading.lag == {"n2": 512 + 5000, "n3": 512 + 5000}

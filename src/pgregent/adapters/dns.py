@@ -15,9 +15,9 @@ from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass
 
-FIRST_S = 6.0
+FIRST_LOOKUP_S = 6.0
 """Seconds to wait for the first look-up of a name. An unreachable DNS server costs five."""
-AGAIN_S = 0.05
+REFRESH_WAIT_S = 0.05
 """Seconds to wait for a later look-up, before the last known addresses are used."""
 FRESH_S = 1.0
 """Seconds for which an answer is used without another look-up."""
@@ -52,7 +52,9 @@ class _Name:
             done = Future[None]()
             done.set_running_or_notify_cancel()  # No waiter can cancel it for the others.
             # A daemon thread: the process must be able to exit while DNS does not respond.
-            thread = threading.Thread(target=self._ask, args=(done,), name="look-up", daemon=True)
+            thread = threading.Thread(
+                target=self._resolve, args=(done,), name="look-up", daemon=True
+            )
             try:
                 thread.start()
             except RuntimeError:  # No threads are left: the last answer stays.
@@ -66,13 +68,13 @@ class _Name:
         if known is not None and known.error is None and time.monotonic() - known.at < FRESH_S:
             return
         done = self.look_up()
-        left = self._began + (first_s if known is None else AGAIN_S) - time.monotonic()
+        left = self._began + (first_s if known is None else REFRESH_WAIT_S) - time.monotonic()
         if left > 0:
             with suppress(TimeoutError):
                 async with asyncio.timeout(left):
                     await asyncio.wrap_future(done)
 
-    def _ask(self, done: Future[None]) -> None:
+    def _resolve(self, done: Future[None]) -> None:
         before = self.answer or _Answer(0.0, ())
         try:
             found = socket.getaddrinfo(self._host, None, type=socket.SOCK_STREAM)
@@ -89,7 +91,7 @@ _names: dict[str, _Name] = {}
 
 
 async def addresses(
-    host: str, *, first_s: float = FIRST_S, strict: bool = False
+    host: str, *, first_s: float = FIRST_LOOKUP_S, strict: bool = False
 ) -> tuple[str, ...]:
     """Return at least one address of a host: the last known ones while DNS is slow or failing. With
     `strict`, a name that no longer exists is an error. Waits up to `first_s` seconds for the first
@@ -106,10 +108,10 @@ async def addresses(
     raise socket.gaierror(socket.EAI_AGAIN, f"DNS has not answered for {host} yet")
 
 
-async def learn(hosts: Iterable[str]) -> None:
+async def resolve_first(hosts: Iterable[str]) -> None:
     """Wait for the first look-up of these hosts, so that it does not count against a timeout."""
     new = (_name(host) for host in hosts if not is_address(host))
-    await asyncio.gather(*(name.refresh(FIRST_S) for name in new if name.answer is None))
+    await asyncio.gather(*(name.refresh(FIRST_LOOKUP_S) for name in new if name.answer is None))
 
 
 def prefetch(hosts: Iterable[str]) -> None:
@@ -120,7 +122,7 @@ def prefetch(hosts: Iterable[str]) -> None:
             name.look_up()
 
 
-async def keep_known(hosts: Callable[[], Iterable[str]]) -> None:
+async def prefetch_forever(hosts: Callable[[], Iterable[str]]) -> None:
     """Prefetch these hosts, which may change, until cancelled."""
     while True:
         prefetch(hosts())

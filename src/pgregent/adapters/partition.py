@@ -57,7 +57,7 @@ def _is_own(address: str) -> bool:
     return True
 
 
-def cut_off(addresses: Iterable[str], *, only_try: bool = False) -> None:
+def cut_off(addresses: Iterable[str], *, dry_run: bool = False) -> None:
     """Drop all packets from and to these addresses for 5 s. With `dry_run`, only check that this is
     possible. Raises Refused."""
     sets: dict[int, list[str]] = {4: [], 6: []}
@@ -68,7 +68,7 @@ def cut_off(addresses: Iterable[str], *, only_try: bool = False) -> None:
     if nft is None:
         raise Refused("the program `nft` is missing: install nftables")
     done = subprocess.run(
-        [nft, *(["--check"] if only_try else []), "--file", "-"],
+        [nft, *(["--check"] if dry_run else []), "--file", "-"],
         input=_RULES.format(ipv4=elements[4], ipv6=elements[6]),
         capture_output=True,
         text=True,

@@ -68,7 +68,7 @@ class RenewingContext(ssl.SSLContext):
         return [_stamp(file) for file in self._files]
 
 
-def system_authorities() -> Path | None:
+def system_ca_file() -> Path | None:
     """Return the system's CA file, if there is one."""
     found = ssl.get_default_verify_paths().cafile
     return Path(found) if found else None

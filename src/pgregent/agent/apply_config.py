@@ -10,22 +10,24 @@ from pgregent.adapters.tls_reload import RenewingContext
 from pgregent.agent.authentication import cluster_key
 from pgregent.agent.callbacks import Callbacks
 from pgregent.agent.log import configure_log
-from pgregent.agent.settings import custom_conf_of, server_of, settings_of
+from pgregent.agent.settings import build_server_config, build_settings, load_custom_conf
 from pgregent.agent.start_checks import drop_unknown_parameters
 from pgregent.api.access import Access
 from pgregent.api.node import Node
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import AgentConfig, RestApi
-from pgregent.config.sections.base import waits_for_restart
+from pgregent.config.sections.base import needs_restart
 from pgregent.ports.keyring import Keyring
 
-_REST = [name for name, info in RestApi.model_fields.items() if not waits_for_restart(info)]
+_RELOADABLE_REST_KEYS = [
+    name for name, info in RestApi.model_fields.items() if not needs_restart(info)
+]
 """The keys of `restapi` that a reload changes. The others keep the values that the REST port was
 opened with."""
 
 
 @dataclass(slots=True)
-class Taking:
+class ConfigApplier:
     """The parts of the agent that a reload changes. The core uses new settings from its next event
     on."""
 
@@ -34,20 +36,20 @@ class Taking:
     key: Keyring
     server_tls: RenewingContext | None
     client_tls: RenewingContext | None
-    _taken: AgentConfig | None = None
+    _applied: AgentConfig | None = None
 
-    def take(self, config: AgentConfig, dynamic: Dcs) -> None:
+    def apply(self, config: AgentConfig, dynamic: Dcs) -> None:
         """Apply these configurations. Raises Refused, and keeps the old ones, if a certificate or
         the log file cannot be used."""
-        if config is not self._taken:
+        if config is not self._applied:
             # Only after a reload of the file: an invalid certificate must not block a pause.
             for tls in filter(None, (self.server_tls, self.client_tls)):
                 tls.renew()
         configure_log(config.log)
-        self._taken = config
+        self._applied = config
         old = self.node.state.settings
         self.node.state.settings = replace(
-            settings_of(config, dynamic),
+            build_settings(config, dynamic),
             name=old.name,
             host=old.host,
             port=old.port,
@@ -60,12 +62,12 @@ class Taking:
         self.node.tags = config.tags.all
         self.node.proxy = str(config.postgresql.proxy_address or "")
         self.node.drill = config.pgregent.drill
-        changed = {key: getattr(config.restapi, key) for key in _REST}
+        changed = {key: getattr(config.restapi, key) for key in _RELOADABLE_REST_KEYS}
         self.access.rest = self.access.rest.model_copy(update=changed)
 
-    def pending(self, found: Mapping[str, tuple[str, str]]) -> None:
+    def set_pending_restart(self, parameters: Mapping[str, tuple[str, str]]) -> None:
         """Record which parameters need a restart of PostgreSQL."""
-        self.node.pending_restart = found
+        self.node.pending_restart = parameters
         self.node.pending_since = self.node.state.server_started_at
 
 
@@ -73,12 +75,12 @@ async def prepare(
     server: LocalServer, callbacks: Callbacks, config: AgentConfig, dynamic: Dcs, *, files: bool
 ) -> Callable[[], Awaitable[None]]:
     """Validate a new configuration, and return a function that applies it. See reload.Hooks."""
-    custom = custom_conf_of(config) if files else server.config.custom_conf
+    custom = load_custom_conf(config) if files else server.config.custom_conf
     changed = await drop_unknown_parameters(
-        server_of(config, dynamic, server.config.bin_dir, custom)
+        build_server_config(config, dynamic, server.config.bin_dir, custom)
     )
     await check_configuration(changed, server.config)
     # Some keys keep their old values until the agent restarts: check the mix that will be used.
-    await check_files(server.config.changed_to(changed))
+    await check_files(server.config.with_reloadable(changed))
     reconfigure = partial(server.reconfigure, changed)
-    return partial(callbacks.reconfigured, config.postgresql.callbacks, reconfigure)
+    return partial(callbacks.reload, config.postgresql.callbacks, reconfigure)

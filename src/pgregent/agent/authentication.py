@@ -21,15 +21,15 @@ def cluster_key(config: AgentConfig) -> bytes:
 def build_access(config: AgentConfig, agent: Agent, key: Keyring, hosts: list[str]) -> Access:
     without_password = derive_key("", config.scope)
 
-    def unproven() -> frozenset[str]:
+    def unprotected() -> frozenset[str]:
         return SIGNED | {CHANNEL} if without_password in key.accepted() else frozenset()
 
-    return Access(config.restapi, lambda: _member_hosts(agent, hosts), SIGNED, unproven)
+    return Access(config.restapi, lambda: _member_hosts(agent, hosts), SIGNED, unprotected)
 
 
-def key_of_file(again: Callable[[], Loaded]) -> bytes | None:
+def read_key(load_config: Callable[[], Loaded]) -> bytes | None:
     try:
-        config = again().config
+        config = load_config().config
     except Refused:
         return None  # The next reload reports the error in the file.
     # A request that has passed Access must not make this agent accept the public key.
@@ -38,10 +38,10 @@ def key_of_file(again: Callable[[], Loaded]) -> bytes | None:
 
 def _member_hosts(agent: Agent, known: Iterable[str]) -> list[str]:
     """Return the PostgreSQL and agent hosts of all known members."""
-    found = [agent.state.settings.host, *known]
+    hosts = [agent.state.settings.host, *known]
     own = api_address(agent.state.settings.api_url)
     for record in agent.records().values():
-        found.append(record.host)
+        hosts.append(record.host)
         if (address := api_address(record.api_url)) is not None:
-            found.append(address[0])
-    return found + ([own[0]] if own else [])
+            hosts.append(address[0])
+    return hosts + ([own[0]] if own else [])

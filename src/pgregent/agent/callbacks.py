@@ -12,7 +12,7 @@ import signal
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from pgregent.adapters.postgres.process.environment import of_callbacks
+from pgregent.adapters.postgres.process.environment import callback_environment
 from pgregent.config.sections.callbacks import Callbacks as Section
 from pgregent.core.publish import serving
 from pgregent.core.state import State
@@ -20,11 +20,11 @@ from pgregent.core.types import PgState
 
 log = logging.getLogger("pgregent")
 
-LOOK_EVERY = 0.05
+POLL_S = 0.05
 TIME_LIMIT = 300.0
 LAST_LIMIT = 5.0
 """Seconds that a script may still run when the agent exits."""
-KILLED_LIMIT = 0.5
+KILL_TIMEOUT_S = 0.5
 
 
 class Callbacks:
@@ -32,51 +32,49 @@ class Callbacks:
 
     def __init__(self, state: State, scope: str, section: Section) -> None:
         self._state, self._scope, self._section = state, scope, section
-        self._role = self._last = ""
-        self._restarts = False
+        self._role = self._last_role = ""
+        self._restarting = False
         self._failures = 0
         """The number of failed starts at the time when the server was seen to have stopped."""
-        self._changes, self._reloads = _Turn(), _Turn()
+        self._changes, self._reloads = _ScriptRunner(), _ScriptRunner()
 
     async def run(self) -> None:
         """Poll for changes until cancelled."""
         while True:
-            self.look()
-            await asyncio.sleep(LOOK_EVERY)
+            self.poll()
+            await asyncio.sleep(POLL_S)
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Run the script for any change since the last poll."""
         before, now = self._role, _role(self._state)
         if self._state.restart_is_starting:
             # A later poll sees the end of the restart: PostgreSQL is running again, or stopped.
-            self._restarts = True
+            self._restarting = True
             return
         if now is None or (before == "standby_leader" and _awaits_promotion(self._state)):
             return
-        if now == before and not self._restarts:
-            self._tell_failed_start()
+        if now == before and not self._restarting:
+            self._report_failed_start()
             return
         self._role = now
-        restarted, self._restarts = self._restarts and now == before, False
+        restarted, self._restarting = self._restarting and now == before, False
         if not now:
             self._failures = self._state.start_failures
             self._call(self._changes, "on_stop", before)
             return
-        action = "on_role_change" if self._last not in ("", now) else "on_start"
-        self._last = now
+        action = "on_role_change" if self._last_role not in ("", now) else "on_start"
+        self._last_role = now
         self._call(self._changes, "on_restart" if restarted else action, now)
 
-    def _tell_failed_start(self) -> None:
+    def _report_failed_start(self) -> None:
         """Run on_role_change if a former leader has stopped and fails to start."""
         state = self._state
-        failed = bool(state.start_complaint) or state.start_failures > self._failures
-        if failed and not self._role and self._last in ("primary", "standby_leader"):
-            self._last = "demoted"
-            self._call(self._changes, "on_role_change", self._last)
+        failed = bool(state.start_error) or state.start_failures > self._failures
+        if failed and not self._role and self._last_role in ("primary", "standby_leader"):
+            self._last_role = "demoted"
+            self._call(self._changes, "on_role_change", self._last_role)
 
-    async def reconfigured(
-        self, section: Section, reconfigure: Callable[[], Awaitable[None]]
-    ) -> None:
+    async def reload(self, section: Section, reconfigure: Callable[[], Awaitable[None]]) -> None:
         """Switch to the scripts in `section`, reload PostgreSQL with `reconfigure`, and run
         on_reload."""
         self._section = section
@@ -87,13 +85,13 @@ class Callbacks:
     async def close(self) -> None:
         """Run the last script and end all running ones. They get 5 s, or no time if PostgreSQL
         keeps running: the next agent must take the server over before the guard's deadline."""
-        self.look()
+        self.poll()
         limit = 0.0 if self._role else LAST_LIMIT
         await asyncio.gather(self._changes.close(limit), self._reloads.close(limit))
 
-    def _call(self, turn: "_Turn", action: str, role: str) -> None:
-        if words := self._section.commands.get(action):
-            turn.take((*words, action, role, self._scope))
+    def _call(self, runner: "_ScriptRunner", action: str, role: str) -> None:
+        if command := self._section.commands.get(action):
+            runner.start((*command, action, role, self._scope))
 
 
 def _role(state: State) -> str | None:
@@ -101,7 +99,7 @@ def _role(state: State) -> str | None:
     "replica". Returns "" if no server is running, and None if the state is unclear."""
     match state.postgres.state:
         case PgState.STANDBY:
-            return "standby_leader" if state.leads else "replica"
+            return "standby_leader" if state.is_standby_leader else "replica"
         case PgState.PRIMARY if serving(state):
             return "primary"
         case PgState.STOPPED | PgState.ABSENT:
@@ -118,14 +116,14 @@ def _awaits_promotion(state: State) -> bool:
     return register.primary.name == state.me.name
 
 
-class _Turn:
+class _ScriptRunner:
     """Runs one script at a time: the newest."""
 
     def __init__(self) -> None:
         self._one_at_a_time = asyncio.Lock()
         self._task: asyncio.Task[None] | None = None
 
-    def take(self, argv: tuple[str, ...]) -> None:
+    def start(self, argv: tuple[str, ...]) -> None:
         """Run this command, and kill the previous one."""
         if self._task is not None:
             self._task.cancel()
@@ -143,7 +141,7 @@ class _Turn:
                 process = await asyncio.create_subprocess_exec(
                     *argv,
                     stdin=asyncio.subprocess.DEVNULL,
-                    env=of_callbacks(),
+                    env=callback_environment(),
                     start_new_session=True,
                 )
             except OSError as error:
@@ -163,7 +161,7 @@ class _Turn:
                     os.killpg(process.pid, signal.SIGKILL)
                     # A process that is blocked on disk I/O dies only when the I/O completes.
                     with contextlib.suppress(TimeoutError):
-                        async with asyncio.timeout(KILLED_LIMIT):
+                        async with asyncio.timeout(KILL_TIMEOUT_S):
                             await process.wait()
             if code:
                 log.warning("callback %s: %s exited with code %d", argv[-3], argv[0], code)

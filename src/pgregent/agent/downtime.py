@@ -5,44 +5,44 @@ from collections.abc import Iterator
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Register
 
-PARTS = ("detected", "agreed", "sealed", "appointed", "promoted", "committed", "opened")
+PHASES = ("detected", "agreed", "sealed", "appointed", "promoted", "committed", "opened")
 """The phases in order, each named after the step that ends it: a member suspects the primary; an
 election starts; this member has sealed; it is elected; PostgreSQL is promoted; the new synchronous
 standbys confirm a commit; clients can connect."""
 
 
-class Outage:
+class DowntimeTimer:
     """Tracks an agent's state from the time when a primary last accepted writes."""
 
     def __init__(self) -> None:
         self._served_at = float("-inf")
         self._reached: dict[str, float] = {}
 
-    def look(self, state: State) -> None:
+    def observe(self, state: State) -> None:
         """Record the phases that the core's last step has completed. Call this before every step:
         the step that opens the new primary to clients also resets `served_at`."""
         if state.served_at != self._served_at:
             self._served_at, self._reached = state.served_at, {}
         if state.now > state.served_at and state.register is not None:
-            for part in _reached(state, state.register):
-                self._reached.setdefault(part, state.now)
+            for phase in _completed_phases(state, state.register):
+                self._reached.setdefault(phase, state.now)
 
-    def parts(self, outage: float) -> dict[str, int]:
+    def phases(self, seconds: float) -> dict[str, int]:
         """Return the milliseconds of each phase of a downtime that ends now, after `seconds`. They
         add up to the downtime. Phases that did not occur are omitted."""
-        if outage <= 0.0:
+        if seconds <= 0.0:
             return {}
-        found: dict[str, int] = {}
+        durations: dict[str, int] = {}
         before = 0
-        ends = {**self._reached, "opened": self._served_at + outage}
-        for part in PARTS:
-            if part in ends:
-                end = max(before, round((ends[part] - self._served_at) * 1000))
-                found[part], before = end - before, end
-        return found
+        ends = {**self._reached, "opened": self._served_at + seconds}
+        for phase in PHASES:
+            if phase in ends:
+                end = max(before, round((ends[phase] - self._served_at) * 1000))
+                durations[phase], before = end - before, end
+        return durations
 
 
-def _reached(state: State, register: Register) -> Iterator[str]:
+def _completed_phases(state: State, register: Register) -> Iterator[str]:
     """Yield the phases that are complete in this state."""
     if state.exited_at > state.served_at or _is_suspected(state, register):
         yield "detected"
@@ -54,18 +54,18 @@ def _reached(state: State, register: Register) -> Iterator[str]:
     elif state.is_primary and not state.server.opened:
         if state.register_seen_at > state.served_at:
             yield "appointed"
-        told = state.promotion
-        is_promoted = told is not None and told.timeline == register.term
+        promotion = state.promotion
+        is_promoted = promotion is not None and promotion.timeline == register.term
         if is_promoted and state.postgres.state is PgState.PRIMARY:
             yield "promoted"
-        if state.server.barriered in register.rules[-1:]:
+        if state.server.confirmed in register.rules[-1:]:
             yield "committed"
 
 
 def _is_suspected(state: State, register: Register) -> bool:
     """True if any member has suspected the primary since it last accepted writes."""
-    said = [state.suspicion]
+    suspicions = [state.suspicion]
     for peer in state.peers.values():
         if peer.record is not None and peer.heard_at > state.served_at:
-            said.append(peer.record.suspicion)
-    return any(found is not None and found.term == register.term for found in said)
+            suspicions.append(peer.record.suspicion)
+    return any(found is not None and found.term == register.term for found in suspicions)

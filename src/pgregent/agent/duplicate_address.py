@@ -8,20 +8,20 @@ from pgregent.core.types import Record
 log = logging.getLogger("pgregent")
 
 
-class Claims:
+class DuplicateAddressCheck:
     """Logs one warning per member, until that member reports another address."""
 
     def __init__(self, state: State) -> None:
         self._state = state
-        self._claimants: set[str] = set()
+        self._reported: set[str] = set()
 
-    def hear(self, record: Record) -> None:
+    def check(self, record: Record) -> None:
         """Check the address in a record that a running member has sent."""
         name, own = record.incarnation.name, self._state.settings
         if not own.host or (record.host, record.port) != (own.host, own.port):
-            self._claimants.discard(name)
-        elif name not in self._claimants:
-            self._claimants.add(name)
+            self._reported.discard(name)
+        elif name not in self._reported:
+            self._reported.add(name)
             log.warning(
                 "%s reports the same PostgreSQL address as this member (%s:%d); correct "
                 "postgresql.connect_address on one of them and restart its agent",

@@ -4,28 +4,28 @@ import ssl
 from typing import Any
 
 from pgregent.adapters import dns, http
-from pgregent.adapters.postgres.server_config import plain_slot
+from pgregent.adapters.postgres.server_config import patroni_slot_name
 from pgregent.agent.open_dcs import keys
 from pgregent.agent.patroni_keys.reader import Entries
 from pgregent.api.ask_members import get_json
 from pgregent.config.schema import AgentConfig
-from pgregent.core.cluster_view import is_anothers
+from pgregent.core.cluster_view import is_foreign_register
 from pgregent.core.codec import Keys, api_address, decode
 from pgregent.core.errors import Refused
-from pgregent.core.migration.adoption import PatronisWord, overtaken
+from pgregent.core.migration.adoption import PatroniState, why_superseded
 from pgregent.core.types import Durable, Record, Register
 
-ANSWERS_WITHIN_S = 2.0
+TIMEOUT_S = 2.0
 
 
-async def refuse_namesake(
+async def check_name_unused(
     name: str,
     scope: str,
-    place: Keys,
+    dcs_keys: Keys,
     entries: Entries,
     tls: ssl.SSLContext | None,
     *,
-    hurry: bool = False,
+    skip_dns: bool = False,
 ) -> None:
     """Raise Refused if an agent responds at the address in this member's key in the DCS.
 
@@ -33,16 +33,16 @@ async def refuse_namesake(
     host. If none responds, this is the same member again, or it replaces one whose host is dead.
     With `skip_dns`, do not wait for a slow name service.
     """
-    entry = entries.get(place.member(name))
+    entry = entries.get(dcs_keys.member(name))
     if entry is None:
         return
     try:
-        url = decode(Record, entry.value, place.member(name)).api_url
+        url = decode(Record, entry.value, dcs_keys.member(name)).api_url
     except Refused:
         return
-    if not hurry and (address := api_address(url)) is not None:
-        await dns.learn([address[0]])
-    async with http.session(tls, ANSWERS_WITHIN_S) as session:
+    if not skip_dns and (address := api_address(url)) is not None:
+        await dns.resolve_first([address[0]])
+    async with http.session(tls, TIMEOUT_S) as session:
         other: Any = (await get_json(session, url)).get("patroni") if url else None
     if isinstance(other, dict) and {"scope": scope, "name": name}.items() <= other.items():
         raise Refused(
@@ -51,42 +51,45 @@ async def refuse_namesake(
         )
 
 
-def refuse_shared_slot(name: str, place: Keys, entries: Entries, shown: Register | None) -> None:
+def check_slot_name_unused(
+    name: str, dcs_keys: Keys, entries: Entries, stored: Register | None
+) -> None:
     """Raise Refused if a new member would get the same replication slot name as another member."""
-    if place.member(name) in entries or (shown is not None and not shown.plain_slots):
+    if dcs_keys.member(name) in entries or (stored is not None and not stored.plain_slots):
         return
-    folder = place.member("")
+    folder = dcs_keys.member("")
     for other in (key.removeprefix(folder) for key in entries if key.startswith(folder)):
-        if plain_slot(other) == plain_slot(name):
+        if patroni_slot_name(other) == patroni_slot_name(name):
             raise Refused(
-                f"name: {name!r} would share the replication slot {plain_slot(name)} with member "
-                f"{other!r}; choose another name, or run `pgregent remove {other}`"
+                f"name: {name!r} would share the replication slot {patroni_slot_name(name)} with "
+                f"member {other!r}; choose another name, or run `pgregent remove {other}`"
             )
 
 
-def refuse_scope(
-    config: AgentConfig, durable: Durable, shown: Register | None, told: PatronisWord
+def check_scope(
+    config: AgentConfig, durable: Durable, stored: Register | None, patroni: PatroniState
 ) -> None:
     """Raise Refused if another cluster or Patroni uses this scope.
 
     `stored` is the register in the DCS.
     """
-    place, known = keys(config), shown or durable.register
-    if shown is not None:
-        refuse_other_cluster(config.name, place, durable.register, shown)
-    if shown is not None and shown.given_back:
+    dcs_keys, known = keys(config), stored or durable.register
+    if stored is not None:
+        check_system_id(config.name, dcs_keys, durable.register, stored)
+    if stored is not None and stored.is_released_to_patroni:
         raise Refused(
-            f"the DCS key {place.register}: {shown.why}; "
+            f"the DCS key {dcs_keys.register}: {stored.why}; "
             "run `pgregent adopt` to take the cluster over"
         )
-    if known is not None and (why := overtaken(known, told, durable.promoted)):
+    if known is not None and (why := why_superseded(known, patroni, durable.promoted)):
         raise Refused(f"the DCS keys under {config.namespace}/{config.scope}: {why}")
 
 
-def refuse_other_cluster(name: str, place: Keys, own: Register | None, shown: Register) -> None:
+def check_system_id(name: str, dcs_keys: Keys, own: Register | None, stored: Register) -> None:
     """Raise Refused if the register in the DCS belongs to another cluster."""
-    if own is not None and is_anothers(own, shown):
+    if own is not None and is_foreign_register(own, stored):
         raise Refused(
-            f"the DCS key {place.register}: system ID mismatch, node {name} belongs to a different "
-            f"cluster: {own.system_id} != {shown.system_id}; correct the scope or the DCS's address"
+            f"the DCS key {dcs_keys.register}: system ID mismatch, node {name} belongs to a "
+            f"different cluster: {own.system_id} != {stored.system_id}; correct the scope or the "
+            "DCS's address"
         )

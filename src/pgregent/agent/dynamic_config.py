@@ -18,15 +18,15 @@ from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.config.bounded_json import parse_json
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.dynamic import document
-from pgregent.config.load import LoadedDynamic, parse_dynamic, parse_patronis, parse_stored
-from pgregent.config.parse_thread import off_loop
+from pgregent.config.load import LoadedDynamic, parse_dynamic, parse_patroni_dynamic, parse_stored
+from pgregent.config.parse_thread import run_in_parse_thread
 from pgregent.config.sections.slots import SLOTS_KEYS
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasDone, CasResult, Dcs
 
 log = logging.getLogger("pgregent")
 
-COPY = "dynamic.json"
+COPY_FILE = "dynamic.json"
 STANDBY_CLUSTER = "standby_cluster"
 CAS_ATTEMPTS = 3
 """More than one, because in ZooKeeper the first write to a key that Patroni created conflicts."""
@@ -54,10 +54,10 @@ class DynamicConfig:
         self._dcs = dcs
         self._check = check
         self._key = key
-        self._copy = state_dir / COPY
+        self._copy = state_dir / COPY_FILE
         self._text = document(bootstrap)
-        self._keeping = asyncio.Lock()
-        self.in_force = bootstrap
+        self._copy_lock = asyncio.Lock()
+        self.current = bootstrap
 
     @property
     def document(self) -> dict[str, Any]:
@@ -83,7 +83,7 @@ class DynamicConfig:
         if entry is None:
             return None, 0
         try:
-            return await off_loop(parse_json, entry.value), entry.version
+            return await run_in_parse_thread(parse_json, entry.value), entry.version
         except ValueError:
             return None, entry.version
 
@@ -91,10 +91,10 @@ class DynamicConfig:
         """Apply `changes` to the configuration in the DCS as a JSON Merge Patch: null removes a
         key. Raises Refused for an invalid result, and Unavailable; nothing is changed then."""
         before, version = await self.read()
-        after = merged(before, changes)
+        after = merge_patch(before, changes)
         return CasDone(version) if after == before else await self.exchange(version, after)
 
-    async def change(self, changes: Mapping[str, Any]) -> None:
+    async def patch_with_retry(self, changes: Mapping[str, Any]) -> None:
         """Like `patch`, but retry after concurrent changes. Raises Refused, Unavailable."""
         for _ in range(CAS_ATTEMPTS):
             if isinstance(await self.patch(changes), CasDone):
@@ -103,45 +103,47 @@ class DynamicConfig:
             "dcs", f"could not update {self._key} because of concurrent changes; try again"
         )
 
-    async def with_changes(self, changes: Mapping[str, Any]) -> LoadedDynamic:
+    async def preview(self, changes: Mapping[str, Any]) -> LoadedDynamic:
         """Return the configuration that `patch` would store, without storing it. It is parsed as
         Patroni's, which may have ignored keys. Raises the errors of `patch`."""
         before, _ = await self.read()
-        text, where = _compact(merged(before, changes)), f"the DCS key {self._key}"
-        loaded = await off_loop(parse_patronis, text, where)
+        text, where = _compact(merge_patch(before, changes)), f"the DCS key {self._key}"
+        loaded = await run_in_parse_thread(parse_patroni_dynamic, text, where)
         await self._check(loaded.dcs)
         return loaded
 
     async def exchange(self, version: int, document: Mapping[str, Any]) -> CasResult:
         """Store `document` if the DCS still holds that version. Raises the errors of `patch`."""
-        text = await self._checked(document)
+        text = await self._serialize(document)
         result = await self._dcs.cas(self._key, version, text.encode())
         if isinstance(result, CasDone):
-            await self._keep(text)
+            await self._save_copy(text)
         return result
 
     async def replace(self, document: Mapping[str, Any]) -> None:
         """Store `document` unconditionally. Raises Refused like `patch`, and Unavailable if it is
         unknown whether the document was stored."""
-        text = await self._checked(document)
+        text = await self._serialize(document)
         await self._dcs.put(self._key, text.encode())
-        await self._keep(text)
+        await self._save_copy(text)
 
-    async def _checked(self, document: Mapping[str, Any]) -> str:
+    async def _serialize(self, document: Mapping[str, Any]) -> str:
         """Validate and serialize the document for the DCS. Raises the errors of `validate`."""
         stored, _ = await self._read()
         before = cast(dict[str, Any], stored) if isinstance(stored, dict) else {}
         if before.get(STANDBY_CLUSTER) and not document.get(STANDBY_CLUSTER):
             # Removing the section promotes the cluster, as in Patroni; see ends_standby_cluster.
             document = {**document, STANDBY_CLUSTER: {}}
-        await self.examine(document)
+        await self.validate(document)
         return _compact(document)
 
-    async def examine(self, document: Mapping[str, Any]) -> Dynamic:
+    async def validate(self, document: Mapping[str, Any]) -> Dynamic:
         """Parse the document. Raises Refused if it is invalid, and Unavailable."""
         stored, _ = await self._read()
         text = _compact(document)
-        dynamic = (await off_loop(parse_dynamic, text, "the new configuration", stored)).dcs
+        dynamic = (
+            await run_in_parse_thread(parse_dynamic, text, "the new configuration", stored)
+        ).dcs
         await self._check(dynamic)
         return dynamic
 
@@ -149,46 +151,46 @@ class DynamicConfig:
         """Load the configuration from the DCS, or from the local copy if the DCS is unreachable or
         its configuration is invalid. Without a copy, use `bootstrap.dcs` in the first case, and
         raise Refused in the second."""
-        text, where, kept = self._text, "bootstrap.dcs", False
+        text, where, has_copy = self._text, "bootstrap.dcs", False
         with suppress(FileNotFoundError):
-            text, where, kept = self._copy.read_text("utf-8", "replace"), str(self._copy), True
+            text, where, has_copy = self._copy.read_text("utf-8", "replace"), str(self._copy), True
         try:
-            stored = await self._stored(text, where)
-            loaded = await off_loop(parse_stored, stored, f"the DCS key {self._key}")
+            stored = await self._read_or_create(text, where)
+            loaded = await run_in_parse_thread(parse_stored, stored, f"the DCS key {self._key}")
             text = stored
         except Unavailable as error:
             log.info("DCS unreachable, using the dynamic configuration from %s: %s", where, error)
-            loaded = await off_loop(parse_stored, text, where)
+            loaded = await run_in_parse_thread(parse_stored, text, where)
         except Refused as error:
-            if not kept:
+            if not has_copy:
                 raise
-            loaded = await off_loop(parse_stored, text, where)
+            loaded = await run_in_parse_thread(parse_stored, text, where)
             log.error(
                 "invalid dynamic configuration in the DCS, using %s instead: %s", where, error
             )
         if json.loads(text) != self.document:
             for warning in loaded.warnings:
                 on_warning(warning)
-        self.in_force = loaded.dcs
-        await self._keep(text)
+        self.current = loaded.dcs
+        await self._save_copy(text)
         return loaded.dcs
 
     async def watch(self, on_change: Check) -> None:
         """Until cancelled, call `on_change` with each changed configuration, and store the last one
         again if the DCS has lost it."""
-        told = self._text
+        last_seen = self._text
         async for _ in self._dcs.watch(self._key):
             try:
-                text = await self._stored(self._text, str(self._copy))
-                if text == told:
+                text = await self._read_or_create(self._text, str(self._copy))
+                if text == last_seen:
                     continue
-                told = text
-                loaded = await off_loop(parse_stored, text, f"the DCS key {self._key}")
+                last_seen = text
+                loaded = await run_in_parse_thread(parse_stored, text, f"the DCS key {self._key}")
                 await on_change(loaded.dcs)
                 for warning in loaded.warnings:
                     log.warning("%s", warning)
-                self.in_force = loaded.dcs
-                await self._keep(text)
+                self.current = loaded.dcs
+                await self._save_copy(text)
             except Unavailable as error:
                 log.debug("could not read the dynamic configuration: %s", error)
             except Refused as error:
@@ -196,27 +198,27 @@ class DynamicConfig:
             except Exception:
                 log.exception("could not apply the changed dynamic configuration")
 
-    async def _stored(self, ours: str, where: str) -> str:
+    async def _read_or_create(self, ours: str, where: str) -> str:
         """Return the text in the DCS. If there is none, first store `ours`, read from `where`."""
         found = (await self._dcs.read(self._key)).get(self._key)
         if found is None:
-            await off_loop(parse_stored, ours, where)
+            await run_in_parse_thread(parse_stored, ours, where)
             await self._dcs.cas(self._key, 0, ours.encode())
             found = (await self._dcs.read(self._key)).get(self._key)
         if found is None:
             raise Unavailable("dcs", f"could not store {self._key}")
         return found.value.decode("utf-8", "replace")
 
-    async def _keep(self, text: str) -> None:
+    async def _save_copy(self, text: str) -> None:
         self._text = text
-        async with self._keeping:
+        async with self._copy_lock:
             try:
                 await asyncio.to_thread(write_file, self._copy, text)
             except Refused as error:
                 log.warning("could not save the local copy of the dynamic configuration: %s", error)
 
 
-def merged(before: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:
+def merge_patch(before: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:
     """Return `before` with `changes` applied: mappings merge, null removes, other values replace.
     As in Patroni, a new `slots` section is taken unchanged: there, `NAME: null` is a physical
     slot."""
@@ -227,7 +229,7 @@ def merged(before: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, A
         elif isinstance(value, dict) and (key in before or key not in SLOTS_KEYS):
             inner: Any = after.get(key)
             base = cast(dict[str, Any], inner if isinstance(inner, dict) else {})
-            after[key] = merged(base, cast(dict[str, Any], value))
+            after[key] = merge_patch(base, cast(dict[str, Any], value))
         else:
             after[key] = value
     return after

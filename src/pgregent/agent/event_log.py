@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, cast
 
 from pgregent.adapters.postgres.datadir import diverged_wal
-from pgregent.agent.downtime import Outage
+from pgregent.agent.downtime import DowntimeTimer
 from pgregent.core.effects import Announce
 from pgregent.core.state import State
 
@@ -17,7 +17,7 @@ log = logging.getLogger("pgregent")
 
 VERSION = 1
 ROTATE_BYTES = 5_000_000
-KEPT = 100
+MAX_RECENT = 100
 """The number of recent events that are kept in memory."""
 _TAIL_BYTES = 50_000
 
@@ -29,13 +29,13 @@ class EventLog:
         self._path = path
         self._member = member
         self._epoch = epoch
-        self._newest = deque(_tail(path), KEPT)
-        self._outage = Outage()
+        self._recent = deque(_tail(path), MAX_RECENT)
+        self._downtime = DowntimeTimer()
 
-    def look(self, state: State) -> None:
+    def observe(self, state: State) -> None:
         """Time the phases of write downtime. An error in this must not end the agent."""
         try:
-            self._outage.look(state)
+            self._downtime.observe(state)
         except Exception:
             log.exception("could not time the phases of write downtime")
 
@@ -47,21 +47,21 @@ class EventLog:
             fields["how"] = effect.how
         if effect.event == "primary":
             fields["outage_ms"] = round(effect.outage * 1000)
-            if parts := self._outage.parts(effect.outage):
-                fields["parts_ms"] = parts
+            if phases := self._downtime.phases(effect.outage):
+                fields["parts_ms"] = phases
         self._append(effect.event, fields)
 
     def set_aside(self, path: Path, size: int) -> None:
         """Record that a replaced data directory, or WAL removed by a rewind, was preserved."""
         log.info("set_aside: %s, %d bytes", path, size)
         why = f"moved the old data directory to {path}"
-        if diverged_wal.MARK in path.name:
+        if diverged_wal.DIR_INFIX in path.name:
             why = f"saved WAL that only this member had in {path}; inspect it with pg_waldump"
         self._append("set_aside", {"why": why, "path": str(path), "bytes": size})
 
-    def newest(self) -> Sequence[Mapping[str, Any]]:
+    def recent(self) -> Sequence[Mapping[str, Any]]:
         """Return the recent events, oldest first."""
-        return tuple(self._newest)
+        return tuple(self._recent)
 
     def _append(self, event: str, fields: dict[str, Any]) -> None:
         line = {
@@ -71,7 +71,7 @@ class EventLog:
             "member": self._member,
             **fields,
         }
-        self._newest.append(line)
+        self._recent.append(line)
         try:
             if self._path.exists() and self._path.stat().st_size > ROTATE_BYTES:
                 self._path.rename(self._path.with_suffix(".old.jsonl"))

@@ -5,21 +5,21 @@ import logging
 from collections.abc import Callable, Coroutine, Mapping
 
 from pgregent.core.effects import (
-    Admit,
-    ApplyRule,
+    AdmitClients,
+    ApplySyncSet,
     Barrier,
     CatchUp,
     Checkpoint,
     Clone,
-    CompleteLog,
-    Copy,
+    CompleteWal,
     Deadline,
     Follow,
     Initdb,
     PostgresEffect,
+    PrepareClone,
     Probe,
     Promote,
-    ReadLog,
+    ReadWalEnd,
     Rewind,
     Seal,
     Slots,
@@ -29,7 +29,7 @@ from pgregent.core.effects import (
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import (
     Created,
-    DeadlineKept,
+    DeadlineConfirmed,
     Done,
     Event,
     Failed,
@@ -37,16 +37,16 @@ from pgregent.core.events import (
     Promoted,
     Sealed,
 )
-from pgregent.core.synchronous_standbys import standby_names, synchronous_standby_names
-from pgregent.core.types import Incarnation, Record, Rule
+from pgregent.core.synchronous_standbys import placeholder_names, synchronous_standby_names
+from pgregent.core.types import Incarnation, Record, SyncSet
 from pgregent.core.upstream import REMOTE
 from pgregent.ports.clock import Clock
-from pgregent.ports.postgres import Answer, Original, PostgresServer, Upstream
+from pgregent.ports.postgres import Answer, Donor, PostgresServer, Upstream
 
 log = logging.getLogger("pgregent")
 
 Result = Sealed | Promoted | Created | None
-_NEEDS_NO_OBSERVATION = (Seal, CatchUp, CompleteLog, Follow, Promote, ApplyRule, Checkpoint)
+_NEEDS_NO_OBSERVATION = (Seal, CatchUp, CompleteWal, Follow, Promote, ApplySyncSet, Checkpoint)
 """After these effects, the result tells the core enough about the server."""
 
 
@@ -71,17 +71,19 @@ class Executor:
         """The latest barrier, the latest base backup, and (None) the latest PostgreSQL effect."""
         self._others: set[asyncio.Task[None]] = set()
 
-    def start(self, effect: PostgresEffect | Barrier | Copy | Slots | Deadline | Probe) -> None:
+    def start(
+        self, effect: PostgresEffect | Barrier | PrepareClone | Slots | Deadline | Probe
+    ) -> None:
         """Start an effect. If Slots or Deadline fails, the core requests it again."""
         match effect:
             case Slots():
-                spawn(self._others, self._slots(effect))
+                spawn(self._others, self._update_slots(effect))
             case Deadline(at):
-                spawn(self._others, self._deadline(at))
+                spawn(self._others, self._set_deadline(at))
             case Probe():
                 spawn(self._others, self._probe(effect))
             case _:
-                kind = type(effect) if isinstance(effect, Barrier | Copy) else None
+                kind = type(effect) if isinstance(effect, Barrier | PrepareClone) else None
                 if kind in self._latest:
                     self._latest[kind].cancel()
                 self._latest[kind] = asyncio.create_task(self._run(effect))
@@ -91,17 +93,19 @@ class Executor:
         for task in (*self._latest.values(), *self._others):
             task.cancel()
 
-    async def _run(self, effect: PostgresEffect | Barrier | Copy) -> None:
-        asked_at, observes = self._clock.now(), not isinstance(effect, Barrier | Copy)
+    async def _run(self, effect: PostgresEffect | Barrier | PrepareClone) -> None:
+        asked_at, observes = self._clock.now(), not isinstance(effect, Barrier | PrepareClone)
         result: Result = None
         try:
             if isinstance(effect, Barrier):
-                await self._server.barrier(synchronous_standby_names(effect.rule))
-            elif isinstance(effect, Copy):
+                await self._server.barrier(synchronous_standby_names(effect.sync_set))
+            elif isinstance(effect, PrepareClone):
                 source = self._upstream(effect.source)
-                await self._server.copy(source, self._original(effect), effect.basebackup)
+                await self._server.prepare_clone(
+                    source, self._clone_source(effect), effect.basebackup
+                )
             else:
-                result = await self._carry_out(effect)
+                result = await self._execute(effect)
         except Exception as error:
             # Report every kind of error: the core waits for an answer to its effect.
             if not isinstance(error, Refused | Unavailable):
@@ -111,18 +115,20 @@ class Executor:
             return
         took = self._clock.now() - asked_at
         log.debug("%s took %.0f ms", type(effect).__name__, took * 1000)
-        if isinstance(effect, Copy):
+        if isinstance(effect, PrepareClone):
             log.info(
-                "base backup from %s completed in %.0f s", (effect.of or effect.source).name, took
+                "base backup from %s completed in %.0f s",
+                (effect.donor or effect.source).name,
+                took,
             )
         observes = observes and not isinstance(effect, _NEEDS_NO_OBSERVATION)
         self._post(Done(effect, result, await self._server.observe() if observes else None))
 
-    async def _carry_out(self, effect: PostgresEffect) -> Result:
+    async def _execute(self, effect: PostgresEffect) -> Result:
         server, label = self._server, self._me().label
         match effect:
             case Start(_, rule, upstream, deadline, called):
-                names = standby_names() if rule is None else synchronous_standby_names(rule)
+                names = placeholder_names() if rule is None else synchronous_standby_names(rule)
                 source = self._upstream(upstream) if upstream is not None else None
                 await server.start(
                     called or label, names, source, rule is None, deadline, standbys=_names(rule)
@@ -133,14 +139,14 @@ class Executor:
                 await server.stop(immediate)
             case Follow(upstream, _, called):
                 source = self._upstream(upstream)
-                await server.follow(called or label, standby_names(), source)
-            case Seal() | CatchUp() | ReadLog() | CompleteLog():
+                await server.follow(called or label, placeholder_names(), source)
+            case Seal() | CatchUp() | ReadWalEnd() | CompleteWal():
                 return await self._vote(effect)
             case Promote(term, standbys, sent, accepts_loss):
-                return await server.promote(term, standby_names(), standbys, sent, accepts_loss)
-            case Admit():
+                return await server.promote(term, placeholder_names(), standbys, sent, accepts_loss)
+            case AdmitClients():
                 await server.admit()
-            case ApplyRule(rule, checkpoint, every):
+            case ApplySyncSet(rule, checkpoint, every):
                 names = synchronous_standby_names(rule)
                 await server.apply_names(names, checkpoint, every, _names(rule))
             case Checkpoint():
@@ -152,21 +158,21 @@ class Executor:
             case Clone(term=term, backup_of=system_id) if system_id:
                 await server.restore_backup(system_id, term)
             case Clone(source, basebackup=basebackup):
-                await server.clone(self._upstream(source), self._original(effect), basebackup)
+                await server.clone(self._upstream(source), self._clone_source(effect), basebackup)
         return None
 
-    async def _vote(self, effect: Seal | CatchUp | ReadLog | CompleteLog) -> Sealed:
+    async def _vote(self, effect: Seal | CatchUp | ReadWalEnd | CompleteWal) -> Sealed:
         """Stop the WAL from growing, and return the end of WAL."""
-        server, names = self._server, standby_names()
+        server, names = self._server, placeholder_names()
         match effect:
             case Seal(round_, read_archive):
                 return await server.seal(round_, names, read_archive)
-            case ReadLog(round_):
-                return await server.read_log(round_)
+            case ReadWalEnd(round_):
+                return await server.read_wal_end(round_)
             case CatchUp(round_, source, until):
                 return await server.catch_up(round_, names, self._upstream(source), until)
-            case CompleteLog(round_, source, until):
-                return await server.complete_log(round_, names, self._upstream(source), until)
+            case CompleteWal(round_, source, until):
+                return await server.complete_wal(round_, names, self._upstream(source), until)
 
     def _primary(self) -> Upstream | None:
         """Return the serving member with the highest term: dead primaries' records remain."""
@@ -177,11 +183,11 @@ class Executor:
         }
         return self._upstream(terms[max(terms)]) if terms else None
 
-    def _original(self, effect: Copy | Clone) -> Original | None:
+    def _clone_source(self, effect: PrepareClone | Clone) -> Donor | None:
         """Return the standby to clone instead of the primary; None to clone the primary."""
-        if effect.of in (None, effect.source):
+        if effect.donor in (None, effect.source):
             return None
-        return Original(self._upstream(effect.of), effect.term)
+        return Donor(self._upstream(effect.donor), effect.term)
 
     def _upstream(self, member: Incarnation) -> Upstream:
         if member == REMOTE:
@@ -197,32 +203,32 @@ class Executor:
             has_logical_slots=bool(record.logical_slots),
         )
 
-    async def _slots(self, effect: Slots) -> None:
+    async def _update_slots(self, effect: Slots) -> None:
         try:
-            relayed, primary = dict(effect.relayed), self._primary()
-            await self._server.keep_slots(effect.members, effect.fed, relayed, primary)
+            cascading, primary = dict(effect.cascading), self._primary()
+            await self._server.keep_slots(effect.members, effect.downstreams, cascading, primary)
         except Exception as error:
             log.warning("could not update the members' replication slots: %s", error)
 
-    async def _deadline(self, at: float | None) -> None:
+    async def _set_deadline(self, at: float | None) -> None:
         asked_at = self._clock.now()
         try:
             await self._server.set_deadline(at)
-            self._post(DeadlineKept(at, asked_at))
+            self._post(DeadlineConfirmed(at, asked_at))
         except Exception as error:
             log.warning("could not send the lease deadline to the guard: %s", error)
 
     async def _probe(self, effect: Probe) -> None:
         asked_at = self._clock.now()
         record = self._records().get(effect.name)
-        found = Answer.SILENT
+        answer = Answer.SILENT
         try:
             if record is not None and record.host:
-                found = await self._server.probe(record.host, record.port)
+                answer = await self._server.probe(record.host, record.port)
         except Exception:
             log.exception("could not probe %s", effect.name)
-        refused = found is Answer.REFUSED
-        self._post(Probed(effect.name, found is Answer.ANSWERED, refused, asked_at))
+        refused = answer is Answer.REFUSED
+        self._post(Probed(effect.name, answer is Answer.ANSWERED, refused, asked_at))
 
 
 def spawn(tasks: set[asyncio.Task[None]], work: Coroutine[None, None, None]) -> None:
@@ -232,5 +238,5 @@ def spawn(tasks: set[asyncio.Task[None]], work: Coroutine[None, None, None]) -> 
     task.add_done_callback(tasks.discard)
 
 
-def _names(rule: Rule | None) -> tuple[str, ...]:
-    return () if rule is None else tuple(member.name for member in rule.members)
+def _names(sync_set: SyncSet | None) -> tuple[str, ...]:
+    return () if sync_set is None else tuple(member.name for member in sync_set.members)

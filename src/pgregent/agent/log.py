@@ -14,7 +14,7 @@ from pgregent.config.sections.log import Log
 from pgregent.core.errors import Refused
 
 FILE = "pgregent.log"
-_OURS = "pgregent"
+_HANDLER_NAME = "pgregent"
 _FORMAT = "%(asctime)s %(levelname)s %(message)s"
 _END = object()
 FLUSH_S = 1.0
@@ -27,12 +27,12 @@ def configure_log(config: Log) -> None:
     """Apply `config`. Raises Refused, and changes nothing, if the log file cannot be written."""
     writer = _handler(config)
     writer.setFormatter(_formatter(config))
-    handler = _Queued(writer, config.max_queue_size)
-    handler.name = _OURS
+    handler = _QueuedHandler(writer, config.max_queue_size)
+    handler.name = _HANDLER_NAME
     if config.traceback_level == "debug" and config.level != "debug":
         handler.addFilter(_without_traceback)
     root = logging.getLogger()
-    before = [old for old in root.handlers if old.name == _OURS]
+    before = [old for old in root.handlers if old.name == _HANDLER_NAME]
     root.addHandler(handler)
     for old in before:
         root.removeHandler(old)
@@ -45,14 +45,14 @@ def configure_log(config: Log) -> None:
     _named.update(config.loggers)
 
 
-class _Queued(QueueHandler):
+class _QueuedHandler(QueueHandler):
     """Writes the log in a separate thread, so that no caller blocks on a hung disk or pipe. Lines
     are dropped while the queue is full; a later line reports how many."""
 
     def __init__(self, writer: logging.Handler, size: int) -> None:
         self._records: queue.Queue[Any] = queue.Queue(size)
         super().__init__(self._records)
-        self._writer, self._lost = writer, 0
+        self._writer, self._dropped = writer, 0
         self._thread = threading.Thread(target=self._write, name="log", daemon=True)
         self._thread.start()
 
@@ -64,14 +64,14 @@ class _Queued(QueueHandler):
     def enqueue(self, record: logging.LogRecord) -> None:
         """Queue the record without waiting; drop and count it if the queue is full."""
         try:
-            if self._lost:
-                text = f"dropped {self._lost} log lines: the log queue was full"
-                lost = logging.LogRecord(_OURS, logging.WARNING, "", 0, text, None, None)
+            if self._dropped:
+                text = f"dropped {self._dropped} log lines: the log queue was full"
+                lost = logging.LogRecord(_HANDLER_NAME, logging.WARNING, "", 0, text, None, None)
                 self._records.put_nowait(lost)
-                self._lost = 0
+                self._dropped = 0
             self._records.put_nowait(record)
         except queue.Full:
-            self._lost += 1
+            self._dropped += 1
 
     def _write(self) -> None:
         while (record := self._records.get()) is not _END:
@@ -95,7 +95,7 @@ class _Queued(QueueHandler):
         super().close()
 
 
-class _File(RotatingFileHandler):
+class _FileHandler(RotatingFileHandler):
     """A rotating log whose files get the permissions in `log.mode`."""
 
     def __init__(self, path: Path, config: Log) -> None:
@@ -115,7 +115,7 @@ def _handler(config: Log) -> logging.Handler:
     if config.dir is None:
         return logging.StreamHandler(sys.stderr)
     try:
-        return _File(config.dir / FILE, config)
+        return _FileHandler(config.dir / FILE, config)
     except OSError as error:
         raise Refused(
             f"log.dir: could not open {config.dir / FILE}: {error.strerror}; expected a directory "

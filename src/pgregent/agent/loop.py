@@ -5,10 +5,10 @@ import contextlib
 import logging
 from collections.abc import Callable, Mapping
 
-from pgregent.agent.duplicate_address import Claims
+from pgregent.agent.duplicate_address import DuplicateAddressCheck
 from pgregent.agent.execute import Executor, spawn
-from pgregent.agent.state_file import Store
-from pgregent.core.cluster_view import is_anothers
+from pgregent.agent.state_file import StateFile
+from pgregent.core.cluster_view import is_foreign_register
 from pgregent.core.codec import Keys, api_address, decode, encode
 from pgregent.core.effects import (
     Announce,
@@ -47,9 +47,9 @@ log = logging.getLogger("pgregent")
 
 TICK = 0.05
 READ_EVERY = 1.0
-LOOK_SETTLED = 0.5
-LOOK_UNSETTLED = 0.03
-LOOK_FOR_CONSUMERS = 0.1
+POLL_STABLE_S = 0.5
+POLL_UNSTABLE_S = 0.03
+POLL_CONSUMERS_S = 0.1
 """Seconds between polls of a primary whose logical consumers can be ahead of its standbys: the next
 primary has to know how far they may have read."""
 SILENT_AFTER = 0.25
@@ -63,7 +63,7 @@ class Agent:
         self,
         state: State,
         *,
-        store: Store,
+        store: StateFile,
         server: PostgresServer,
         dcs: Dcs,
         keys: Keys,
@@ -84,7 +84,7 @@ class Agent:
         self._executor = Executor(server, clock, self.post, self.records, lambda: state.me)
         self._saved: Durable | None = None
         self._versions: dict[int, int] = {}
-        self._look_now = asyncio.Event()
+        self._poll_now = asyncio.Event()
         self._read_now = asyncio.Event()
         self._done = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
@@ -92,8 +92,8 @@ class Agent:
         self._put: asyncio.Task[None] | None = None
         self._to_put: PutMember | None = None
         self._addresses: dict[str, tuple[str, int]] = {}
-        self._known: Mapping[str, tuple[str, int]] = {}
-        self._claims = Claims(state)
+        self._configured_peers: Mapping[str, tuple[str, int]] = {}
+        self._duplicate_addresses = DuplicateAddressCheck(state)
 
     def post(self, event: Event) -> None:
         """Queue an event for the core."""
@@ -103,9 +103,9 @@ class Agent:
         """Return the peers' latest records."""
         return {n: p.record for n, p in self.state.peers.items() if p.record is not None}
 
-    def know_peers(self, peers: Mapping[str, tuple[str, int]]) -> None:
+    def set_configured_peers(self, peers: Mapping[str, tuple[str, int]]) -> None:
         """Use these addresses, from the configuration, for peers whose own records have none."""
-        self._known = peers
+        self._configured_peers = peers
 
     def on_peer(self, event: channel.PeerEvent) -> None:
         """Handle an event of the channel between agents."""
@@ -115,7 +115,7 @@ class Agent:
                     record = decode(Record, payload, f"a record from {name}")
                     if record.incarnation.name == name:
                         self.post(PeerHeard(record))
-                        self._claims.hear(record)
+                        self._duplicate_addresses.check(record)
             case channel.PeerClosed(name, evidence):
                 record = self.records().get(name)
                 # An agent that exited as announced still counts as closed: the core then probes
@@ -124,17 +124,17 @@ class Agent:
                 left = evidence is channel.Evidence.PEER_LEFT and ends
                 died = evidence is channel.Evidence.PEER_CLOSED
                 self.post(PeerClosed(name, left or died))
-                self._look_now.set()
+                self._poll_now.set()
             case channel.PeerConnected():
                 pass
 
-    def _exited(self, why: str, *, data_at_fault: bool = True) -> None:
+    def _on_postgres_exit(self, why: str, *, data_at_fault: bool = True) -> None:
         self.post(PostgresExited(why, data_at_fault))
 
     async def run(self) -> None:
         """Run the agent until the core ends it by Exit or Detach. Raises for any other end."""
-        await self._server.open(self._exited)
-        loops = (self._tick, self._read_loop, self._watch, self._look_loop, self._handle_events)
+        await self._server.open(self._on_postgres_exit)
+        loops = (self._tick, self._read_loop, self._watch, self._poll_loop, self._handle_events)
         self._tasks = [asyncio.create_task(loop(), name=loop.__qualname__) for loop in loops]
         done = asyncio.create_task(self._done.wait())
         await asyncio.wait([*self._tasks, done], return_when=asyncio.FIRST_COMPLETED)
@@ -151,7 +151,7 @@ class Agent:
             raise Unavailable("agent", f"task {ended[0].get_name()} ended unexpectedly")
         log.info("agent exiting on request: %s", self.state.why)
 
-    async def farewell(self) -> None:
+    async def flush_member_key(self) -> None:
         """Wait up to one second for the last write of this member's key."""
         if self._put is not None:
             await asyncio.wait([self._put], timeout=1.0)
@@ -167,8 +167,8 @@ class Agent:
                 self._persist()
             for effect in effects:
                 await self._perform(effect)
-            if isinstance(event, PeerHeard) and not self._settled():
-                self._look_now.set()
+            if isinstance(event, PeerHeard) and not self._is_stable():
+                self._poll_now.set()
 
     def _persist(self) -> None:
         """Save the durable state before any effect that relies on it. Raises Unavailable."""
@@ -184,7 +184,7 @@ class Agent:
     async def _perform(self, effect: Effect) -> None:
         match effect:
             case WriteRegister():
-                spawn(self._cas_tasks, self._write(effect))
+                spawn(self._cas_tasks, self._write_register(effect))
             case Publish(record):
                 self._publish(record)
             case PutMember():
@@ -209,14 +209,14 @@ class Agent:
         if self.peers is None:
             return
         self.peers.publish(encode(record))
-        found = dict(self._known) | {
+        addresses = dict(self._configured_peers) | {
             name: address
             for name, r in self.records().items()
             if (address := api_address(r.api_url)) is not None
         }
-        if found != self._addresses:
-            self._addresses = found
-            self.peers.set_peers(found)
+        if addresses != self._addresses:
+            self._addresses = addresses
+            self.peers.set_peers(addresses)
 
     # --- the DCS -------------------------------------------------------------------------------
 
@@ -244,7 +244,7 @@ class Agent:
             await self._dcs.remove(self._keys.member(name))
             self._read_now.set()
 
-    async def _write(self, effect: WriteRegister) -> None:
+    async def _write_register(self, effect: WriteRegister) -> None:
         asked_at = self._clock.now()
         try:
             version = await self._version_of(effect.expected)
@@ -290,7 +290,7 @@ class Agent:
                 if key == self._keys.register:
                     register = decode(Register, value.value, f"the DCS key {key}")
                     # Never overwrite the register of another cluster, whatever its seq.
-                    ours = not is_anothers(self.state.register, register)
+                    ours = not is_foreign_register(self.state.register, register)
                     self._versions = {register.seq: value.version} if ours else {}
                 else:
                     # This member's own key may be the only record of how far its WAL reached.
@@ -325,24 +325,24 @@ class Agent:
             self.post(Tick())
             await asyncio.sleep(TICK)
 
-    async def _look_loop(self) -> None:
+    async def _poll_loop(self) -> None:
         while True:
-            self._look_now.clear()
+            self._poll_now.clear()
             count = self.state.effects_done
             self.post(Observed(await self._server.observe(), count))
             exposed = any(p.kind == SLOT_UNPROTECTED for p in self.state.postgres.problems)
-            settled = LOOK_FOR_CONSUMERS if exposed else LOOK_SETTLED
-            wait = settled if self._settled() else LOOK_UNSETTLED
+            stable_interval = POLL_CONSUMERS_S if exposed else POLL_STABLE_S
+            wait = stable_interval if self._is_stable() else POLL_UNSTABLE_S
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(wait):
-                    await self._look_now.wait()
+                    await self._poll_now.wait()
             await asyncio.sleep(0.01)
 
-    def _settled(self) -> bool:
+    def _is_stable(self) -> bool:
         state, register = self.state, self.state.register
         if state.is_primary and register is not None and register.rules:
-            heard = (state.peer(m.name).heard_at for m in register.rule.members)
-            silent = any(self._clock.now() - at > SILENT_AFTER for at in heard)
+            received = (state.peer(m.name).heard_at for m in register.sync_set.members)
+            silent = any(self._clock.now() - at > SILENT_AFTER for at in received)
             return serving(state) and len(register.rules) == 1 and not silent
         if state.reads_archive:
             return True

@@ -15,30 +15,30 @@ from pgregent.adapters.postgres.preflight import (
     check_configuration,
 )
 from pgregent.adapters.postgres.process import installation
-from pgregent.adapters.postgres.process.guard_client import guard_runs
+from pgregent.adapters.postgres.process.guard_client import is_guard_running
 from pgregent.agent.dynamic_config import DynamicConfig
 from pgregent.agent.log import configure_log
 from pgregent.agent.open_dcs import keys, open_dcs
-from pgregent.agent.publish_address import publisher
+from pgregent.agent.publish_address import address_publisher
 from pgregent.agent.settings import (
-    custom_conf_of,
-    dcs_of_new_cluster,
-    lacks_watchdog,
+    build_server_config,
+    build_settings,
+    initial_dynamic_config,
+    load_custom_conf,
     make_dir,
-    server_of,
-    settings_of,
+    watchdog_error,
 )
 from pgregent.agent.start_checks import (
     check_dcs,
     check_server,
     drop_unknown_parameters,
 )
-from pgregent.agent.state_file import Store
+from pgregent.agent.state_file import StateFile
 from pgregent.agent.wiring import serve
 from pgregent.config.load import Loaded
 from pgregent.config.lockfile import hold_lock
 from pgregent.config.schema import AgentConfig
-from pgregent.core.cluster_view import is_anothers
+from pgregent.core.cluster_view import is_foreign_register
 from pgregent.core.errors import Unavailable
 from pgregent.core.migration.adoption import is_untouched
 from pgregent.core.state import State
@@ -46,17 +46,17 @@ from pgregent.core.state import State
 log = logging.getLogger("pgregent")
 
 
-def run_agent(loaded: Loaded, again: Callable[[], Loaded]) -> int:
+def run_agent(loaded: Loaded, load_config: Callable[[], Loaded]) -> int:
     """Run the agent until a signal or the core ends it, and return the exit code. `load_config`
     rereads the configuration. Raises Refused if the agent cannot start."""
     config = loaded.config
     configure_log(config.log)
     for warning in loaded.warnings:
         log.warning("%s", warning)
-    if found := tablespaces.irreplaceable(config.postgresql.data_dir):
-        log.warning("%s", found)
-    if lacking := lacks_watchdog(config):
-        log.error("%s", lacking)
+    if tablespace_warning := tablespaces.mount_point_problem(config.postgresql.data_dir):
+        log.warning("%s", tablespace_warning)
+    if watchdog_problem := watchdog_error(config):
+        log.error("%s", watchdog_problem)
     _raise_file_limit()
     bin_dir = installation.find_bin_dir(
         config.postgresql.bin_dir, data_dir=config.postgresql.data_dir
@@ -70,7 +70,7 @@ def run_agent(loaded: Loaded, again: Callable[[], Loaded]) -> int:
             # Two members with one config_dir would overwrite each other's configuration files.
             locks.callback(hold_lock(folder / "pgregent.lock").release)
         try:
-            uvloop.run(_run(config, state_dir, bin_dir, again))
+            uvloop.run(_run(config, state_dir, bin_dir, load_config))
         except Unavailable as error:
             log.error("agent exiting after an error: %s", error)
             return 1
@@ -85,53 +85,55 @@ def _raise_file_limit() -> None:
 
 
 async def _run(
-    config: AgentConfig, state_dir: Path, bin_dir: Path, again: Callable[[], Loaded]
+    config: AgentConfig, state_dir: Path, bin_dir: Path, load_config: Callable[[], Loaded]
 ) -> None:
-    store = Store(state_dir)
+    store = StateFile(state_dir)
     durable = store.load(config.name)
-    dcs = await open_dcs(config, config.name, hurry=guard_runs(state_dir))
+    dcs = await open_dcs(config, config.name, skip_dns=is_guard_running(state_dir))
     try:
-        guarded = guard_runs(state_dir)
-        found = await check_dcs(config, dcs, durable, guarded=guarded)
-        known = found.known
-        changes = DynamicConfig(
+        guarded = is_guard_running(state_dir)
+        at_start = await check_dcs(config, dcs, durable, guarded=guarded)
+        known = at_start.known
+        dynamic_config = DynamicConfig(
             dcs,
             f"{config.namespace}/{config.scope}/config",
             state_dir,
-            dcs_of_new_cluster(config) if known is None else config.bootstrap.dcs,
+            initial_dynamic_config(config) if known is None else config.bootstrap.dcs,
             lambda dynamic: check_configuration(
-                server_of(config, dynamic, bin_dir, None),
-                server_of(config, changes.in_force, bin_dir, None),
+                build_server_config(config, dynamic, bin_dir, None),
+                build_server_config(config, dynamic_config.current, bin_dir, None),
             ),
         )
-        dynamic = await changes.load(log.warning)
+        dynamic = await dynamic_config.load(log.warning)
         adopted = known is not None and is_untouched(known) and known.primary.name == config.name
         if adopted and dynamic.pause:
             # `pgregent adopt` keeps Patroni's pause: until the primary's agent runs, a Patroni that
             # is started by accident must not promote a standby.
-            await changes.change({"pause": None})
-            dynamic = await changes.load(log.warning)
+            await dynamic_config.patch_with_retry({"pause": None})
+            dynamic = await dynamic_config.load(log.warning)
         server_config = await drop_unknown_parameters(
-            server_of(config, dynamic, bin_dir, custom_conf_of(config))
+            build_server_config(config, dynamic, bin_dir, load_custom_conf(config))
         )
-        settings = settings_of(config, dynamic)
-        await check_server(server_config, dynamic, durable, found, guarded=guarded)
+        settings = build_settings(config, dynamic)
+        await check_server(server_config, dynamic, durable, at_start, guarded=guarded)
         log_dir = server_config.log_file.parent
         make_dir(log_dir)
         if (owner := server_config.owner) is not None:
             os.chown(log_dir, owner.uid, owner.gid)
         clock = BoottimeClock()
-        state = State.of_new_life(settings, durable, clock.now(), clock.epoch())
-        state.dcs_foreign = bool(found.register and is_anothers(durable.register, found.register))
+        state = State.at_start(settings, durable, clock.now(), clock.epoch())
+        state.dcs_foreign = bool(
+            at_start.register and is_foreign_register(durable.register, at_start.register)
+        )
         await serve(
             config,
-            changes,
+            dynamic_config,
             state,
             store=store,
             server_config=server_config,
             dcs=dcs,
-            on_address=publisher(state, keys(config), found.entries),
-            again=again,
+            on_address=address_publisher(state, keys(config), at_start.entries),
+            load_config=load_config,
         )
     finally:
         await dcs.close()

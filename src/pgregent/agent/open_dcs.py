@@ -9,7 +9,7 @@ from pgregent.core.errors import Refused
 from pgregent.ports.dcs import Dcs
 
 
-async def open_dcs(config: AgentConfig, client: str, *, hurry: bool = False) -> Dcs:
+async def open_dcs(config: AgentConfig, client: str, *, skip_dns: bool = False) -> Dcs:
     """Open the DCS. `client` is a name that no other process uses. With `skip_dns`, do not wait for
     a slow name service, during which the lease of a running PostgreSQL could expire.
 
@@ -17,10 +17,14 @@ async def open_dcs(config: AgentConfig, client: str, *, hurry: bool = False) -> 
     Refused, and Unavailable if the file of `local` is locked.
     """
     if config.zookeeper is not None:
-        await dns.learn(() if hurry else (server.host for server in config.zookeeper.hosts))
+        await dns.resolve_first(
+            () if skip_dns else (server.host for server in config.zookeeper.hosts)
+        )
         return await _open_zookeeper(config.zookeeper, client)
     if config.etcd3 is not None:
-        await dns.learn(() if hurry else (member.host for member in config.etcd3.members))
+        await dns.resolve_first(
+            () if skip_dns else (member.host for member in config.etcd3.members)
+        )
         return await _open_etcd(config.etcd3, client)
     if config.local is None:
         raise Refused("no DCS is configured; expected `zookeeper`, `etcd3` or `local`")

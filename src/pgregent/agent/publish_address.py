@@ -15,24 +15,26 @@ from pgregent.core.state import State
 from pgregent.core.types import Record
 
 
-def publisher(state: State, place: Keys, entries: Entries) -> Callable[[Server | None], None]:
+def address_publisher(
+    state: State, dcs_keys: Keys, entries: Entries
+) -> Callable[[Server | None], None]:
     """Return a callback that takes the server's old address, or None if it listens on the
     configured one. `entries` are the DCS's keys at the agent's start."""
     configured = state.settings
-    known = _told(state, place, entries)
+    known = _published_address(state, dcs_keys, entries)
 
-    def publish(still_at: Server | None) -> None:
+    def publish(old_address: Server | None) -> None:
         host, port = configured.host, configured.port
-        if still_at is not None:
-            host, port = known or (host, still_at.port)
+        if old_address is not None:
+            host, port = known or (host, old_address.port)
         state.settings = replace(state.settings, host=host, port=port)
 
     return publish
 
 
-def _told(state: State, place: Keys, entries: Entries) -> tuple[str, int] | None:
+def _published_address(state: State, dcs_keys: Keys, entries: Entries) -> tuple[str, int] | None:
     """Return the address in this member's key in the DCS; None if it is unknown."""
-    key = place.member(state.me.name)
+    key = dcs_keys.member(state.me.name)
     try:
         record = decode(Record, entries[key].value, key)
     except (KeyError, Refused):

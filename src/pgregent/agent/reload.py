@@ -13,7 +13,7 @@ from pydantic import BaseModel
 from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded, parse_stored
 from pgregent.config.schema import AgentConfig
-from pgregent.config.sections.base import waits_for_restart
+from pgregent.config.sections.base import needs_restart
 from pgregent.core.errors import Refused, Unavailable
 
 log = logging.getLogger("pgregent")
@@ -57,7 +57,7 @@ class Hooks:
 
     load: Callable[[], Loaded]
     prepare: Prepare
-    take: Callable[[AgentConfig, Dcs], None]
+    apply: Callable[[AgentConfig, Dcs], None]
     pending: Callable[[Pending], None]
 
 
@@ -68,36 +68,36 @@ class Reload:
         self.config, self._dynamic = config, dynamic
         self._server, self._hooks = server, hooks
         self._one_at_a_time = asyncio.Condition()
-        self._look = asyncio.Event()
-        self._asked = asyncio.Event()
+        self._check_now = asyncio.Event()
+        self._requested = asyncio.Event()
 
-    def ask(self) -> None:
+    def request(self) -> None:
         """Request a reload of the file, for SIGHUP and POST /reload."""
-        self._asked.set()
+        self._requested.set()
 
     async def run(self) -> None:
         """Until cancelled, reload on request and check for parameters that need a restart."""
-        await asyncio.gather(self._reload_when_asked(), self._look_for_pending())
+        await asyncio.gather(self._reload_on_request(), self._poll_pending_restart())
 
-    async def _reload_when_asked(self) -> None:
+    async def _reload_on_request(self) -> None:
         while True:
-            await self._asked.wait()
-            self._asked.clear()
+            await self._requested.wait()
+            self._requested.clear()
             try:
-                await self.file()
+                await self.reload_file()
             except (Refused, Unavailable):
                 pass  # `reload_file` has logged the error.
             except Exception:
                 log.exception("could not reload the configuration")
 
-    async def file(self) -> tuple[str, ...]:
+    async def reload_file(self) -> tuple[str, ...]:
         """Reload the file, and log and return its warnings and the keys that need an agent restart.
         Raises Refused, with nothing changed, if the file is invalid, and Unavailable."""
         before = self.config
         try:
             async with self._one_at_a_time:
                 loaded = await asyncio.to_thread(self._hooks.load)
-                later = await self._apply(loaded.config, self._dynamic, files=True)
+                warnings = await self._apply(loaded.config, self._dynamic, files=True)
         except (Refused, Unavailable) as error:
             what = "could not reload the configuration, keeping the previous one"
             if self.config is not before:
@@ -107,9 +107,9 @@ class Reload:
         for warning in loaded.warnings:
             log.warning("%s", warning)
         log.info("reloaded the configuration")
-        return (*later, *loaded.warnings)
+        return (*warnings, *loaded.warnings)
 
-    async def change(self, dynamic: Dcs) -> None:
+    async def apply_dynamic(self, dynamic: Dcs) -> None:
         """Apply a changed dynamic configuration. Raises Refused if PostgreSQL would not start with
         it."""
         try:
@@ -122,18 +122,18 @@ class Reload:
     async def _apply(self, config: AgentConfig, dynamic: Dcs, *, files: bool) -> list[str]:
         """Apply both; return a warning for each changed key that needs a restart of the agent."""
         reconfigure = await self._hooks.prepare(config, dynamic, files=files)
-        self._hooks.take(config, dynamic)
-        changed = sorted(_changed(self.config, config))
-        later = [f"{key} has changed; restart the agent to apply it" for key in changed]
-        for sentence in later:
-            log.warning("%s", sentence)
+        self._hooks.apply(config, dynamic)
+        changed = sorted(_keys_needing_restart(self.config, config))
+        warnings = [f"{key} has changed; restart the agent to apply it" for key in changed]
+        for warning in warnings:
+            log.warning("%s", warning)
         self.config, self._dynamic = config, dynamic
         self._one_at_a_time.notify_all()
         await reconfigure()
-        self._look.set()
-        return later
+        self._check_now.set()
+        return warnings
 
-    async def pending_with(self, stored: Mapping[str, Any]) -> Pending:
+    async def wait_for_pending_restart(self, stored: Mapping[str, Any]) -> Pending:
         """Wait until this dynamic configuration is applied, and return the parameters that need a
         restart. Raises Refused, Unavailable."""
         text = json.dumps(stored)
@@ -148,28 +148,28 @@ class Reload:
         self._hooks.pending(found := await self._server.pending_restart())
         return found
 
-    async def _look_for_pending(self) -> None:
+    async def _poll_pending_restart(self) -> None:
         while True:
-            self._look.clear()
+            self._check_now.clear()
             with contextlib.suppress(Unavailable, Refused):
                 self._hooks.pending(await self._server.pending_restart())
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(PENDING_S):
-                    await self._look.wait()
+                    await self._check_now.wait()
 
 
-def _changed(before: AgentConfig, after: AgentConfig) -> set[str]:
+def _keys_needing_restart(before: AgentConfig, after: AgentConfig) -> set[str]:
     """Return the changed keys that need a restart of the agent."""
     ours, theirs = dict(_leaves(before, "")), dict(_leaves(after, ""))
     return {key for key in ours.keys() | theirs.keys() if ours.get(key) != theirs.get(key)}
 
 
-def _leaves(section: BaseModel, around: str) -> Iterator[tuple[str, Any]]:
+def _leaves(section: BaseModel, prefix: str) -> Iterator[tuple[str, Any]]:
     for name, info in type(section).model_fields.items():
         value = cast(object, getattr(section, name))
-        if value is None or not waits_for_restart(info):
+        if value is None or not needs_restart(info):
             continue
         if isinstance(value, BaseModel):
-            yield from _leaves(value, f"{around}{name}.")
+            yield from _leaves(value, f"{prefix}{name}.")
         else:
-            yield f"{around}{name}", value
+            yield f"{prefix}{name}", value

@@ -5,9 +5,13 @@ import pwd
 import shlex
 from pathlib import Path
 
-from pgregent.adapters.postgres.conf_format import custom_conf
+from pgregent.adapters.postgres.conf_format import read_custom_conf
 from pgregent.adapters.postgres.process import installation
-from pgregent.adapters.postgres.server_config import DecodingSlot, Followed, ServerConfig
+from pgregent.adapters.postgres.server_config import (
+    LogicalSlotConfig,
+    ServerConfig,
+    UpstreamCluster,
+)
 from pgregent.adapters.postgres.sql import Credentials
 from pgregent.agent.reload import START_TIMEOUT_MIN
 from pgregent.config import schema
@@ -21,12 +25,12 @@ from pgregent.core.types import Settings
 _UNLIMITED = {"max_slot_wal_keep_size": "-1"}
 
 
-def custom_conf_of(config: AgentConfig) -> bytes | None:
+def load_custom_conf(config: AgentConfig) -> bytes | None:
     path = config.postgresql.custom_conf
-    return custom_conf(path) if path else None
+    return read_custom_conf(path) if path else None
 
 
-def dcs_of_new_cluster(config: AgentConfig) -> Dcs:
+def initial_dynamic_config(config: AgentConfig) -> Dcs:
     """Return a new cluster's dynamic configuration: `bootstrap.dcs` and, as in Patroni, no limit on
     the WAL that slots retain. An existing cluster keeps its own limit."""
     dcs = config.bootstrap.dcs
@@ -35,15 +39,15 @@ def dcs_of_new_cluster(config: AgentConfig) -> Dcs:
     return dcs.model_copy(update={"postgresql": shared.model_copy(update=changed)})
 
 
-def server_of(
+def build_server_config(
     config: AgentConfig, dynamic: Dcs, bin_dir: Path, custom: bytes | None
 ) -> ServerConfig:
     postgresql = config.postgresql
     auth = postgresql.authentication
     owner = installation.service_owner()
     superuser, replication = _credentials(auth.superuser), _credentials(auth.replication)
-    rewinder = superuser if superuser.proves_itself else replication
-    followed = dynamic.standby_cluster
+    rewinder = superuser if superuser.has_secret else replication
+    standby_cluster = dynamic.standby_cluster
     return ServerConfig(
         name=config.name,
         data_dir=postgresql.data_dir,
@@ -70,10 +74,10 @@ def server_of(
         # Without a slot, a standby that reconnects counts twice until its old walsender exits.
         use_slots=dynamic.postgresql.use_slots or dynamic.synchronous_node_count > 1,
         physical_slots=physical_slots(dynamic.slots),
-        decoding_slots={
-            name: DecodingSlot(about["database"], about["plugin"])
-            for name, about in dynamic.slots.items()
-            if about["type"] == "logical"
+        logical_slots={
+            name: LogicalSlotConfig(slot["database"], slot["plugin"])
+            for name, slot in dynamic.slots.items()
+            if slot["type"] == "logical"
         },
         ignored_slots=ignored_names(dynamic.ignore_slots),
         ignore_entries=dynamic.ignore_slots,
@@ -89,13 +93,17 @@ def server_of(
         start_timeout=max(START_TIMEOUT_MIN, dynamic.primary_start_timeout),
         watchdog=config.watchdog.device if config.watchdog.mode == "required" else None,
         nostream=config.tags.nostream,
-        followed=Followed(followed.host or "", followed.port, followed.primary_slot_name or "")
-        if followed.counts
+        upstream_cluster=UpstreamCluster(
+            standby_cluster.host or "",
+            standby_cluster.port,
+            standby_cluster.primary_slot_name or "",
+        )
+        if standby_cluster.is_configured
         else None,
     )
 
 
-def lacks_watchdog(config: AgentConfig) -> str:
+def watchdog_error(config: AgentConfig) -> str:
     """Return why this member cannot use its required watchdog device; empty if it can."""
     device = config.watchdog.device
     if config.watchdog.mode != "required" or os.access(device, os.W_OK):
@@ -126,7 +134,7 @@ def make_dir(directory: Path) -> None:
         raise Refused(f"could not create directory {directory}: {error.strerror}") from error
 
 
-def settings_of(config: AgentConfig, dynamic: Dcs) -> Settings:
+def build_settings(config: AgentConfig, dynamic: Dcs) -> Settings:
     own, count = config.pgregent, dynamic.synchronous_node_count
     synchronous = dynamic.synchronous_mode != "off"
     address, api = config.postgresql.address, config.restapi.address
@@ -135,23 +143,25 @@ def settings_of(config: AgentConfig, dynamic: Dcs) -> Settings:
         suspect_after=own.suspect_after,
         lease=own.lease,
         standby_grace=own.standby_grace,
-        nodes_wanted_k=count,
+        synchronous_node_count=count,
         minimum_k=1 if dynamic.synchronous_mode_strict and synchronous else 0,
         synchronous=synchronous,
         maximum_lag=dynamic.maximum_lag_on_failover,
         primary_start_timeout=max(START_TIMEOUT_MIN, dynamic.primary_start_timeout),
         slot_ttl=dynamic.slot_ttl,
         paused=dynamic.pause,
-        nofailover=config.tags.never_primary or bool(lacks_watchdog(config)),
+        nofailover=config.tags.never_primary or bool(watchdog_error(config)),
         priority=config.tags.failover_priority,
         nosync=config.tags.never_synchronous,
         sync_priority=config.tags.sync_priority if dynamic.synchronous_mode == "on" else 1,
         noloadbalance=config.tags.noloadbalance,
-        relay=config.tags.replicatefrom or "",
+        replicate_from=config.tags.replicatefrom or "",
         clone_source=config.tags.clonefrom,
-        restores_alone=any(method.no_leader for method in config.replica_methods(dynamic)),
+        can_restore_without_primary=any(
+            method.no_leader for method in config.replica_methods(dynamic)
+        ),
         nostream=config.tags.nostream,
-        follows=dynamic.standby_cluster.counts,
+        follows=dynamic.standby_cluster.is_configured,
         follows_host=bool(dynamic.standby_cluster.host),
         promotes=dynamic.ends_standby_cluster,
         use_pg_rewind=dynamic.postgresql.use_pg_rewind,

@@ -11,13 +11,13 @@ from pgregent.adapters.postgres.preflight import (
     check_members_login,
     check_parameters,
     unknown_parameters,
-    without,
+    without_parameters,
 )
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.agent.duplicate_name import refuse_namesake, refuse_scope, refuse_shared_slot
+from pgregent.agent.duplicate_name import check_name_unused, check_scope, check_slot_name_unused
 from pgregent.agent.open_dcs import keys
-from pgregent.agent.patroni_keys.reader import Entries, word
-from pgregent.agent.patroni_keys.writer import refuse_beside_patroni
+from pgregent.agent.patroni_keys.reader import Entries, read_patroni_state
+from pgregent.agent.patroni_keys.writer import check_no_patroni
 from pgregent.api.tls import client_context
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import AgentConfig
@@ -49,19 +49,19 @@ async def check_dcs(
     fewer checks apply.
     """
     place = keys(config)
-    entries = await refuse_beside_patroni(dcs, place, config.name, in_hand=guarded)
+    entries = await check_no_patroni(dcs, place, config.name, guarded=guarded)
     tls = client_context(config.restapi, config.ctl)
-    await refuse_namesake(config.name, config.scope, place, entries, tls, hurry=guarded)
-    register = _register(entries, place, durable)
+    await check_name_unused(config.name, config.scope, place, entries, tls, skip_dns=guarded)
+    register = _stored_register(entries, place, durable)
     known = register or durable.register
-    patroni = word(entries, f"{config.namespace}/{config.scope}", leader_counts=False)
+    patroni = read_patroni_state(entries, f"{config.namespace}/{config.scope}", leader_counts=False)
     if not guarded:
-        refuse_scope(config, durable, register, patroni)
-        refuse_shared_slot(config.name, place, entries, known)
+        check_scope(config, durable, register, patroni)
+        check_slot_name_unused(config.name, place, entries, known)
     return DcsAtStart(entries, register, known, patroni.system_id)
 
 
-def _register(entries: Entries, keys: Keys, durable: Durable) -> Register | None:
+def _stored_register(entries: Entries, keys: Keys, durable: Durable) -> Register | None:
     """Return the register in the DCS, or None. Raises Refused if it is corrupt and this member has
     no copy."""
     found = entries.get(keys.register)
@@ -107,7 +107,7 @@ async def drop_unknown_parameters(config: ServerConfig) -> ServerConfig:
     unknown = await unknown_parameters(config)
     for name in sorted(unknown):
         log.warning("postgresql.parameters.%s: no effect: unknown to this PostgreSQL version", name)
-    return without(config, unknown)
+    return without_parameters(config, unknown)
 
 
 async def _check_start(config: ServerConfig, dynamic: Dcs, *, is_new: bool) -> None:
@@ -118,13 +118,13 @@ async def _check_start(config: ServerConfig, dynamic: Dcs, *, is_new: bool) -> N
         check_members_login(config)
     except Refused as refused:
         log.warning("%s", refused)
-    found = await dry_run.complaint(config)
-    if not found:
+    error = await dry_run.find_start_error(config)
+    if not error:
         return
-    text = f"PostgreSQL would not start with this configuration: {found}"
+    text = f"PostgreSQL would not start with this configuration: {error}"
     given = dynamic.postgresql.parameters.items()
     parameters = {name: value for name, value in given if name in config.parameters}
     shared = replace(config, parameters=parameters, custom_conf=b"")
-    if is_new or not await dry_run.complaint(shared):
+    if is_new or not await dry_run.find_start_error(shared):
         raise Refused(text)
     log.error("%s; correct the dynamic configuration", text)

@@ -22,29 +22,29 @@ SLOTS = ("state.0.json", "state.1.json")
 BLOCK_BYTES = 16384
 
 
-class Store:
+class StateFile:
     """Stores this member's durable state. `save` blocks for milliseconds, until it is on disk."""
 
     def __init__(self, state_dir: Path) -> None:
         self._dir = state_dir
         self._number = 0
-        self._proven = False
+        self._has_synced = False
         """Whether this process has synced a slot, so that the other one may be overwritten."""
-        self._opened = _identity(state_dir)
+        self._dir_identity = _identity(state_dir)
 
     def load(self, name: str) -> Durable:
         """Return the saved state, or the empty state of a new member if there is no file."""
         found = {slot: self._read(self._dir / slot) for slot in SLOTS}
-        whole = {slot: f for slot, f in found.items() if f is not None}
-        if not whole:
-            if self.is_there():
+        valid = {slot: f for slot, f in found.items() if f is not None}
+        if not valid:
+            if self.exists():
                 raise Refused(
                     f"state files {self._dir / SLOTS[0]} and {SLOTS[1]} are corrupt; restore one "
                     f"of them, or move the data directory and {self._dir.name} away to reclone the "
                     "member"
                 )
             return Durable(Incarnation(name, secrets.token_hex(4)))
-        slot, (self._number, data) = max(whole.items(), key=lambda item: item[1][0])
+        slot, (self._number, data) = max(valid.items(), key=lambda item: item[1][0])
         durable = decode(Durable, data, str(self._dir / slot))
         if durable.incarnation.name != name:
             raise Refused(
@@ -53,7 +53,7 @@ class Store:
             )
         return durable
 
-    def is_there(self) -> bool:
+    def exists(self) -> bool:
         """True if any state has been saved."""
         return any((self._dir / slot).exists() for slot in SLOTS)
 
@@ -66,23 +66,23 @@ class Store:
             return None
         except OSError as error:
             raise Refused(f"could not read file {path}: {error.strerror}") from error
-        words = header.split()
-        if len(words) != 3 or not (words[0].isdigit() and words[1].isdigit()):
+        fields = header.split()
+        if len(fields) != 3 or not (fields[0].isdigit() and fields[1].isdigit()):
             return None
-        data = rest[: int(words[1])]
-        whole = _digest(words[0], data) == words[2]
-        return (int(words[0]), data) if whole else None
+        data = rest[: int(fields[1])]
+        is_valid = _digest(fields[0], data) == fields[2]
+        return (int(fields[0]), data) if is_valid else None
 
     def save(self, durable: Durable) -> None:
         """Write and sync. After an OSError, the state saved before is still on disk."""
-        self._opened = self._opened or _identity(self._dir)
-        if _identity(self._dir) != self._opened:
+        self._dir_identity = self._dir_identity or _identity(self._dir)
+        if _identity(self._dir) != self._dir_identity:
             raise OSError(f"directory {self._dir} has been replaced; was a disk mounted over it?")
         data, number = encode(durable), b"%d" % (self._number + 1)
         content = b"%s %d %s\n%s" % (number, len(data), _digest(number, data), data)
         content += b"\n" * (-len(content) % BLOCK_BYTES)
         slot = self._dir / SLOTS[int(number) % 2]
-        new = not self._proven or not slot.exists()
+        new = not self._has_synced or not slot.exists()
         path = slot.with_suffix(".new") if new else slot
         fresh = os.O_CREAT | os.O_TRUNC if new else 0
         fd = os.open(path, os.O_WRONLY | os.O_CLOEXEC | fresh, 0o600)
@@ -97,7 +97,7 @@ class Store:
             path.replace(slot)
             _sync_directory(self._dir)
         self._number += 1
-        self._proven = True
+        self._has_synced = True
 
 
 def _identity(directory: Path) -> tuple[int, int] | None:

@@ -16,26 +16,26 @@ from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Server
-from pgregent.agent.apply_config import Taking, prepare
-from pgregent.agent.authentication import build_access, cluster_key, key_of_file
+from pgregent.agent.apply_config import ConfigApplier, prepare
+from pgregent.agent.authentication import build_access, cluster_key, read_key
 from pgregent.agent.callbacks import Callbacks
 from pgregent.agent.dynamic_config import DynamicConfig
 from pgregent.agent.event_log import EventLog
 from pgregent.agent.loop import Agent
 from pgregent.agent.open_dcs import keys
 from pgregent.agent.patroni_keys.failover_key import FailoverKey
-from pgregent.agent.patroni_keys.writer import patroni_keeper
+from pgregent.agent.patroni_keys.writer import patroni_key_writer
 from pgregent.agent.reload import Hooks, Reload
-from pgregent.agent.state_file import Store
+from pgregent.agent.state_file import StateFile
 from pgregent.api import app
 from pgregent.api import server as rest
 from pgregent.api.events import Events
-from pgregent.api.forward import Forward
+from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
 from pgregent.api.restart import RestartService
 from pgregent.api.signed.config import SignedConfig
 from pgregent.api.signed.operations import SignedOperations
-from pgregent.api.signed.wal import FetchWal
+from pgregent.api.signed.wal import WalClient
 from pgregent.api.switchover import SwitchoverService
 from pgregent.api.tls import client_context, server_context
 from pgregent.api.ui.site import Site
@@ -52,22 +52,22 @@ log = logging.getLogger("pgregent")
 
 async def serve(
     config: AgentConfig,
-    changes: DynamicConfig,
+    dynamic_config: DynamicConfig,
     state: State,
     *,
-    store: Store,
+    store: StateFile,
     server_config: ServerConfig,
     dcs: port.Dcs,
     on_address: Callable[[Server | None], None],
-    again: Callable[[], Loaded],
+    load_config: Callable[[], Loaded],
 ) -> None:
     """Run the agent and its background tasks until the agent exits."""
     clock = BoottimeClock()
     events = EventLog(server_config.state_dir / "events.jsonl", config.name, clock.epoch)
-    key = Keyring(cluster_key(config), partial(key_of_file, again))
+    key = Keyring(cluster_key(config), partial(read_key, load_config))
     tls = client_context(config.restapi, config.ctl)
     server = LocalServer(server_config, events.set_aside, config.pgregent.lease)
-    server.on_address, server.fetch_wal = on_address, FetchWal(key, tls).part
+    server.on_address, server.fetch_wal = on_address, WalClient(key, tls).fetch
     agent = Agent(
         state,
         store=store,
@@ -76,24 +76,28 @@ async def serve(
         keys=keys(config),
         clock=clock,
         announce=events.announce,
-        before_step=events.look,
+        before_step=events.observe,
     )
     channel = PeerChannel(config.name, key, agent.on_peer, tls=tls)
-    known = {n: (a.host, a.port) for n, a in config.pgregent.peers.items() if n != config.name}
-    agent.know_peers(known)
+    configured_peers = {
+        n: (a.host, a.port) for n, a in config.pgregent.peers.items() if n != config.name
+    }
+    agent.set_configured_peers(configured_peers)
 
     def processes() -> Mapping[str, int | None]:
         guard, postmaster = server.processes()
         return {"agent": os.getpid(), "guard": guard, "postmaster": postmaster}
 
     node = Node(state, config.scope, clock.now, server.version, lambda: server.slots.kept)
-    access = build_access(config, agent, key, [host for host, _ in known.values()])
+    access = build_access(config, agent, key, [host for host, _ in configured_peers.values()])
     port_tls = server_context(config.restapi)
-    taking = Taking(node, access, key, port_tls, tls)
-    taking.take(config, changes.in_force)
+    applier = ConfigApplier(node, access, key, port_tls, tls)
+    applier.apply(config, dynamic_config.current)
     callbacks = Callbacks(state, config.scope, config.postgresql.callbacks)
-    hooks = Hooks(again, partial(prepare, server, callbacks), taking.take, taking.pending)
-    reload = Reload(config, changes.in_force, server, hooks)
+    hooks = Hooks(
+        load_config, partial(prepare, server, callbacks), applier.apply, applier.set_pending_restart
+    )
+    reload = Reload(config, dynamic_config.current, server, hooks)
     failover = FailoverKey(
         dcs,
         f"{config.namespace}/{config.scope}/failover",
@@ -101,58 +105,58 @@ async def serve(
         post=agent.post,
         announce=events.announce,
     )
-    forward = Forward(key, tls)
+    forward = SignedClient(key, tls)
     restarts = RestartService(node, agent.post)
     switchovers = SwitchoverService(state, agent.post, forward.switchover, failover)
-    keeper = patroni_keeper(dcs, keys(config), node)
-    site = Site(node, Events(node, events.newest, tls), forward)
+    keeper = patroni_key_writer(dcs, keys(config), node)
+    site = Site(node, Events(node, events.recent, tls), forward)
     routes = app.routes(
         SignedOperations(node, key, agent.post, restarts, switchovers),
-        SignedConfig(key, changes, reload.file, reload.pending_with),
+        SignedConfig(key, dynamic_config, reload.reload_file, reload.wait_for_pending_restart),
         site,
         tls=tls,
         processes=processes,
-        reload=reload.ask,
+        reload=reload.request,
         read_wal=server.read_wal,
     )
     runner = rest.runner(rest.application([*channel.routes(), *routes], access))
     await runner.setup()
     await _listen(runner, config, port_tls)
     await channel.start()
-    agent.peers, server.wants_restart = channel, partial(_restart, agent)
+    agent.peers, server.request_restart = channel, partial(_restart_standby, agent)
     _handle_signals(agent, reload)
-    watching = [
-        _begin(work)
+    tasks = [
+        _start_task(work)
         for work in (
-            changes.watch(reload.change),
+            dynamic_config.watch(reload.apply_dynamic),
             reload.run(),
             callbacks.run(),
             restarts.run(),
             failover.watch(),
             failover.run(),
             site.run(),
-            dns.keep_known(access.members),
+            dns.prefetch_forever(access.members),
             *([keeper.run()] if keeper is not None else []),
         )
     ]
     try:
         await agent.run()
-        await agent.farewell()
+        await agent.flush_member_key()
     finally:
-        for task in watching:
+        for task in tasks:
             task.remove_done_callback(_report_end)
             task.cancel()
         # A task that is still writing could recreate a key that keeper.remove_keys() removes.
-        await asyncio.wait(watching, timeout=0.5)
+        await asyncio.wait(tasks, timeout=0.5)
         if keeper is not None:
-            await keeper.leave()
+            await keeper.remove_keys()
         await channel.close()
         await server.close()
         await runner.cleanup()
         await callbacks.close()
 
 
-def _begin(work: Coroutine[None, None, None]) -> asyncio.Task[None]:
+def _start_task(work: Coroutine[None, None, None]) -> asyncio.Task[None]:
     task = asyncio.create_task(work)
     task.add_done_callback(_report_end)
     return task
@@ -176,7 +180,7 @@ async def _listen(runner: web.AppRunner, config: AgentConfig, tls: ssl.SSLContex
         raise Refused(f"restapi.listen: could not listen on {listen}: {error.strerror}") from error
 
 
-def _restart(agent: Agent, why: str) -> None:
+def _restart_standby(agent: Agent, why: str) -> None:
     """Restart a standby's PostgreSQL, unless the cluster is paused or it has become the primary."""
     if not agent.state.settings.paused and not agent.state.is_primary:
         agent.post(Restart(why))
@@ -184,7 +188,7 @@ def _restart(agent: Agent, why: str) -> None:
 
 def _handle_signals(agent: Agent, reload: Reload) -> None:
     loop = asyncio.get_running_loop()
-    loop.add_signal_handler(signal.SIGHUP, reload.ask)
+    loop.add_signal_handler(signal.SIGHUP, reload.request)
     loop.add_signal_handler(signal.SIGTERM, lambda: agent.post(Leave(cluster=False)))
     loop.add_signal_handler(signal.SIGINT, lambda: agent.post(Leave(cluster=True)))
     loop.add_signal_handler(signal.SIGUSR1, lambda: agent.post(RestartAgent()))

@@ -13,10 +13,10 @@ from pgregent.adapters import dns
 from pgregent.api import cross_origin
 from pgregent.config.sections.rest import BasicAuth, RestSecurity
 
-SAFE = frozenset({"GET", "HEAD", "OPTIONS"})
+SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS"})
 _LOOPBACK = ("127.0.0.0/8", "::1")
 _REALM = {"WWW-Authenticate": 'Basic realm="Patroni"'}
-_STRANGER = (
+_UNKNOWN_HOST = (
     "Access is denied: no pgregent.key or replication password is set, so the agent accepts "
     "signed requests only from the members' hosts and from restapi.allowlist"
 )
@@ -32,28 +32,28 @@ class Access:
     rest: RestSecurity
     members: Callable[[], Iterable[str]]
     signed: frozenset[str] = frozenset()
-    unproven: Callable[[], frozenset[str]] = frozenset
+    unprotected: Callable[[], frozenset[str]] = frozenset
 
-    async def refusal(self, request: web.Request) -> web.Response | None:
+    async def check(self, request: web.Request) -> web.Response | None:
         """Return the response that rejects the request, or None if the request is allowed."""
         # Browsers let any page open a WebSocket, and send messages through it.
-        changes = request.method not in SAFE or "Upgrade" in request.headers
-        if changes and cross_origin.is_foreign(request, self.rest.extra_headers):
+        changes = request.method not in SAFE_METHODS or "Upgrade" in request.headers
+        if changes and cross_origin.is_cross_origin(request, self.rest.extra_headers):
             return web.Response(status=403, text=cross_origin.REFUSAL)
-        if request.path in self.unproven() and not await self._is_known(request):
-            return web.Response(status=403, text=_STRANGER)
-        if request.method in SAFE:
+        if request.path in self.unprotected() and not await self._is_known_host(request):
+            return web.Response(status=403, text=_UNKNOWN_HOST)
+        if request.method in SAFE_METHODS:
             return None
         rest = self.rest
         restricted = rest.allowlist or rest.allowlist_include_members
-        if restricted and not await self._listed(request):
+        if restricted and not await self._is_allowlisted(request):
             return web.Response(status=403, text="Access is denied")
         if rest.verify_client != "none" and not _has_certificate(request):
             return web.Response(status=403, text="client certificate required")
         if request.path in self.signed:
             return None
         if rest.authentication is not None:
-            reason = _unauthenticated(rest.authentication, request)
+            reason = _authentication_error(rest.authentication, request)
             return web.Response(status=401, text=reason, headers=_REALM) if reason else None
         if restricted or rest.verify_client != "none":
             return None
@@ -65,20 +65,20 @@ class Access:
             "restapi.authentication, restapi.allowlist or restapi.verify_client is set",
         )
 
-    async def _is_known(self, request: web.Request) -> bool:
+    async def _is_known_host(self, request: web.Request) -> bool:
         hosts = [*_LOOPBACK, *self.members(), *self.rest.allowlist]
         return await _is_among(request.remote, hosts)
 
-    async def _listed(self, request: web.Request) -> bool:
+    async def _is_allowlisted(self, request: web.Request) -> bool:
         members = self.members() if self.rest.allowlist_include_members else ()
         return await _is_among(request.remote, [*self.rest.allowlist, *members])
 
 
-def _unauthenticated(known: BasicAuth, request: web.Request) -> str:
+def _authentication_error(credentials: BasicAuth, request: web.Request) -> str:
     header = request.headers.get("Authorization")
     if header is None:
         return "no auth header received"
-    pair = f"{known.username}:{known.password.get_secret_value()}"
+    pair = f"{credentials.username}:{credentials.password.get_secret_value()}"
     expected = b"Basic " + base64.b64encode(pair.encode())
     same = hmac.compare_digest(expected, header.strip().encode(errors="replace"))
     return "" if same else "not authenticated"
@@ -91,31 +91,31 @@ def _has_certificate(request: web.Request) -> bool:
 
 async def _is_among(remote: str | None, hosts: Iterable[str]) -> bool:
     """True if the address `remote` matches one of these addresses, networks or host names."""
-    address = _address(remote)
+    address = _parse_address(remote)
     if address is None:
         return False
-    named: set[str] = set()
+    names: set[str] = set()
     for host in hosts:
         try:
             network = ipaddress.ip_network(host, strict=False)
         except ValueError:
-            named.add(host)
+            names.add(host)
             continue
         if address.version == network.version and address in network:
             return True
     # Resolve all names at once, so that a slow one does not delay clients from the others.
-    asked = [asyncio.create_task(_has_address(name, address)) for name in named]
+    lookups = [asyncio.create_task(_resolves_to(name, address)) for name in names]
     try:
-        for answer in asyncio.as_completed(asked):
+        for answer in asyncio.as_completed(lookups):
             if await answer:
                 return True
     finally:
-        for task in asked:
+        for task in lookups:
             task.cancel()
     return False
 
 
-def _address(text: str | None) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+def _parse_address(text: str | None) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
     try:
         address = ipaddress.ip_address((text or "").partition("%")[0])
     except ValueError:
@@ -124,8 +124,8 @@ def _address(text: str | None) -> ipaddress.IPv4Address | ipaddress.IPv6Address 
     return mapped or address
 
 
-async def _has_address(name: str, address: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
+async def _resolves_to(name: str, address: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
     try:
-        return address in map(_address, await dns.addresses(name, strict=True))
+        return address in map(_parse_address, await dns.addresses(name, strict=True))
     except OSError:
         return False

@@ -21,7 +21,7 @@ def routes(
     tls: ssl.SSLContext | None,
     processes: status.Processes,
     reload: Callable[[], None],
-    read_wal: wal.Read,
+    read_wal: wal.ReadWal,
 ) -> list[web.RouteDef]:
     """Return all routes."""
     node, key = operations.node, operations.key

@@ -13,7 +13,7 @@ from pgregent.api.node import Node, is_silent
 TIMEOUT_S = 1.0
 
 
-async def ask_others(
+async def query_peers(
     node: Node, tls: ssl.SSLContext | None, path: str = ""
 ) -> dict[str, dict[str, object]]:
     """Return each member's JSON response to GET `path` (default: /patroni), by member name.
@@ -23,12 +23,12 @@ async def ask_others(
     """
     state = node.state
     peers = (peer.record for peer in state.peers.values())
-    heard = [r for r in peers if r is not None and r.api_url and not is_silent(state, r)]
-    if not heard:
+    reachable = [r for r in peers if r is not None and r.api_url and not is_silent(state, r)]
+    if not reachable:
         return {}
     async with http.session(tls, TIMEOUT_S) as session:
-        answers = await asyncio.gather(*(get_json(session, r.api_url, path) for r in heard))
-    return {r.incarnation.name: answer for r, answer in zip(heard, answers, strict=True)}
+        answers = await asyncio.gather(*(get_json(session, r.api_url, path) for r in reachable))
+    return {r.incarnation.name: answer for r, answer in zip(reachable, answers, strict=True)}
 
 
 async def get_json(

@@ -7,8 +7,8 @@ from aiohttp import web
 
 from pgregent.api.signing import HEADER, is_signed
 from pgregent.config.bounded_json import TooLarge, parse_json
-from pgregent.config.parse_thread import off_loop
-from pgregent.ports.keyring import Key, learn
+from pgregent.config.parse_thread import run_in_parse_thread
+from pgregent.ports.keyring import Key, reload_key
 
 BODY_S = 2.0
 _KINDS = {int: "an integer", str: "a string", dict: "an object", list: "a list"}
@@ -27,10 +27,10 @@ async def read(request: web.Request) -> bytes:
         raise web.HTTPBadRequest(reason="the request body does not match its headers") from error
 
 
-async def _parsed(data: bytes, expected: str) -> Any:
+async def _parse(data: bytes, expected: str) -> Any:
     """Parse a JSON body; None if it is not JSON. Raises HTTPBadRequest (400) if it is too large."""
     try:
-        return await off_loop(parse_json, data)
+        return await run_in_parse_thread(parse_json, data)
     except TooLarge as error:
         raise web.HTTPBadRequest(reason=f"expected {expected} as the body, but {error}") from None
     except ValueError:
@@ -46,7 +46,7 @@ async def read_object(request: web.Request, *, optional: bool = False) -> dict[s
     if optional and not data:
         return {}
     what = "a JSON object" if optional else "a non-empty JSON object"
-    found = await _parsed(data, what)
+    found = await _parse(data, what)
     if not isinstance(found, dict) or not (found or optional):
         raise web.HTTPBadRequest(reason=f"expected {what} as the body")
     return cast(dict[str, Any], found)
@@ -64,17 +64,17 @@ async def read_signed(request: web.Request, key: Key, **expected: type) -> dict[
     body = await read(request)
     signature = request.headers.get(HEADER, "")
     if not is_signed(key, request.path, body, signature):
-        await learn(key)
+        await reload_key(key)
     if not is_signed(key, request.path, body, signature):
         raise web.HTTPUnauthorized(reason="the request is not signed with the cluster's key")
-    words = (f"{name} ({_KINDS[kind]})" for name, kind in expected.items())
-    what = f"JSON with {', '.join(words)}"
-    asked = await _parsed(body, what)
+    descriptions = (f"{name} ({_KINDS[kind]})" for name, kind in expected.items())
+    what = f"JSON with {', '.join(descriptions)}"
+    document = await _parse(body, what)
     try:
-        found = {key: asked[key] for key in expected}
+        fields = {key: document[key] for key in expected}
     except (KeyError, TypeError):
-        found = dict[str, Any]()
+        fields = dict[str, Any]()
     # Not isinstance: true and false would count as integers.
-    if {key: type(value) for key, value in found.items()} != expected:
+    if {key: type(value) for key, value in fields.items()} != expected:
         raise web.HTTPBadRequest(reason=f"expected {what}")
-    return found
+    return fields

@@ -34,7 +34,7 @@ class Statuses:
     def best_name(self) -> str | None:
         """The name of the member that reported the best status."""
         answers = {name: status for name, status in self.by_node.items() if status is not None}
-        return max(answers, key=lambda name: _age_key(answers[name]), default=None)
+        return max(answers, key=lambda name: _recency(answers[name]), default=None)
 
     @property
     def primary(self) -> str | None:
@@ -47,12 +47,12 @@ class Statuses:
         return self.best.get("standby_leader") if self.best else None
 
     @property
-    def silent(self) -> list[str]:
+    def unreachable(self) -> list[str]:
         """The members whose agents did not respond."""
         return [name for name, status in self.by_node.items() if status is None]
 
 
-def _age_key(status: Status) -> tuple[int, int, int, bool]:
+def _recency(status: Status) -> tuple[int, int, int, bool]:
     register: Mapping[str, Any] = status.get("register") or {}
     numbers = (register.get(key) or 0 for key in ("seq", "round", "term"))
     version, round_, term = (n if isinstance(n, int) else 0 for n in numbers)
@@ -63,20 +63,22 @@ async def fetch_statuses(
     agents: Mapping[str, tuple[str, int]], tls: ssl.SSLContext | None = None
 ) -> Statuses:
     """Fetch the status of all agents, given by name and address, within one second."""
-    answers = await asyncio.gather(*(_status_of(name, *agents[name], tls) for name in agents))
+    answers = await asyncio.gather(*(_fetch_status(name, *agents[name], tls) for name in agents))
     return Statuses(dict(zip(agents, answers, strict=True)))
 
 
-async def _status_of(name: str, host: str, port: int, tls: ssl.SSLContext | None) -> Status | None:
-    status = await _document(host, port, "/pgregent/status", tls)
+async def _fetch_status(
+    name: str, host: str, port: int, tls: ssl.SSLContext | None
+) -> Status | None:
+    status = await _get_json(host, port, "/pgregent/status", tls)
     return status if status.get("name") == name else None
 
 
-async def _document(
+async def _get_json(
     host: str, port: int, path: str, tls: ssl.SSLContext | None
 ) -> Mapping[str, Any]:
     """Return an agent's JSON response to GET `path`; empty on any failure."""
-    await dns.learn([host])
+    await dns.resolve_first([host])
     try:
         async with asyncio.timeout(TIMEOUT_S):
             code, body = await request(host, port, "GET", path, tls=tls)
@@ -90,22 +92,22 @@ async def fetch_events(
     agents: Mapping[str, tuple[str, int]], tls: ssl.SSLContext | None = None
 ) -> list[Event]:
     """Fetch the recent events of all members, newest first, within one second."""
-    answers = await asyncio.gather(*(_document(*agents[name], EVENTS_PATH, tls) for name in agents))
-    told = (events_of(name, answer) for name, answer in zip(agents, answers, strict=True))
-    return sorted((e for events in told for e in events), key=lambda e: e["ts"], reverse=True)
+    answers = await asyncio.gather(*(_get_json(*agents[name], EVENTS_PATH, tls) for name in agents))
+    by_member = (parse_events(name, answer) for name, answer in zip(agents, answers, strict=True))
+    return sorted((e for events in by_member for e in events), key=lambda e: e["ts"], reverse=True)
 
 
-def events_of(member: str, answer: Mapping[str, object]) -> list[Event]:
+def parse_events(member: str, answer: Mapping[str, object]) -> list[Event]:
     """Return the valid events in an agent's response, which may come from another release."""
-    told = answer.get("events")
-    found = cast(list[object], told) if isinstance(told, list) else []
-    return [{**event, "member": member} for one in found if (event := _event(one))]
+    events = answer.get("events")
+    found = cast(list[object], events) if isinstance(events, list) else []
+    return [{**event, "member": member} for one in found if (event := _valid_event(one))]
 
 
-def _event(told: object) -> Event | None:
-    if not isinstance(told, dict):
+def _valid_event(value: object) -> Event | None:
+    if not isinstance(value, dict):
         return None
-    event = cast(dict[str, object], told)
+    event = cast(dict[str, object], value)
     expected = {"ts": int | float, "event": str, "why": str, "term": int}
     return event if all(isinstance(event.get(k), kind) for k, kind in expected.items()) else None
 
@@ -133,11 +135,11 @@ async def request(
             code = int(answer.split(b"\r\n", 1)[0].split()[1])
         except (asyncio.LimitOverrunError, IndexError):
             raise ValueError("the response is not HTTP") from None
-        found = b""
+        content = b""
         while chunk := await reader.read(1 << 16):
-            found += chunk
-            if len(found) > _BYTES_MAX:
+            content += chunk
+            if len(content) > _BYTES_MAX:
                 raise ValueError("the response is too long")
-        return code, found
+        return code, content
     finally:
         writer.close()

@@ -8,9 +8,9 @@ from typing import Any
 from aiohttp import web
 
 from pgregent.api import patroni_documents
-from pgregent.api.ask_members import ask_others
+from pgregent.api.ask_members import query_peers
 from pgregent.api.node import Node
-from pgregent.api.server import reads
+from pgregent.api.server import read_routes
 
 _KEYS = ("tags", "pending_restart", "pending_restart_reason", "scheduled_restart")
 
@@ -19,14 +19,14 @@ def routes(node: Node, tls: ssl.SSLContext | None) -> list[web.RouteDef]:
     """Return the route. `tls` is the client context for agents that use TLS."""
 
     async def get(request: web.Request) -> web.Response:
-        documents = await ask_others(node, tls)
-        reported = {name: _known(document) for name, document in documents.items()}
+        documents = await query_peers(node, tls)
+        reported = {name: _member_fields(document) for name, document in documents.items()}
         return web.json_response(patroni_documents.cluster(node, reported))
 
-    return reads("/cluster", get)
+    return read_routes("/cluster", get)
 
 
-def _known(document: Mapping[str, Any]) -> Mapping[str, Any]:
+def _member_fields(document: Mapping[str, Any]) -> Mapping[str, Any]:
     if not document:
         return {}
     fields = {key: document[key] for key in _KEYS if key in document}

@@ -6,15 +6,17 @@ from typing import Any, Protocol
 from aiohttp import web
 
 from pgregent.api.body import read_object
-from pgregent.api.server import error_response, json_errors, reads, text_response, with_slash
+from pgregent.api.server import error_response, json_errors, read_routes, text_response, with_slash
 from pgregent.core.errors import Unavailable
 from pgregent.ports.dcs import CasConflict, CasResult, CasUnknown
 
 PATH = "/config"
-_UNKNOWN = "the configuration may or may not have been stored ({}); check it before you retry"
+_OUTCOME_UNKNOWN = (
+    "the configuration may or may not have been stored ({}); check it before you retry"
+)
 
 
-class Stored(Protocol):
+class ConfigStore(Protocol):
     """The stored dynamic configuration. See agent.dynamic_config.DynamicConfig."""
 
     @property
@@ -39,12 +41,12 @@ class Stored(Protocol):
         ...
 
 
-def routes(stored: Stored) -> list[web.RouteDef]:
+def routes(stored: ConfigStore) -> list[web.RouteDef]:
     """Return the routes of /config. They store only valid configurations. The agents notice a
     change by watching the DCS."""
 
     async def patch(request: web.Request) -> web.Response:
-        failed = failure(await stored.patch(await read_object(request)))
+        failed = write_error(await stored.patch(await read_object(request)))
         return web.json_response(stored.document) if failed is None else failed
 
     async def put(request: web.Request) -> web.Response:
@@ -52,11 +54,11 @@ def routes(stored: Stored) -> list[web.RouteDef]:
         try:
             await stored.replace(document)
         except Unavailable as unavailable:
-            return error_response(502, _UNKNOWN.format(unavailable))
+            return error_response(502, _OUTCOME_UNKNOWN.format(unavailable))
         return web.json_response(document)
 
     return [
-        *reads(PATH, lambda _: web.json_response(stored.document)),
+        *read_routes(PATH, lambda _: web.json_response(stored.document)),
         *with_slash(web.patch(PATH, json_errors(patch, 422)), web.put(PATH, json_errors(put, 422))),
     ]
 
@@ -72,11 +74,11 @@ def reload_routes(reload: Callable[[], None]) -> list[web.RouteDef]:
     return with_slash(web.post("/reload", post))
 
 
-def failure(result: CasResult) -> web.Response | None:
+def write_error(result: CasResult) -> web.Response | None:
     """Return the response for a failed write, or None if the configuration was stored."""
     if isinstance(result, CasConflict):
         why = "the configuration was changed concurrently; check it and try again"
         return error_response(409, why)
     if isinstance(result, CasUnknown):
-        return error_response(503, _UNKNOWN.format(result.reason))
+        return error_response(503, _OUTCOME_UNKNOWN.format(result.reason))
     return None

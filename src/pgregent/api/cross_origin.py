@@ -10,7 +10,7 @@ REFUSAL = (
 )
 
 
-def is_foreign(request: web.Request, extra_headers: Mapping[str, str]) -> bool:
+def is_cross_origin(request: web.Request, extra_headers: Mapping[str, str]) -> bool:
     """True if the request comes from a page that is neither this agent's nor explicitly allowed by
     `extra_headers`. Only browsers send the headers that reveal this."""
     origin = request.headers.get("Origin")

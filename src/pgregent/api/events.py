@@ -6,43 +6,43 @@ from collections.abc import Callable, Sequence
 
 from aiohttp import web
 
-from pgregent.api.ask_members import ask_others
-from pgregent.api.client import EVENTS_PATH, Event, events_of
+from pgregent.api.ask_members import query_peers
+from pgregent.api.client import EVENTS_PATH, Event, parse_events
 from pgregent.api.node import Node
-from pgregent.api.server import reads
+from pgregent.api.server import read_routes
 
 VERSION = 1
-_NOT_FOR_ALL = "set_aside"
+_PRIVATE_EVENT = "set_aside"
 """This event is not served, because it names directories on the host."""
 
-Newest = Callable[[], Sequence[Event]]
+RecentEvents = Callable[[], Sequence[Event]]
 """Returns this member's recent events, oldest first."""
 
 
 class Events:
     """Serves this member's events, and caches those of the others."""
 
-    def __init__(self, node: Node, newest: Newest, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, node: Node, newest: RecentEvents, tls: ssl.SSLContext | None) -> None:
         self._node, self._newest, self._tls = node, newest, tls
         self._others: dict[str, list[Event]] = {}
 
     def routes(self) -> list[web.RouteDef]:
         """Return the route."""
-        return reads(
+        return read_routes(
             EVENTS_PATH, lambda _: web.json_response({"v": VERSION, "events": self._own()})
         )
 
-    async def ask(self) -> None:
+    async def refresh(self) -> None:
         """Fetch the other members' events, within one second. A member that does not respond keeps
         its earlier events."""
-        for name, answer in (await ask_others(self._node, self._tls, EVENTS_PATH)).items():
+        for name, answer in (await query_peers(self._node, self._tls, EVENTS_PATH)).items():
             if "events" in answer:
-                self._others[name] = events_of(name, answer)
+                self._others[name] = parse_events(name, answer)
 
     def all(self) -> list[Event]:
         """Return the recent events of all members, newest first."""
-        told = (event for events in self._others.values() for event in events)
-        return sorted([*self._own(), *told], key=lambda event: event["ts"], reverse=True)
+        others = (event for events in self._others.values() for event in events)
+        return sorted([*self._own(), *others], key=lambda event: event["ts"], reverse=True)
 
     def _own(self) -> list[Event]:
-        return [event for event in self._newest() if event.get("event") != _NOT_FOR_ALL]
+        return [event for event in self._newest() if event.get("event") != _PRIVATE_EVENT]

@@ -32,18 +32,18 @@ class Reply(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Forward:
+class SignedClient:
     """Requests are signed with the cluster's `key`."""
 
     key: Key
     tls: ssl.SSLContext | None
 
-    async def switchover(self, api_url: str, asked: Switchover) -> None:
+    async def switchover(self, api_url: str, event: Switchover) -> None:
         """Start a switchover on the agent at `api_url`. Raises the errors of `start`."""
-        fields = {"term": asked.term, "candidate": asked.candidate}
-        await self.ask(api_url, SWITCHOVER, fields)
+        fields = {"term": event.term, "candidate": event.candidate}
+        await self.start(api_url, SWITCHOVER, fields)
 
-    async def ask(self, api_url: str, path: str, fields: Mapping[str, object]) -> None:
+    async def start(self, api_url: str, path: str, fields: Mapping[str, object]) -> None:
         """Start an operation on the agent at `api_url`, by a signed request to `path`. Raises
         Refused with that agent's reason, and Unavailable."""
         reply = await self.post(api_url, path, fields)
@@ -56,16 +56,18 @@ class Forward:
     async def post(self, api_url: str, path: str, fields: Mapping[str, object]) -> Reply:
         """Send a signed request and return the response. Raises Unavailable."""
         body, url = json.dumps(fields).encode(), URL(api_url).with_path(path)
-        await dns.learn([url.raw_host or ""])
+        await dns.resolve_first([url.raw_host or ""])
         reply = Reply(401, {}, b"", b"")
         for key in accepted(self.key):
             headers = {HEADER: sign(key, path, body)}
             try:
                 async with (
                     http.session(self.tls, TIMEOUT_S) as session,
-                    session.post(url, data=body, headers=headers, allow_redirects=False) as answer,
+                    session.post(
+                        url, data=body, headers=headers, allow_redirects=False
+                    ) as response,
                 ):
-                    reply = Reply(answer.status, answer.headers, await answer.read(), key)
+                    reply = Reply(response.status, response.headers, await response.read(), key)
             except (aiohttp.ClientError, OSError, ValueError) as error:
                 raise Unavailable("peer", f"no response from {url}: {error!r}") from None
             if reply.status != 401:

@@ -18,39 +18,41 @@ _SIZE = re.compile(r"(\d{1,15}(?:\.\d{1,6})?)\s*(B|kB|MB|GB|TB)?")
 _UNITS = {"B": 1, "kB": 2**10, "MB": 2**20, "GB": 2**30, "TB": 2**40}
 
 
-def healthy(node: Node, path: str, parameters: Mapping[str, str]) -> bool:
+def passes_check(node: Node, path: str, parameters: Mapping[str, str]) -> bool:
     """True if the check `path` (one of PATHS) passes. Raises Refused for an invalid parameter."""
-    if path in STANDBY_LEADER or (path == "/leader" and node.leads):
-        return node.leads
+    if path in STANDBY_LEADER or (path == "/leader" and node.is_standby_leader):
+        return node.is_standby_leader
     if path in PRIMARY:
         return node.serving
-    lag = _lag(parameters)
+    lag = _parse_lag(parameters)
     if not _has_tags(node, parameters):
         return False
     if path == "/health":
         return node.pg_state == "running"
-    if path.startswith("/read-only") and (node.serving or node.leads):
+    if path.startswith("/read-only") and (node.serving or node.is_standby_leader):
         return True
-    return _is_replica(node, lag, parameters.get("replication_state")) and _is_of_kind(node, path)
+    return _is_replica(node, lag, parameters.get("replication_state")) and _matches_sync_state(
+        node, path
+    )
 
 
-def ready(node: Node, parameters: Mapping[str, str]) -> bool:
+def is_ready(node: Node, parameters: Mapping[str, str]) -> bool:
     """True if this member accepts writes, or streams with acceptable lag. Raises Refused."""
-    limit = _lag(parameters)
+    limit = _parse_lag(parameters)
     mode = parameters.get("mode", "apply")
     if mode not in ("apply", "write"):
         raise Refused(f"mode: found {mode!r}, expected apply or write")
     if node.serving:
         return True
-    behind = node.lag(received=mode == "write")
+    lag = node.lag(received=mode == "write")
     limit = node.maximum_lag if limit is None else limit
-    if node.leads:
+    if node.is_standby_leader:
         return node.replication_state is not None
-    streams = node.replica and node.replication_state == "streaming"
-    return streams and behind is not None and behind <= limit
+    streams = node.is_replica and node.replication_state == "streaming"
+    return streams and lag is not None and lag <= limit
 
 
-def _lag(parameters: Mapping[str, str]) -> int | None:
+def _parse_lag(parameters: Mapping[str, str]) -> int | None:
     text = parameters.get("lag")
     if text is None:
         return None
@@ -66,14 +68,14 @@ def _lag(parameters: Mapping[str, str]) -> int | None:
 def _has_tags(node: Node, parameters: Mapping[str, str]) -> bool:
     own = {
         f"tag_{key}": value if isinstance(value, str) else str(value).lower()
-        for key, value in node.tags_set.items()
+        for key, value in node.visible_tags.items()
         if value is not None
     }
     return all(own.get(key) == value for key, value in parameters.items() if key.startswith("tag_"))
 
 
 def _is_replica(node: Node, max_lag: int | None, replication_state: str | None) -> bool:
-    if not node.replica or node.state.settings.noloadbalance:
+    if not node.is_replica or node.state.settings.noloadbalance:
         return False
     if replication_state not in (None, node.replication_state):
         return False
@@ -81,16 +83,16 @@ def _is_replica(node: Node, max_lag: int | None, replication_state: str | None) 
     return max_lag is None or (lag is not None and lag <= max_lag)
 
 
-def _is_of_kind(node: Node, path: str) -> bool:
+def _matches_sync_state(node: Node, path: str) -> bool:
     # Commits wait until a synchronous standby has flushed them, but queries there see them only
     # after replay. So a standby whose replay is paused is not up to date.
-    current = node.synchronous and not node.state.postgres.replay_paused
+    current = node.is_synchronous and not node.state.postgres.replay_paused
     match path.rpartition("-")[2].removeprefix("/"):
         case "sync" | "synchronous":
             return current and node.synchronous_mode == "on"
         case "quorum":
             return current and node.synchronous_mode == "quorum"
         case "async" | "asynchronous":
-            return not node.synchronous
+            return not node.is_synchronous
         case _:
             return True

@@ -2,18 +2,18 @@
 
 from typing import Any
 
-from pgregent.api.node import lsn_text
+from pgregent.api.node import format_lsn
 from pgregent.core.operations.accepted_loss import (
     Missing,
     missing_members,
-    unsatisfied_rules,
+    unsatisfied_sync_sets,
     why_no_loss,
 )
 from pgregent.core.state import State
 from pgregent.core.types import Position
 
 
-def loss(state: State) -> dict[str, Any] | None:
+def estimate_loss(state: State) -> dict[str, Any] | None:
     """Return what would be lost, as far as this member knows; None if there is no cluster yet."""
     register, own = state.register, state.postgres.position
     if register is None or register.term == 0:
@@ -21,17 +21,17 @@ def loss(state: State) -> dict[str, Any] | None:
     return {
         "refusal": why_no_loss(state),
         "under_way": state.accepted_loss is not None,
-        "given_up": state.loss_given_up,
+        "given_up": state.accepted_loss_failure,
         **_position(own),
         "replayed_at": state.postgres.replayed_at or None,
-        "rules": [f"{r.writer.name}: {r}" for r in unsatisfied_rules(state, register)],
+        "rules": [f"{r.writer.name}: {r}" for r in unsatisfied_sync_sets(state, register)],
         "missing": [_missing(m, own) for m in missing_members(state, register)],
     }
 
 
 def _position(position: Position | None) -> dict[str, Any]:
     timeline = position.timeline if position is not None else None
-    return {"timeline": timeline, "lsn": lsn_text(position.lsn if position is not None else None)}
+    return {"timeline": timeline, "lsn": format_lsn(position.lsn if position is not None else None)}
 
 
 def _missing(missing: Missing, own: Position | None) -> dict[str, Any]:

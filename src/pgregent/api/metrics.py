@@ -41,13 +41,13 @@ Metric = tuple[str, str, str, str | float]
 """Name, type, help, value."""
 
 
-def text(node: Node) -> str:
+def render(node: Node) -> str:
     """Return all metrics in Prometheus' text format. Metrics with an unknown value are omitted."""
     labels = f'{{scope="{node.scope}",name="{node.state.me.name}"}}'
     lines: list[str] = []
     for metrics in (_patroni(node), _positions(node), _cluster(node), _own(node), _problems(node)):
-        for name, kind, meaning, value in metrics:
-            lines += [f"# HELP {name} {meaning}", f"# TYPE {name} {kind}"]
+        for name, kind, help_text, value in metrics:
+            lines += [f"# HELP {name} {help_text}", f"# TYPE {name} {kind}"]
             lines.append(f"{name}{labels} {value if isinstance(value, str) else _number(value)}")
     info = f'pgregent_info{{scope="{node.scope}",name="{node.state.me.name}",'
     lines += ["# HELP pgregent_info Version of pgregent.", "# TYPE pgregent_info gauge"]
@@ -68,19 +68,19 @@ def _version(version: str) -> str:
 def _patroni(node: Node) -> Iterator[Metric]:
     running, state = node.pg_state == "running", node.pg_state
     replica = running and node.role == "replica"
-    sync = node.synchronous and node.synchronous_mode == "on"
-    quorum = node.synchronous and not sync
+    sync = node.is_synchronous and node.synchronous_mode == "on"
+    quorum = node.is_synchronous and not sync
     version = _version(COMPATIBLE_VERSION)
     yield "patroni_version", "gauge", "Patroni version that this API emulates.", version
     yield "patroni_postgres_running", "gauge", "1 if PostgreSQL is running.", running
     if running and (started_at := node.state.postgres.started_at):
-        meaning = "Start time of PostgreSQL, in seconds since the epoch."
-        yield "patroni_postmaster_start_time", "gauge", meaning, started_at
+        help_text = "Start time of PostgreSQL, in seconds since the epoch."
+        yield "patroni_postmaster_start_time", "gauge", help_text, started_at
     if running and (server_version := node.server_version()) is not None:
-        meaning = "PostgreSQL version as a number, such as 150004."
-        yield "patroni_postgres_server_version", "gauge", meaning, server_version
+        help_text = "PostgreSQL version as a number, such as 150004."
+        yield "patroni_postgres_server_version", "gauge", help_text, server_version
     yield "patroni_primary", "gauge", "1 if this member accepts writes.", node.serving
-    leads = running and node.leads
+    leads = running and node.is_standby_leader
     yield "patroni_standby_leader", "gauge", "1 if this member leads a standby cluster.", leads
     yield "patroni_replica", "gauge", "1 if PostgreSQL is running as a standby.", replica
     yield "patroni_sync_standby", "gauge", "1 if this member is a synchronous standby.", sync
@@ -89,10 +89,10 @@ def _patroni(node: Node) -> Iterator[Metric]:
         yield "patroni_postgres_state", "gauge", "Patroni's code for the state.", STATES[state]
     settings = node.state.settings
     priority = 0 if settings.nofailover else settings.priority
-    waits = bool(node.waits_for_restart)
+    waits = bool(node.current_pending_restart)
     yield "patroni_pending_restart", "gauge", "1 if PostgreSQL needs a restart.", waits
-    meaning = "The tag failover_priority; 0 if this member must not be promoted."
-    yield "patroni_failover_priority", "gauge", meaning, priority
+    help_text = "The tag failover_priority; 0 if this member must not be promoted."
+    yield "patroni_failover_priority", "gauge", help_text, priority
 
 
 def _positions(node: Node) -> Iterator[Metric]:
@@ -107,11 +107,11 @@ def _positions(node: Node) -> Iterator[Metric]:
     yield "patroni_xlog_received_location", "counter", "Received LSN; 0 unless standby.", received
     yield "patroni_xlog_replayed_location", "counter", "Replayed LSN; 0 unless standby.", replayed
     if standby and postgres.replayed_at:
-        meaning = "Commit time of the last replayed transaction, in seconds since the epoch."
-        yield "patroni_xlog_replayed_timestamp", "gauge", meaning, postgres.replayed_at
+        help_text = "Commit time of the last replayed transaction, in seconds since the epoch."
+        yield "patroni_xlog_replayed_timestamp", "gauge", help_text, postgres.replayed_at
     restores = standby and node.replication_state == "in archive recovery"
-    meaning = "1 if the standby is restoring WAL from the archive."
-    yield "patroni_postgres_in_archive_recovery", "gauge", meaning, restores
+    help_text = "1 if the standby is restoring WAL from the archive."
+    yield "patroni_postgres_in_archive_recovery", "gauge", help_text, restores
     paused = standby and postgres.replay_paused
     yield "patroni_xlog_paused", "gauge", "1 if WAL replay is paused.", paused
     yield "patroni_postgres_streaming", "gauge", "1 if the standby is streaming.", streams
@@ -120,18 +120,18 @@ def _positions(node: Node) -> Iterator[Metric]:
 
 
 def _cluster(node: Node) -> Iterator[Metric]:
-    unlocked, seen = node.unlocked, node.dcs_last_seen
+    unlocked, seen = node.has_no_primary, node.dcs_last_seen
     yield "patroni_cluster_unlocked", "gauge", "1 if there is no primary.", unlocked
     yield "patroni_dcs_last_seen", "gauge", "Last DCS contact, in seconds since the epoch.", seen
-    meaning = "1 if this primary accepts writes while the DCS is unreachable."
-    yield "patroni_failsafe_mode_is_active", "gauge", meaning, node.without_dcs
+    help_text = "1 if this primary accepts writes while the DCS is unreachable."
+    yield "patroni_failsafe_mode_is_active", "gauge", help_text, node.is_in_failsafe_mode
     paused = node.state.settings.paused
     yield "patroni_is_paused", "gauge", "1 if automatic failover is paused.", paused
 
 
 def _own(node: Node) -> Iterator[Metric]:
     state, register = node.state, node.state.register
-    left = node.authority_left
+    left = node.lease_left
     yield "pgregent_up", "gauge", "1 if the agent's main loop is running.", node.alive
     yield "pgregent_serving", "gauge", "1 if this member accepts writes.", node.serving
     yield "pgregent_authority_seconds", "gauge", "Seconds left on the primary's lease.", left
@@ -142,16 +142,16 @@ def _own(node: Node) -> Iterator[Metric]:
     yield "pgregent_round", "gauge", "The number of the latest election.", register.round
     yield "pgregent_electing", "gauge", "1 if an election is in progress.", register.electing
     yield "pgregent_register_seq", "gauge", "Number of writes to the register.", register.seq
-    rules = len(register.rules)
-    yield "pgregent_rules", "gauge", "Synchronous standby sets in effect (normally 1).", rules
+    sync_sets = len(register.rules)
+    yield "pgregent_rules", "gauge", "Synchronous standby sets in effect (normally 1).", sync_sets
     if register.rules:
-        rule = register.rule
-        yield "pgregent_rule_k", "gauge", "How many standbys a commit waits for.", rule.k
-        meaning = "Size of the synchronous standby set; if pgregent_rule_k is 0, the candidates."
-        yield "pgregent_rule_members", "gauge", meaning, len(rule.members)
+        sync_set = register.sync_set
+        yield "pgregent_rule_k", "gauge", "How many standbys a commit waits for.", sync_set.k
+        help_text = "Size of the synchronous standby set; if pgregent_rule_k is 0, the candidates."
+        yield "pgregent_rule_members", "gauge", help_text, len(sync_set.members)
 
 
 def _problems(node: Node) -> Iterator[Metric]:
-    found = {problem.kind for problem in record_of(node.state).problems}
-    for kind, meaning in PROBLEMS.items():
-        yield f"pgregent_{kind}", "gauge", meaning, kind in found
+    kinds = {problem.kind for problem in record_of(node.state).problems}
+    for kind, help_text in PROBLEMS.items():
+        yield f"pgregent_{kind}", "gauge", help_text, kind in kinds

@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 
 from pgregent.api.schedule import ScheduledRestart, ScheduledSwitchover
 from pgregent.core.effects import Clone, Initdb, Start, Stop
-from pgregent.core.lease import authority_until
+from pgregent.core.lease import lease_end
 from pgregent.core.publish import serving
 from pgregent.core.state import State
-from pgregent.core.types import PgState, Record, Rule
+from pgregent.core.types import PgState, Record, SyncSet
 from pgregent.ports.postgres import KeptSlots
 
 LOOP_STALE_S = 3.0
@@ -52,7 +52,7 @@ class Node:
     """Counts the signed schedule requests. Each must quote this number, which prevents replays."""
 
     @property
-    def waits_for_restart(self) -> Mapping[str, tuple[str, str]]:
+    def current_pending_restart(self) -> Mapping[str, tuple[str, str]]:
         """`pending_restart`, or empty if PostgreSQL has restarted since it was recorded."""
         is_old = self.pending_since not in (None, self.state.server_started_at)
         return {} if is_old else self.pending_restart
@@ -62,7 +62,7 @@ class Node:
         """True if the agent's main loop is running."""
         return self.clock() - self.state.now <= LOOP_STALE_S
 
-    def forgets(self, name: str) -> bool:
+    def is_expired(self, name: str) -> bool:
         """True if this peer has sent no heartbeat for more than `ttl`, over the channel or in the
         DCS, so that Patroni's key would have expired. False while the DCS is unreachable."""
         state, peer = self.state, self.state.peers.get(name)
@@ -71,11 +71,11 @@ class Node:
         return state.now - max(peer.heard_at, peer.beat_changed_at, state.started_at) > self.ttl
 
     @property
-    def authority_left(self) -> float:
+    def lease_left(self) -> float:
         """Seconds left on this primary's lease; inf if it needs none, 0 if it has none."""
         if self.sync_set is None or not self.state.is_primary:
             return 0.0
-        until = authority_until(self.state)
+        until = lease_end(self.state)
         return float("inf") if until is None else max(0.0, until - self.clock())
 
     @property
@@ -84,13 +84,13 @@ class Node:
 
         The core's state is not enough: it is stale after the whole process was suspended.
         """
-        return self.alive and serving(self.state) and self.authority_left > 0
+        return self.alive and serving(self.state) and self.lease_left > 0
 
     @property
-    def leads(self) -> bool:
+    def is_standby_leader(self) -> bool:
         """True if this member leads a standby cluster and its PostgreSQL is running."""
         running = self.state.postgres.state is PgState.STANDBY
-        return self.alive and self.state.leads and running
+        return self.alive and self.state.is_standby_leader and running
 
     @property
     def pg_state(self) -> str:
@@ -107,13 +107,13 @@ class Node:
             case Stop():
                 return "stopping"
             case _:
-                return self._observed()
+                return self._observed_state()
 
-    def _observed(self) -> str:
+    def _observed_state(self) -> str:
         postgres = self.state.postgres
         if postgres.state is not PgState.STOPPED:
-            return state_word(postgres.state)
-        if self.state.start_failures or self.state.start_complaint:
+            return patroni_state(postgres.state)
+        if self.state.start_failures or self.state.start_error:
             return "start failed"
         return "stopped" if postgres.clean else "crashed"
 
@@ -124,33 +124,40 @@ class Node:
             case PgState.PRIMARY:
                 return "primary" if self.state.is_primary else "demoted"
             case PgState.STANDBY:
-                return "standby_leader" if self.state.leads else "replica"
+                return "standby_leader" if self.state.is_standby_leader else "replica"
             case PgState.ABSENT:
                 return "uninitialized"
             case _:
                 return "primary" if self.state.is_primary else "replica"
 
     @property
-    def replica(self) -> bool:
+    def is_replica(self) -> bool:
         """True if PostgreSQL is running as a standby of this cluster, has not diverged, and follows
         another member."""
         state, register = self.state, self.state.register
         ours = register.system_id if register is not None else ""
-        strange = bool(ours and state.postgres.system_id) and state.postgres.system_id != ours
+        is_other_cluster = (
+            bool(ours and state.postgres.system_id) and state.postgres.system_id != ours
+        )
         running = self.pg_state == "running" and state.postgres.state is PgState.STANDBY
-        return running and not strange and not state.needs_rewind and not state.leads
+        return (
+            running
+            and not is_other_cluster
+            and not state.needs_rewind
+            and not state.is_standby_leader
+        )
 
     @property
-    def synchronous(self) -> bool:
+    def is_synchronous(self) -> bool:
         """True if commits wait for this standby (among others)."""
-        rule = self.sync_set
-        return self.role == "replica" and rule is not None and rule.waits_for(self.state.me)
+        sync_set = self.sync_set
+        return self.role == "replica" and sync_set is not None and sync_set.waits_for(self.state.me)
 
     @property
-    def sync_set(self) -> Rule | None:
+    def sync_set(self) -> SyncSet | None:
         """The current synchronous standby set; None if there is none yet."""
         register = self.state.register
-        return register.rule if register is not None and register.rules else None
+        return register.sync_set if register is not None and register.rules else None
 
     @property
     def replication_state(self) -> str | None:
@@ -160,10 +167,10 @@ class Node:
             return None
         if postgres.streaming:
             return "streaming"
-        return "in archive recovery" if postgres.restores else None
+        return "in archive recovery" if postgres.has_restore_command else None
 
     @property
-    def unlocked(self) -> bool:
+    def has_no_primary(self) -> bool:
         """True if there is no primary: an election is in progress, or there has never been one."""
         register = self.state.register
         if register is not None and register.follows:
@@ -171,7 +178,7 @@ class Node:
         return register is None or register.term == 0 or register.electing
 
     @property
-    def without_dcs(self) -> bool:
+    def is_in_failsafe_mode(self) -> bool:
         """True if this primary accepts writes although the DCS is unreachable."""
         return self.serving and not self.state.dcs_ok
 
@@ -183,7 +190,7 @@ class Node:
         return 0 if never else int(state.epoch - (state.now - state.read_at))
 
     @property
-    def tags_set(self) -> dict[str, object]:
+    def visible_tags(self) -> dict[str, object]:
         """The member's tags without those that are false, as Patroni shows them."""
         return {key: value for key, value in self.tags.items() if value is not False}
 
@@ -192,7 +199,7 @@ class Node:
         """The last known end of the primary's WAL (bytes)."""
         state, record = self.state, primary_record(self.state)
         position = record.position if record is not None else None
-        if state.is_primary or state.leads:
+        if state.is_primary or state.is_standby_leader:
             position = state.postgres.position
         return position.lsn if position is not None else None
 
@@ -207,7 +214,7 @@ class Node:
         return max(0, end - (postgres.position.lsn if received else postgres.replay_lsn))
 
 
-def state_word(state: PgState) -> str:
+def patroni_state(state: PgState) -> str:
     """Return Patroni's name for the state."""
     match state:
         case PgState.PRIMARY | PgState.STANDBY:
@@ -235,6 +242,6 @@ def is_silent(state: State, record: Record) -> bool:
     return peer.closed or state.now - peer.heard_at > SILENT_S
 
 
-def lsn_text(lsn: int | None) -> str | None:
+def format_lsn(lsn: int | None) -> str | None:
     """Format an LSN as PostgreSQL does."""
     return None if lsn is None else f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"

@@ -13,8 +13,13 @@ from aiohttp import web
 
 from pgregent.api.body import is_set, read_object
 from pgregent.api.node import Node
-from pgregent.api.restart_conditions import conditions
-from pgregent.api.schedule import STALE_S, ScheduledRestart, due_time, seconds_since
+from pgregent.api.restart_conditions import parse_conditions
+from pgregent.api.schedule import (
+    MAX_OVERDUE_S,
+    ScheduledRestart,
+    parse_scheduled_time,
+    seconds_since,
+)
 from pgregent.api.server import text_response, with_slash
 from pgregent.core.effects import Clone
 from pgregent.core.errors import Refused
@@ -49,19 +54,19 @@ class RestartService:
             raise Refused(refusal)
         self.post(Reinitialize(is_set(body, "from_leader")))
 
-    def schedule(self, asked: Mapping[str, Any], *, replace: bool = False) -> web.Response:
+    def schedule(self, body: Mapping[str, Any], *, replace: bool = False) -> web.Response:
         """Schedule the restart in a request's body; with `replace`, instead of an existing one.
         Raises HTTPBadRequest for invalid conditions."""
-        conditions(asked)
+        parse_conditions(body)
         node = self.node
         if node.state.settings.paused:
             return text_response(500, "Can't schedule restart in the paused state")
-        at = due_time(asked.get("schedule"), "restart")
+        at = parse_scheduled_time(body.get("schedule"), "restart")
         if isinstance(at, web.Response):
             return at
         if node.scheduled_restart is not None and not replace:
             return text_response(409, "Another restart is already scheduled")
-        node.scheduled_restart = ScheduledRestart(at, asked, node.state.postgres.started_at)
+        node.scheduled_restart = ScheduledRestart(at, body, node.state.postgres.started_at)
         return text_response(202, "Restart scheduled")
 
     async def run(self) -> None:
@@ -75,11 +80,11 @@ class RestartService:
         """Return Patroni's routes, which use its status codes and texts."""
         return with_slash(
             web.post("/restart", self._restart),
-            web.delete("/restart", self._withdraw),
+            web.delete("/restart", self._cancel),
             web.post("/reinitialize", self._reinitialize),
         )
 
-    async def _withdraw(self, request: web.Request) -> web.Response:
+    async def _cancel(self, request: web.Request) -> web.Response:
         if self.node.scheduled_restart is None:
             return text_response(404, "no restarts are scheduled")
         self.node.scheduled_restart = None
@@ -89,10 +94,10 @@ class RestartService:
         body, state = await read_object(request, optional=True), self.node.state
         if "schedule" in body:
             return self.schedule(body)
-        wanted = conditions(body)
-        if not wanted.hold(self.node):
+        wanted = parse_conditions(body)
+        if not wanted.are_met(self.node):
             return text_response(503, "restart conditions are not satisfied")
-        began, limit = (
+        started_at, timeout = (
             state.server_started_at,
             wanted.timeout or state.settings.primary_start_timeout,
         )
@@ -100,22 +105,24 @@ class RestartService:
             self.restart()
         except Refused as refused:
             return text_response(503, f"restart failed: {refused}")
-        if not await _until(lambda: state.restarting is None, limit):
+        if not await _wait_until(lambda: state.restarting is None, timeout):
             return text_response(503, f"postgres is still starting: {state.why}")
-        if state.server_started_at == began:
+        if state.server_started_at == started_at:
             return text_response(503, f"restart failed: {state.why}")
-        if not await _until(lambda: state.server.opened or not state.is_primary, limit):
+        if not await _wait_until(lambda: state.server.opened or not state.is_primary, timeout):
             return text_response(503, f"postgres is still starting: {state.why}")
         return text_response(200, "restarted successfully")
 
     async def _reinitialize(self, request: web.Request) -> web.Response:
-        asked = await read_object(request, optional=True)
+        body = await read_object(request, optional=True)
         state = self.node.state
         try:
-            self.reinitialize(asked)
+            self.reinitialize(body)
         except Refused as refused:
             return text_response(503, str(refused))
-        await _until(lambda: not state.reinitializing or state.copy is not None, _BEGIN_S)
+        await _wait_until(
+            lambda: not state.reinitializing or state.clone_in_progress is not None, _BEGIN_S
+        )
         if state.reinitializing or isinstance(state.pg, Clone):
             return text_response(200, "reinitialize started")
         return text_response(503, f"reinitialize failed: {state.why}")
@@ -135,9 +142,9 @@ def pop_due_restart(node: Node) -> bool:
     if late < 0 or node.state.settings.paused:
         return False
     node.scheduled_restart = None
-    if late > STALE_S:
+    if late > MAX_OVERDUE_S:
         log.warning("skipped the restart scheduled for %s: %.0f s overdue", at, late)
-    elif not conditions(scheduled.asked).hold(node):
+    elif not parse_conditions(scheduled.body).are_met(node):
         log.info("skipped the restart scheduled for %s: its conditions are not satisfied", at)
     else:
         log.info("starting the restart scheduled for %s", at)
@@ -145,7 +152,7 @@ def pop_due_restart(node: Node) -> bool:
     return False
 
 
-async def _until(done: Callable[[], bool], seconds: float) -> bool:
+async def _wait_until(done: Callable[[], bool], seconds: float) -> bool:
     """Poll until `done()` is true; False after `seconds`. The first poll is delayed, so that the
     core has handled an event that was just posted."""
     loop = asyncio.get_running_loop()

@@ -19,34 +19,36 @@ class Conditions:
     `below_version` (such as 150004). `timeout` is how many seconds the response may take."""
 
     role: str | None
-    below: int | None
+    below_version: int | None
     pending: bool
     timeout: float | None
 
-    def hold(self, node: Node) -> bool:
+    def are_met(self, node: Node) -> bool:
         """True if this member satisfies all conditions."""
         version = node.server_version()
         return (
             self.role in (None, node.role)
-            and (self.below is None or (version is not None and version < self.below))
-            and (bool(node.waits_for_restart) or not self.pending)
+            and (
+                self.below_version is None or (version is not None and version < self.below_version)
+            )
+            and (bool(node.current_pending_restart) or not self.pending)
         )
 
 
-def conditions(asked: Mapping[str, Any]) -> Conditions:
+def parse_conditions(body: Mapping[str, Any]) -> Conditions:
     """Parse the conditions in a request's body. Raises HTTPBadRequest for invalid ones."""
-    unknown = [key for key in asked if key not in _FILTERS]
+    unknown = [key for key in body if key not in _FILTERS]
     if unknown:
         raise web.HTTPBadRequest(
             reason=f"unknown filter for the restart: {unknown[0]!r}, expected {', '.join(_FILTERS)}"
         )
-    role, version, timeout = (asked.get(key) for key in ("role", "postgres_version", "timeout"))
+    role, version, timeout = (body.get(key) for key in ("role", "postgres_version", "timeout"))
     if role is not None and role not in _ROLES:
         raise web.HTTPBadRequest(reason=f"role: found {role!r}, expected {', '.join(_ROLES)}")
     return Conditions(
         role,
         None if version is None else _version(version),
-        bool(asked.get("restart_pending")),
+        bool(body.get("restart_pending")),
         None if timeout is None else _seconds(timeout),
     )
 

@@ -7,7 +7,7 @@ from typing import Any, Protocol
 
 from aiohttp import web
 
-STALE_S = 15.0
+MAX_OVERDUE_S = 15.0
 """Seconds that a scheduled operation may be overdue and still start. Patroni uses 1.5 times
 loop_wait, which is the same by default."""
 
@@ -18,13 +18,13 @@ class ScheduledRestart:
     `server_started_at` is the start time of the server that was running when it was scheduled."""
 
     at: datetime
-    asked: Mapping[str, Any]
+    body: Mapping[str, Any]
     server_started_at: float
 
     @property
     def document(self) -> dict[str, Any]:
         """Patroni's JSON."""
-        return {**self.asked, "schedule": self.at.isoformat()}
+        return {**self.body, "schedule": self.at.isoformat()}
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,16 +45,16 @@ class ScheduledSwitchover:
 class SwitchoverSchedule(Protocol):
     """Stores the scheduled switchover. See agent.patroni_keys.failover_key.FailoverKey."""
 
-    async def schedule(self, asked: ScheduledSwitchover) -> None:
+    async def schedule(self, switchover: ScheduledSwitchover) -> None:
         """Store this switchover, replacing any other. Raises Unavailable."""
         ...
 
-    async def withdraw(self) -> bool:
+    async def cancel(self) -> bool:
         """Cancel the scheduled switchover; False if there is none. Raises Refused, Unavailable."""
         ...
 
 
-def due_time(value: object, action: str) -> datetime | web.Response:
+def parse_scheduled_time(value: object, action: str) -> datetime | web.Response:
     """Parse the time for a scheduled `action`, or return the response that rejects it."""
     at = parse_time(value)
     if at is None:

@@ -22,19 +22,19 @@ BODY_S = 1.0
 """Seconds to wait for the rest of a request's body that no endpoint reads."""
 BACKLOG = 1024
 
-Answer = Callable[[web.Request], web.Response | Awaitable[web.Response]]
+ReadHandler = Callable[[web.Request], web.Response | Awaitable[web.Response]]
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 
 def application(routes: Iterable[web.RouteDef], access: Access | None = None) -> web.Application:
     """Return the web application for `routes`. `access` authorizes the requests."""
-    app = web.Application(middlewares=[_answer_in_time], client_max_size=BYTES_MAX)
+    app = web.Application(middlewares=[_write_with_timeout], client_max_size=BYTES_MAX)
     if access is not None:
 
         @web.middleware
         async def admit(request: web.Request, handler: Handler) -> web.StreamResponse:
-            refusal = await access.refusal(request)
+            refusal = await access.check(request)
             return await handler(request) if refusal is None else refusal
 
         async def add_headers(_: web.Request, response: web.StreamResponse) -> None:
@@ -58,19 +58,19 @@ def runner(app: web.Application) -> web.AppRunner:
 
 
 async def listen(
-    ready: web.AppRunner, host: str, port: int, tls: ssl.SSLContext | None = None
+    app_runner: web.AppRunner, host: str, port: int, tls: ssl.SSLContext | None = None
 ) -> None:
     """Accept connections for a runner that has been set up. Raises OSError."""
-    await _Site(ready, host, port, tls).start()
+    await _Site(app_runner, host, port, tls).start()
 
 
 class _Site(web.BaseSite):
     """The agent's port. aiohttp's own class waits a minute for a client's TLS handshake."""
 
     def __init__(
-        self, ready: web.AppRunner, host: str, port: int, tls: ssl.SSLContext | None
+        self, app_runner: web.AppRunner, host: str, port: int, tls: ssl.SSLContext | None
     ) -> None:
-        super().__init__(ready, ssl_context=tls, backlog=BACKLOG)
+        super().__init__(app_runner, ssl_context=tls, backlog=BACKLOG)
         self._host, self._port = host, port
 
     @property
@@ -99,9 +99,9 @@ class _Site(web.BaseSite):
 def routes(node: Node) -> list[web.RouteDef]:
     """Return Patroni's read-only routes, which all respond from memory."""
 
-    def check(path: str) -> Answer:
+    def check(path: str) -> ReadHandler:
         def answer(request: web.Request) -> web.Response:
-            passed = health.healthy(node, path, dict(request.query))
+            passed = health.passes_check(node, path, dict(request.query))
             return web.json_response(patroni_documents.member(node), status=200 if passed else 503)
 
         return answer
@@ -110,29 +110,29 @@ def routes(node: Node) -> list[web.RouteDef]:
         return web.Response(status=200 if node.alive else 503)
 
     def readiness(request: web.Request) -> web.Response:
-        passed = health.ready(node, dict(request.query))
+        passed = health.is_ready(node, dict(request.query))
         return web.Response(status=200 if passed else 503)
 
-    def measure(request: web.Request) -> web.Response:
-        return web.Response(text=metrics.text(node), headers={"Content-Type": METRICS_TYPE})
+    def get_metrics(request: web.Request) -> web.Response:
+        return web.Response(text=metrics.render(node), headers={"Content-Type": METRICS_TYPE})
 
-    def own(request: web.Request) -> web.Response:
+    def get_patroni(request: web.Request) -> web.Response:
         client = request.headers.get("User-Agent", "")
-        return web.json_response(patroni_documents.told_to(client, node))
+        return web.json_response(patroni_documents.member_for_client(client, node))
 
-    answers: dict[str, Answer] = {
+    answers: dict[str, ReadHandler] = {
         **{path: check(path) for path in sorted(health.PATHS)},
         "/liveness": liveness,
         "/readiness": readiness,
-        "/patroni": own,
+        "/patroni": get_patroni,
         "/history": lambda _: web.json_response(patroni_documents.history(node)),
         "/failsafe": lambda _: web.json_response(patroni_documents.failsafe(node)),
-        "/metrics": measure,
+        "/metrics": get_metrics,
     }
-    return [route for path, answer in answers.items() for route in reads(path, answer)]
+    return [route for path, answer in answers.items() for route in read_routes(path, answer)]
 
 
-def reads(path: str, answer: Answer) -> list[web.RouteDef]:
+def read_routes(path: str, answer: ReadHandler) -> list[web.RouteDef]:
     """Return GET, HEAD and OPTIONS routes for `path`. The last two respond like GET, but without a
     body. Refused becomes a JSON error with code 400."""
 
@@ -184,14 +184,14 @@ def started_response(**more: int) -> web.Response:
 
 
 @web.middleware
-async def _answer_in_time(request: web.Request, handler: Handler) -> web.StreamResponse:
+async def _write_with_timeout(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Disconnect clients that do not read their responses: aiohttp would wait forever."""
     try:
         response = await handler(request)
     except web.HTTPException as error:
         allowed = {"Allow": error.headers["Allow"]} if "Allow" in error.headers else None
-        found = f"{request.method} {request.path}: {error.reason}"
-        response = web.json_response({"error": found}, status=error.status, headers=allowed)
+        message = f"{request.method} {request.path}: {error.reason}"
+        response = web.json_response({"error": message}, status=error.status, headers=allowed)
     if response.prepared:
         return response
     try:

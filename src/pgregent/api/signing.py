@@ -7,7 +7,7 @@ has changed. Only a reload and a read of a stopped server's WAL can be repeated,
 
 import hmac
 
-from pgregent.ports.keyring import Key, accepted, holder
+from pgregent.ports.keyring import Key, accepted, matching_key
 
 SWITCHOVER = "/pgregent/switchover"
 ACCEPT_LOSS = "/pgregent/accept-loss"
@@ -44,4 +44,4 @@ def is_signed(key: Key, path: str, body: bytes, header: str) -> bool:
     def signs(one: bytes) -> bool:
         return hmac.compare_digest(sign(one, path, body).encode(), given)
 
-    return holder(key, signs) is not None
+    return matching_key(key, signs) is not None

@@ -6,9 +6,9 @@ from typing import Any
 from aiohttp import web
 
 from pgregent import __version__
-from pgregent.api.loss_estimate import loss
-from pgregent.api.node import Node, is_silent, lsn_text
-from pgregent.api.server import reads
+from pgregent.api.loss_estimate import estimate_loss
+from pgregent.api.node import Node, format_lsn, is_silent
+from pgregent.api.server import read_routes
 from pgregent.core import explain
 from pgregent.core.codec import plain
 from pgregent.core.effects import Clone
@@ -28,9 +28,13 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
     records = explain.all_records(state, own)
     register = state.register
     primary = register.primary.name if register and register.term else None
-    holder = records.get(register.primary.name) if register else None
-    is_serving = serving(state) if primary == state.me.name else bool(holder and holder.serving)
-    end = holder.position.lsn if holder and holder.position else 0
+    primary_record = records.get(register.primary.name) if register else None
+    is_serving = (
+        serving(state)
+        if primary == state.me.name
+        else bool(primary_record and primary_record.serving)
+    )
+    end = primary_record.position.lsn if primary_record and primary_record.position else 0
     restart, switchover = node.scheduled_restart, node.scheduled_switchover
     return {
         "v": VERSION,
@@ -42,15 +46,19 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "standby_leader": register.primary.name if register and register.follows else None,
         "serving": is_serving,
         "term": register.term if register else 0,
-        "why": explain.cluster_why(state, own),
-        "succession": explain.succession(state, own),
-        "if_dies": explain.if_dies(state, own),
-        "forgotten": {n: explain.missing(state, n) for n in sorted(records) if node.forgets(n)},
+        "why": explain.explain_cluster(state, own),
+        "succession": explain.explain_failover(state, own),
+        "if_dies": explain.explain_failures(state, own),
+        "forgotten": {
+            n: explain.explain_silence(state, n) for n in sorted(records) if node.is_expired(n)
+        },
         "members": [_member(state, r, register, end) for _, r in sorted(records.items())],
         "dcs": {
             "ok": state.dcs_ok,
-            "why": state.dcs_why,
-            "lost": (state.lost_why or "restoring the register") if state.register_lost else "",
+            "why": state.dcs_error,
+            "lost": (state.restore_blocker or "restoring the register")
+            if state.register_lost
+            else "",
         },
         "history": [
             {
@@ -66,19 +74,19 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "switchover": state.switchover is not None,
         "switchovers_ended": state.switchovers_ended,
         "switchover_failure": state.switchover_failure,
-        "loss": loss(state),
+        "loss": estimate_loss(state),
         "removing": sorted(state.removing),
         "paused": state.settings.paused,
         "restarting": state.restarting is not None,
         "reinitializing": state.reinitializing is not None or isinstance(state.pg, Clone),
         "clone_failure": state.clone_failure,
         "reads_archive": state.reads_archive,
-        "started_at": started_at(state),
+        "started_at": run_id(state),
         "state": node.pg_state,
         "server_version": node.server_version(),
-        "tags": node.tags_set,
+        "tags": node.visible_tags,
         "drill": node.drill,
-        "pending_restart": node.waits_for_restart,
+        "pending_restart": node.current_pending_restart,
         "scheduled_restart": restart.document if restart is not None else None,
         "scheduled_switchover": switchover.document if switchover is not None else None,
         "schedules": node.schedules,
@@ -86,7 +94,7 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
     }
 
 
-def started_at(state: State) -> str:
+def run_id(state: State) -> str:
     """Return an identifier that changes with each start of PostgreSQL or of this agent."""
     return f"{state.started_at:.6f} {state.server_started_at:.6f}"
 
@@ -94,8 +102,8 @@ def started_at(state: State) -> str:
 def _member(state: State, record: Record, register: Register | None, end: int) -> dict[str, Any]:
     name = record.incarnation.name
     mine = name == state.me.name
-    heard = state.now if mine else state.peers[name].heard_at
-    ago = state.now - heard
+    received_at = state.now if mine else state.peers[name].heard_at
+    ago = state.now - received_at
     silent = is_silent(state, record)
     primary = register is not None and register.primary == record.incarnation
     receive = None if primary or record.position is None else record.position.lsn
@@ -111,9 +119,9 @@ def _member(state: State, record: Record, register: Register | None, end: int) -
         "upstream": record.upstream or None,
         "state": "not answering" if silent else _state(record),
         "timeline": record.position.timeline if record.position else None,
-        "receive_lsn": lsn_text(receive),
+        "receive_lsn": format_lsn(receive),
         "receive_lag": _lag(receive, end),
-        "replay_lsn": lsn_text(replay),
+        "replay_lsn": format_lsn(replay),
         "replay_lag": _lag(replay, end),
         "serving": record.serving and not silent,
         # `pgregent list` compares this text, also in 0.1.0.
@@ -128,8 +136,8 @@ def _role(record: Record, register: Register | None) -> str:
         return "replica"
     if register.primary == record.incarnation:
         return "standby_leader" if register.follows else "leader"
-    in_rule = register.rules and register.rule.waits_for(record.incarnation)
-    return "quorum_standby" if in_rule else "replica"
+    is_sync = register.rules and register.sync_set.waits_for(record.incarnation)
+    return "quorum_standby" if is_sync else "replica"
 
 
 def _state(record: Record) -> str:
@@ -148,4 +156,4 @@ def routes(node: Node, processes: Processes) -> list[web.RouteDef]:
     def answer(request: web.Request) -> web.Response:
         return web.json_response(status(node, processes))
 
-    return reads("/pgregent/status", answer)
+    return read_routes("/pgregent/status", answer)

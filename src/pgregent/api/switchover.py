@@ -10,7 +10,7 @@ from aiohttp import web
 
 from pgregent.api.body import read_object
 from pgregent.api.node import primary_record
-from pgregent.api.schedule import ScheduledSwitchover, SwitchoverSchedule, due_time
+from pgregent.api.schedule import ScheduledSwitchover, SwitchoverSchedule, parse_scheduled_time
 from pgregent.api.server import text_response, with_slash
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Switchover
@@ -23,13 +23,13 @@ WAIT_S = 20.0
 """Seconds that a request waits for the new primary, as in Patroni."""
 _POLL_S = 0.05
 
-AskPrimary = Callable[[str, Switchover], Awaitable[None]]
+ForwardToPrimary = Callable[[str, Switchover], Awaitable[None]]
 """Starts a switchover on the agent at an API URL. Raises Refused with that agent's reason, and
 Unavailable."""
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class SwitchoverRequest:
     """`action` is "switchover" or "failover". `leader` and `candidate` are empty if not given."""
 
     action: str
@@ -37,14 +37,14 @@ class Asked:
     candidate: str
 
     @property
-    def done(self) -> str:
+    def past_tense(self) -> str:
         """The action in the past tense, such as "failed over"."""
         return f"{self.action.removesuffix('over')}ed over"
 
 
-def asked_of(body: dict[str, Any], action: str) -> Asked:
+def parse_request(body: dict[str, Any], action: str) -> SwitchoverRequest:
     """Parse a request's body. Raises HTTPBadRequest if a name is not a string."""
-    return Asked(
+    return SwitchoverRequest(
         # Patroni treats a failover with a leader as a switchover.
         "switchover" if body.get("leader") else action,
         _name(body, "leader"),
@@ -58,8 +58,8 @@ class SwitchoverService:
 
     state: State
     post: Callable[[Event], None]
-    ask_primary: AskPrimary
-    later: SwitchoverSchedule
+    forward_to_primary: ForwardToPrimary
+    store: SwitchoverSchedule
 
     def start(self, event: Switchover) -> None:
         """Start a switchover from this member. Raises Refused."""
@@ -71,83 +71,85 @@ class SwitchoverService:
         """Return Patroni's routes, which use its status codes and texts."""
         return with_slash(
             web.post("/switchover", partial(self._change_primary, action="switchover")),
-            web.delete("/switchover", self._withdraw),
+            web.delete("/switchover", self._cancel),
             web.post("/failover", partial(self._change_primary, action="failover")),
         )
 
     async def _change_primary(self, request: web.Request, action: str) -> web.Response:
         body = await read_object(request)
         scheduled = body.get("scheduled_at")
-        asked = asked_of(body, action)
-        if action == "failover" and not asked.candidate:
+        wanted = parse_request(body, action)
+        if action == "failover" and not wanted.candidate:
             return text_response(400, "Failover could be performed only to a specific candidate")
-        if action == "switchover" and not asked.leader:
+        if action == "switchover" and not wanted.leader:
             return text_response(400, "Switchover could be performed only from a specific leader")
         if scheduled and action == "failover":
             return text_response(400, "Failover can't be scheduled")
-        if asked.leader == asked.candidate:
+        if wanted.leader == wanted.candidate:
             return text_response(400, "Switchover target and source are the same")
         if scheduled:
-            return await self.schedule(asked, scheduled)
-        if impossible := self._impossible(asked):
+            return await self.schedule(wanted, scheduled)
+        if impossible := self._precondition_error(wanted):
             return text_response(412, impossible)
-        return await self._carry_out(asked)
+        return await self._switch_over(wanted)
 
-    async def schedule(self, asked: Asked, scheduled_at: object) -> web.Response:
+    async def schedule(self, wanted: SwitchoverRequest, scheduled_at: object) -> web.Response:
         """Schedule the switchover. Whether it is possible is checked only when it is due."""
         if self.state.settings.paused:
             return text_response(400, "Can't schedule switchover in the paused state")
-        at = due_time(scheduled_at, "switchover")
+        at = parse_scheduled_time(scheduled_at, "switchover")
         if isinstance(at, web.Response):
             return at
         register = self.state.register
-        primary = register.primary.name if register is not None and _leads(register) else "nobody"
-        if asked.leader != primary:
+        primary = (
+            register.primary.name if register is not None and _has_leader(register) else "nobody"
+        )
+        if wanted.leader != primary:
             return text_response(412, f"leader name does not match: {primary} is the leader")
         try:
-            await self.later.schedule(ScheduledSwitchover(at, asked.leader, asked.candidate))
+            await self.store.schedule(ScheduledSwitchover(at, wanted.leader, wanted.candidate))
         except Unavailable as unavailable:
             return text_response(503, f"failed to write failover key into DCS: {unavailable}")
         return text_response(202, "Switchover scheduled")
 
-    async def _withdraw(self, request: web.Request) -> web.Response:
+    async def _cancel(self, request: web.Request) -> web.Response:
         try:
-            withdrawn = await self.later.withdraw()
+            cancelled = await self.store.cancel()
         except Refused as refused:
             return text_response(409, str(refused))
         except Unavailable as unavailable:
             return text_response(503, str(unavailable))
-        if withdrawn:
+        if cancelled:
             return text_response(200, "scheduled switchover deleted")
         return text_response(404, "no switchover is scheduled")
 
-    def _impossible(self, asked: Asked) -> str:
+    def _precondition_error(self, wanted: SwitchoverRequest) -> str:
         """Return why this agent rejects the request; empty if the primary has to decide."""
         state, register = self.state, self.state.register
-        if register is None or not _leads(register) or register.electing:
-            return f"{asked.action} is not possible: there is no primary: {state.why}"
-        if asked.leader and asked.leader != register.primary.name:
+        if register is None or not _has_leader(register) or register.electing:
+            return f"{wanted.action} is not possible: there is no primary: {state.why}"
+        if wanted.leader and wanted.leader != register.primary.name:
             return f"leader name does not match: {register.primary.name} is the leader"
         known = {state.me.name, *(n for n, p in state.peers.items() if p.record is not None)}
-        if asked.candidate and asked.candidate not in known:
+        if wanted.candidate and wanted.candidate not in known:
             return f"candidate does not exists: the members are {', '.join(sorted(known))}"
-        if asked.candidate == register.primary.name:
-            return f"{asked.action} is not possible: {asked.candidate} is already the leader"
+        if wanted.candidate == register.primary.name:
+            return f"{wanted.action} is not possible: {wanted.candidate} is already the leader"
         return ""
 
-    async def _carry_out(self, asked: Asked) -> web.Response:
+    async def _switch_over(self, wanted: SwitchoverRequest) -> web.Response:
         register = self.state.register
         assert register is not None
-        event, ended = Switchover(register.term, asked.candidate), self.state.switchovers_ended
+        event, ended = Switchover(register.term, wanted.candidate), self.state.switchovers_ended
         try:
-            await self._begin(register, event)
+            await self._start_on_primary(register, event)
         except Refused as refused:
-            return text_response(412, f"{asked.action} is not possible: {refused}")
+            return text_response(412, f"{wanted.action} is not possible: {refused}")
         except Unavailable as unavailable:
-            return text_response(503, f"{asked.action} is not possible: {unavailable}")
-        return await self._outcome(register, asked, ended)
+            return text_response(503, f"{wanted.action} is not possible: {unavailable}")
+        return await self._wait_for_outcome(register, wanted, ended)
 
-    async def _begin(self, register: Register, event: Switchover) -> None:
+    async def _start_on_primary(self, register: Register, event: Switchover) -> None:
         if register.primary.name == self.state.me.name:
             self.start(event)
             return
@@ -155,9 +157,11 @@ class SwitchoverService:
         peer = self.state.peers.get(name)
         if peer is None or peer.record is None:
             raise Unavailable("peer", f"the address of {name} is not known yet")
-        await self.ask_primary(peer.record.api_url, event)
+        await self.forward_to_primary(peer.record.api_url, event)
 
-    async def _outcome(self, before: Register, asked: Asked, ended: int) -> web.Response:
+    async def _wait_for_outcome(
+        self, before: Register, wanted: SwitchoverRequest, ended: int
+    ) -> web.Response:
         """Wait for the new primary and return the response. `ended` is the number of switchovers
         that had ended on this member before the request."""
         loop = asyncio.get_running_loop()
@@ -165,22 +169,22 @@ class SwitchoverService:
         stopped = False
         while loop.time() - began < WAIT_S:
             await asyncio.sleep(_POLL_S)
-            serves = self._serving()
+            serves = self._register_if_serving()
             if serves is None:
                 stopped = True
                 continue
             if serves.term > before.term or (serves.follows and serves.primary != before.primary):
-                return _changed(asked, serves.primary.name)
+                return _success_response(wanted, serves.primary.name)
             if self.state.switchovers_ended > ended:
                 return text_response(
-                    503, f"{asked.action.title()} failed: {self.state.switchover_failure}"
+                    503, f"{wanted.action.title()} failed: {self.state.switchover_failure}"
                 )
             if stopped:
-                return text_response(503, f"{asked.action.title()} failed: {self.state.why}")
-        why = f"{asked.action.title()} status unknown after {WAIT_S:g} seconds"
+                return text_response(503, f"{wanted.action.title()} failed: {self.state.why}")
+        why = f"{wanted.action.title()} status unknown after {WAIT_S:g} seconds"
         return text_response(503, f"{why}: {self.state.why}")
 
-    def _serving(self) -> Register | None:
+    def _register_if_serving(self) -> Register | None:
         """Return the register if its primary accepts writes, or if this is a standby cluster."""
         state, register = self.state, self.state.register
         if register is None or register.electing:
@@ -193,16 +197,16 @@ class SwitchoverService:
         return register if record is not None and record.serving else None
 
 
-def _leads(register: Register) -> bool:
+def _has_leader(register: Register) -> bool:
     """True if the register names a primary or a standby leader."""
     return register.term > 0 or register.follows
 
 
-def _changed(asked: Asked, name: str) -> web.Response:
-    if asked.candidate in ("", name):
-        return text_response(200, f'Successfully {asked.done} to "{name}"')
+def _success_response(wanted: SwitchoverRequest, name: str) -> web.Response:
+    if wanted.candidate in ("", name):
+        return text_response(200, f'Successfully {wanted.past_tense} to "{name}"')
     return text_response(
-        200, f'{asked.done.capitalize()} to "{name}" instead of "{asked.candidate}"'
+        200, f'{wanted.past_tense.capitalize()} to "{name}" instead of "{wanted.candidate}"'
     )
 
 

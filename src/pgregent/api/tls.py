@@ -4,7 +4,7 @@ import ssl
 from functools import partial
 from pathlib import Path
 
-from pgregent.adapters.tls_reload import RenewingContext, system_authorities
+from pgregent.adapters.tls_reload import RenewingContext, system_ca_file
 from pgregent.config.sections.rest import Ctl, RestSecurity
 from pgregent.core.errors import Refused
 
@@ -24,7 +24,7 @@ def _server_context(restapi: RestSecurity) -> ssl.SSLContext:
         required = restapi.verify_client == "required"
         context.verify_mode = ssl.CERT_REQUIRED if required else ssl.CERT_OPTIONAL
     if restapi.cafile is not None:
-        _load_authorities(context, restapi.cafile, "restapi.cafile")
+        _load_ca_file(context, restapi.cafile, "restapi.cafile")
     if restapi.ciphers is not None:
         try:
             context.set_ciphers(restapi.ciphers)
@@ -46,7 +46,7 @@ def client_context(restapi: RestSecurity, ctl: Ctl) -> RenewingContext | None:
     if restapi.certfile is None:
         return None
     own = restapi if ctl.certfile is None else ctl
-    files = (own.certfile, own.keyfile, ctl.cacert or restapi.cafile, system_authorities())
+    files = (own.certfile, own.keyfile, ctl.cacert or restapi.cafile, system_ca_file())
     return RenewingContext(partial(_client_context, restapi, ctl), files)
 
 
@@ -56,9 +56,9 @@ def _client_context(restapi: RestSecurity, ctl: Ctl) -> ssl.SSLContext:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
     elif ctl.cacert is not None:
-        _load_authorities(context, ctl.cacert, "ctl.cacert")
+        _load_ca_file(context, ctl.cacert, "ctl.cacert")
     elif restapi.cafile is not None:
-        _load_authorities(context, restapi.cafile, "restapi.cafile")
+        _load_ca_file(context, restapi.cafile, "restapi.cafile")
     if ctl.certfile is not None:
         _load_certificate(context, ctl, "ctl")
     else:
@@ -85,21 +85,21 @@ def _load_certificate(context: ssl.SSLContext, own: RestSecurity | Ctl, section:
         files = f"{own.certfile} and {own.keyfile}" if own.keyfile else str(own.certfile)
         key = f"{section}.certfile" if own.keyfile is None else f"{section}.certfile, keyfile"
         raise Refused(
-            f"{key}: could not load {files}: {_why(error)}; expected a PEM certificate and its "
+            f"{key}: could not load {files}: {_reason(error)}; expected a PEM certificate and its "
             "private key, with keyfile_password if the key is encrypted"
         ) from None
 
 
-def _load_authorities(context: ssl.SSLContext, path: Path, key: str) -> None:
+def _load_ca_file(context: ssl.SSLContext, path: Path, key: str) -> None:
     try:
         context.load_verify_locations(cafile=path)
     except (OSError, ValueError) as error:
         raise Refused(
-            f"{key}: could not load {path}: {_why(error)}; expected PEM certificates"
+            f"{key}: could not load {path}: {_reason(error)}; expected PEM certificates"
         ) from None
 
 
-def _why(error: Exception) -> str:
+def _reason(error: Exception) -> str:
     if isinstance(error, ssl.SSLError):
         return (error.reason or "invalid content").lower().replace("_", " ")
     return error.strerror or str(error) if isinstance(error, OSError) else str(error)

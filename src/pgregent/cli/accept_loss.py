@@ -7,9 +7,9 @@ from typing import Any
 import click
 
 from pgregent.api.signing import ACCEPT_LOSS
-from pgregent.cli.operate import Progress, ask_agent, follow, own_why
+from pgregent.cli.operate import Progress, call_agent, follow_operation, state_message
 from pgregent.cli.options import confirm
-from pgregent.cli.target import Target, ask_or_fail
+from pgregent.cli.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 
 _TIMEOUT_S = 60.0
@@ -19,7 +19,7 @@ def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
     """Promote `candidate` although it may lack commits. Raises Refused, Unavailable."""
     if candidate is None:
         raise Refused("--accept-loss requires --candidate, the member to promote")
-    statuses = ask_or_fail(target)
+    statuses = poll_agents_or_fail(target)
     if candidate not in statuses.by_node:
         raise Refused(f"--candidate {candidate}: expected one of {', '.join(statuses.by_node)}")
     status = statuses.by_node[candidate]
@@ -32,23 +32,23 @@ def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
         )
     if loss["refusal"]:
         raise Refused(f"{candidate}: {loss['refusal']}")
-    _explain(candidate, loss)
+    _print_possible_loss(candidate, loss)
     missing = [str(member["name"]) for member in loss["missing"]]
     names = " and ".join(missing)
     question = (
         f"Will {names} stay stopped or isolated until {candidate} is primary? Accept the loss?"
     )
     confirm(question, force)
-    _make_primary(target, candidate, {"seq": status["register"]["seq"], "missing": missing})
+    _promote(target, candidate, {"seq": status["register"]["seq"], "missing": missing})
 
 
-def _explain(candidate: str, loss: Mapping[str, Any]) -> None:
-    click.echo(f"{candidate} would become the primary; its WAL ends at {_end(loss)}")
+def _print_possible_loss(candidate: str, loss: Mapping[str, Any]) -> None:
+    click.echo(f"{candidate} would become the primary; its WAL ends at {_format_position(loss)}")
     if loss["replayed_at"]:
         at = datetime.fromtimestamp(loss["replayed_at"], UTC)
         click.echo(f"  its last replayed commit is from {at:%Y-%m-%d %H:%M:%S} UTC")
     for member in loss["missing"]:
-        click.echo(f"{member['name']} does not answer: {_what_it_has(member, candidate)}")
+        click.echo(f"{member['name']} does not answer: {_describe_wal(member, candidate)}")
     for rule in loss["rules"]:
         click.echo(
             "all reachable members may lack commits confirmed by the synchronous standbys of "
@@ -60,21 +60,21 @@ def _explain(candidate: str, loss: Mapping[str, Any]) -> None:
     )
 
 
-def _end(position: Mapping[str, Any]) -> str:
+def _format_position(position: Mapping[str, Any]) -> str:
     return f"{position['lsn']} on timeline {position['timeline']}"
 
 
-def _what_it_has(member: Mapping[str, Any], candidate: str) -> str:
+def _describe_wal(member: Mapping[str, Any], candidate: str) -> str:
     if member["lsn"] is None:
         return "its end of WAL is unknown"
     ago = "" if member["seconds"] is None else f", {member['seconds']:.0f} s ago"
     more = f"{member['more']} bytes ahead of {candidate}, plus any WAL written since"
-    return f"at its last report{ago}, its WAL ended at {_end(member)}: {more}"
+    return f"at its last report{ago}, its WAL ended at {_format_position(member)}: {more}"
 
 
-def _make_primary(target: Target, candidate: str, asked: Mapping[str, object]) -> None:
+def _promote(target: Target, candidate: str, payload: Mapping[str, object]) -> None:
 
-    ask_agent(target, candidate, ACCEPT_LOSS, asked)
+    call_agent(target, candidate, ACCEPT_LOSS, payload)
     click.echo(f"{candidate}: promotion requested")
     progress = Progress()
 
@@ -82,9 +82,9 @@ def _make_primary(target: Target, candidate: str, asked: Mapping[str, object]) -
         if status["primary"] == candidate:
             return bool(status["serving"])
         if progress.has_ended(status["loss"]["under_way"]):
-            why = status["loss"].get("given_up") or own_why(status)
+            why = status["loss"].get("given_up") or state_message(status)
             raise Unavailable(f"member {candidate}", f"promotion was canceled: {why}")
         return False
 
-    seconds = follow(target, candidate, is_over, _TIMEOUT_S)
+    seconds = follow_operation(target, candidate, is_over, _TIMEOUT_S)
     click.echo(f"Successfully failed over to {candidate!r} after {seconds:.1f} s")

@@ -70,11 +70,11 @@ def agent_restart(name: str, directory: str | None) -> None:
         raise Refused(f"the agent of {name} is not running")
     load(cluster.agent_file(name), os.environ)
     os.kill(before, signal.SIGUSR1)
-    after = _wait_for_another(cluster, name, before)
+    after = _wait_for_new_agent(cluster, name, before)
     click.echo(f"agent {name} restarted: process {after} replaced process {before}")
 
 
-def _wait_for_another(cluster: "ClusterDir", name: str, before: int) -> int:
+def _wait_for_new_agent(cluster: "ClusterDir", name: str, before: int) -> int:
     from pgregent.api.client import fetch_statuses
     from pgregent.config.lockfile import lock_holder
 
@@ -82,7 +82,7 @@ def _wait_for_another(cluster: "ClusterDir", name: str, before: int) -> int:
     deadline = time.monotonic() + _TIMEOUT_S
     while time.monotonic() < deadline:
         holder = lock_holder(cluster.agent_lock(name))
-        if holder not in (None, before) and not asyncio.run(fetch_statuses(agents)).silent:
+        if holder not in (None, before) and not asyncio.run(fetch_statuses(agents)).unreachable:
             return holder
         time.sleep(_POLL_S)
     raise Unavailable(

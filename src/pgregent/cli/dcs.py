@@ -6,8 +6,8 @@ import click
 
 from pgregent.api.client import Statuses
 from pgregent.api.signing import RESTORE_DCS
-from pgregent.cli.operate import ask_agent
-from pgregent.cli.target import Target, ask_or_fail, target_options
+from pgregent.cli.operate import call_agent
+from pgregent.cli.target import Target, poll_agents_or_fail, target_options
 from pgregent.core.errors import Refused
 
 
@@ -30,7 +30,7 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
     waiting for, and this command shows what could be lost. It changes nothing without
     --accept-loss.
     """
-    statuses = ask_or_fail(target)
+    statuses = poll_agents_or_fail(target)
     chosen = member or statuses.best_name or ""
     if chosen not in statuses.by_node:
         raise Refused(f"--member {chosen}: expected one of {', '.join(statuses.by_node)}")
@@ -40,14 +40,14 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
         raise Refused(f"{chosen} has no copy of the register; choose another member with --member")
     if not status["dcs"].get("lost"):
         raise Refused(f"nothing to restore: {chosen} has detected no data loss in the DCS")
-    _explain(chosen, status, _silent(register, statuses))
+    _print_possible_loss(chosen, status, _unreachable_members(register, statuses))
     if not accept_loss:
         raise Refused("nothing was changed; add --accept-loss to restore this copy")
-    ask_agent(target, chosen, RESTORE_DCS, {"seq": register["seq"]})
+    call_agent(target, chosen, RESTORE_DCS, {"seq": register["seq"]})
     click.echo(f"{chosen} is restoring the register; check with `pgregent list`")
 
 
-def _silent(register: Any, statuses: Statuses) -> list[str]:
+def _unreachable_members(register: Any, statuses: Statuses) -> list[str]:
     """Return the members that do not answer, including those named only in this copy of the
     register, whose addresses were lost with the DCS."""
     named = {register["primary"]["name"]}
@@ -57,13 +57,13 @@ def _silent(register: Any, statuses: Statuses) -> list[str]:
     return sorted((named | statuses.by_node.keys()) - answering)
 
 
-def _explain(chosen: str, status: Any, silent: list[str]) -> None:
+def _print_possible_loss(chosen: str, status: Any, unreachable: list[str]) -> None:
     register = status["register"]
     primary = register["primary"]["name"]
     click.echo(f"register saved on {chosen}: term {register['term']}, primary {primary}")
     click.echo(f"the agents have not restored it automatically: {status['dcs']['lost']}")
-    if silent:
-        names = " or ".join(silent)
+    if unreachable:
+        names = " or ".join(unreachable)
         click.echo(
             f"possible data loss: commits that exist only on {names}, made in a later term or "
             f"without a synchronous standby; first make sure that {names} is stopped"

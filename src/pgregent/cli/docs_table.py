@@ -8,17 +8,17 @@ from pathlib import Path
 import click
 
 from pgregent.cli.main import main
-from pgregent.config.docs_table import fill
+from pgregent.config.docs_table import fill_page
 
 _SHARED = {"-c", "-d"}
 """Options that the page describes once for all commands."""
 
 
 def commands(
-    group: click.Group = main, around: click.Context | None = None
+    group: click.Group = main, parent: click.Context | None = None
 ) -> Iterator[tuple[str, click.Context]]:
     """Yield the name and context of each visible command, in the order of `pgregent --help`."""
-    context = around or click.Context(group, info_name="pgregent")
+    context = parent or click.Context(group, info_name="pgregent")
     for name in group.list_commands(context):
         command = group.get_command(context, name)
         assert command is not None
@@ -57,4 +57,4 @@ def _cell(text: str) -> str:
 
 if __name__ == "__main__":
     path = Path(sys.argv[1])
-    path.write_text(fill(path.read_text(encoding="utf-8"), tables()), encoding="utf-8")
+    path.write_text(fill_page(path.read_text(encoding="utf-8"), tables()), encoding="utf-8")

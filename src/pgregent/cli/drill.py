@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 import click
 
 from pgregent.api.signing import SWITCHOVER
-from pgregent.cli.operate import ask_agent
+from pgregent.cli.operate import call_agent
 from pgregent.cli.options import print_table
-from pgregent.cli.target import Target, ask, target_options
+from pgregent.cli.target import Target, poll_agents, target_options
 from pgregent.core.errors import Refused
 from pgregent.drill.faults import FAULTS
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from pgregent.drill.rounds import Round
     from pgregent.drill.run import Drill
 
-_EXIT_NOT_WHOLE, _EXIT_LOST, _EXIT_INTERRUPTED = 1, 3, 130
+_EXIT_NOT_HEALTHY, _EXIT_LOST, _EXIT_INTERRUPTED = 1, 3, 130
 _COLUMNS = ("Fault", "Rounds", "Writes out", "95 %", "Worst", "Last time", "Whole again", "Errors")
 
 
@@ -69,7 +69,7 @@ def command(target: Target, faults: Sequence[str], rounds: int) -> None:
     from pgregent.drill.run import run
     from pgregent.drill.table import APPLICATION
 
-    possible = _possible(target)
+    possible = _possible_faults(target)
     if impossible := set(faults) - set(possible):
         raise Refused(
             f"--fault {min(impossible)}: not possible in this cluster; use {', '.join(possible)}"
@@ -77,14 +77,14 @@ def command(target: Target, faults: Sequence[str], rounds: int) -> None:
     chosen = list(dict.fromkeys(faults)) or [f for f in possible if f != "partition"]
     cluster = _cluster(target)
     cluster.check()
-    conninfo = f"{_entry(target)} application_name='{APPLICATION}'"
-    with _progress() as tell:
-        drill = run(cluster, conninfo, chosen * rounds, tell, _show_round)
+    conninfo = f"{_client_conninfo(target)} application_name='{APPLICATION}'"
+    with _progress() as show_progress:
+        drill = run(cluster, conninfo, chosen * rounds, show_progress, _show_round)
     folder = target.directory.path if target.directory else Path.cwd()
     raise SystemExit(_finish(drill, target.scope, folder / "drills"))
 
 
-def _possible(target: Target) -> list[str]:
+def _possible_faults(target: Target) -> list[str]:
     """Return the faults that can be injected into this cluster."""
     never = {"switchover"} if len(target.agents) == 1 else set[str]()
     never.add("dcs" if target.directory is None else "partition")
@@ -95,18 +95,18 @@ def _cluster(target: Target) -> "LocalCluster | StagingCluster":
     from pgregent.drill.local import LocalCluster
     from pgregent.drill.remote import StagingCluster
 
-    look = partial(ask, target)
+    poll = partial(poll_agents, target)
 
-    def hand_over(primary: str) -> None:
-        term = (look().best or {}).get("term")
-        ask_agent(target, primary, SWITCHOVER, {"term": term, "candidate": ""})
+    def switch_over(primary: str) -> None:
+        term = (poll().best or {}).get("term")
+        call_agent(target, primary, SWITCHOVER, {"term": term, "candidate": ""})
 
     if target.directory is None:
-        return StagingCluster(look, partial(ask_agent, target), hand_over)
-    return LocalCluster(target.directory, look, hand_over)
+        return StagingCluster(poll, partial(call_agent, target), switch_over)
+    return LocalCluster(target.directory, poll, switch_over)
 
 
-def _entry(target: Target) -> str:
+def _client_conninfo(target: Target) -> str:
     """Return the clients' connection string. It includes the password, because libpq would prefer
     PGPASSWORD to a password file."""
     if target.directory is not None:
@@ -133,38 +133,38 @@ def _progress() -> Generator[Callable[[str], None]]:
         yield lambda text: status.update(Text(text))
 
 
-def _show_round(played: "Round") -> None:
-    clock = time.strftime("%H:%M:%S", time.localtime(played.at))
+def _show_round(result: "Round") -> None:
+    clock = time.strftime("%H:%M:%S", time.localtime(result.at))
     click.echo(
-        f"{clock}  {played.fault:<10}  {', '.join(played.members):<6}  write downtime "
-        f"{played.outage_ms} ms, healthy again after {played.whole_s} s"
+        f"{clock}  {result.fault:<10}  {', '.join(result.members):<6}  write downtime "
+        f"{result.outage_ms} ms, healthy again after {result.whole_s} s"
     )
 
 
 def _finish(drill: "Drill", scope: str, folder: Path) -> int:
     """Print and save the results, and return the exit code."""
-    from pgregent.drill.report import count_rows, read_last, report
+    from pgregent.drill.report import count_rows, read_previous, report
     from pgregent.drill.run import INTERRUPTED
-    from pgregent.drill.summary import NOT_SYNCHRONOUS, account, headline
+    from pgregent.drill.summary import NOT_SYNCHRONOUS, headline, row_summary
 
     rows = count_rows(drill)
     if drill.rounds:
-        found = report(drill, scope, read_last(folder))
+        found = report(drill, scope, read_previous(folder))
         _show_table(found)
         _save(found, drill, folder)
     if drill.trouble:
         click.echo(f"Ended early. {drill.trouble}", err=True)
-    click.echo(f"{headline(rows, drill.trouble)}: {account(rows)}")
+    click.echo(f"{headline(rows, drill.trouble)}: {row_summary(rows)}")
     if rows.lost and not drill.synchronous:
         click.echo(NOT_SYNCHRONOUS)
     if drill.violations:
         return _EXIT_LOST
     if drill.trouble:
-        return _EXIT_INTERRUPTED if drill.trouble == INTERRUPTED else _EXIT_NOT_WHOLE
+        return _EXIT_INTERRUPTED if drill.trouble == INTERRUPTED else _EXIT_NOT_HEALTHY
     return 0
 
 
-def _show_table(found: "Report") -> None:
+def _show_table(report: "Report") -> None:
     def ms(value: float | None) -> str:
         return "" if value is None else f"{value:5.0f} ms"
 
@@ -175,22 +175,22 @@ def _show_table(found: "Report") -> None:
             "Writes out": ms(of_all.outage_ms.median),
             "95 %": ms(of_all.outage_ms.p95),
             "Worst": ms(of_all.outage_ms.worst),
-            "Last time": ms(found.median_before(of_all.fault)),
+            "Last time": ms(report.previous_median(of_all.fault)),
             "Whole again": f"{of_all.whole_s.worst:5.1f} s",
             "Errors": of_all.errors,
         }
-        for of_all in found.faults
+        for of_all in report.faults
     ]
-    print_table(f"Drill of {found.scope}", _COLUMNS, rows)
+    print_table(f"Drill of {report.scope}", _COLUMNS, rows)
 
 
-def _save(found: "Report", drill: "Drill", folder: Path) -> None:
+def _save(report: "Report", drill: "Drill", folder: Path) -> None:
     from pgregent.drill.page import page
     from pgregent.drill.report import as_json
     from pgregent.up.cluster_dir import write_file
 
     folder.mkdir(exist_ok=True)
     name = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(drill.began))
-    write_file(folder / f"{name}.json", as_json(found))
-    write_file(folder / f"{name}.html", page(found, drill))
+    write_file(folder / f"{name}.json", as_json(report))
+    write_file(folder / f"{name}.html", page(report, drill))
     click.echo(f"Report: {folder / name}.html")

@@ -4,7 +4,7 @@ import click
 
 from pgregent.api.client import Statuses
 from pgregent.cli.operate import has_role, role_option
-from pgregent.cli.target import Target, ask_or_fail, cluster_argument, target_options
+from pgregent.cli.target import Target, cluster_argument, poll_agents_or_fail, target_options
 from pgregent.core.errors import Refused
 
 
@@ -30,16 +30,16 @@ def command(
             raise Refused(
                 "use only one of --role and --member, without --read-only or --show-password"
             )
-        click.echo(_of_member(ask_or_fail(target), role or "any", member))
+        click.echo(_member_dsn(poll_agents_or_fail(target), role or "any", member))
     elif target.directory is not None:
         click.echo(target.directory.dsn(read_only=read_only, show_password=show_password))
     elif show_password:
         raise Refused("--show-password requires -d: an agent's file has no application password")
     else:
-        click.echo(_of_members(ask_or_fail(target), read_only))
+        click.echo(_multi_host_dsn(poll_agents_or_fail(target), read_only))
 
 
-def _of_member(statuses: Statuses, role: str, wanted: str | None) -> str:
+def _member_dsn(statuses: Statuses, role: str, wanted: str | None) -> str:
     members = [m for m in (statuses.best or {}).get("members") or () if m.get("host")]
     for member in members:
         name = member["name"]
@@ -52,7 +52,7 @@ def _of_member(statuses: Statuses, role: str, wanted: str | None) -> str:
     raise Refused(f"{asked}: no such member; known: {known}, primary: {statuses.primary}")
 
 
-def _of_members(statuses: Statuses, read_only: bool) -> str:
+def _multi_host_dsn(statuses: Statuses, read_only: bool) -> str:
     members = [m for m in (statuses.best or {}).get("members") or () if m.get("host")]
     hosts = ",".join(str(m["host"]) for m in members)
     ports = ",".join(str(m["port"]) for m in members)

@@ -11,9 +11,9 @@ from typing import Any, cast
 import click
 
 from pgregent.api.signing import EDIT_CONFIG, SHOW_CONFIG
-from pgregent.cli.operate import TIMEOUT_S, ask_agent
+from pgregent.cli.operate import TIMEOUT_S, call_agent
 from pgregent.cli.options import as_yaml, confirm, force_option
-from pgregent.cli.target import Target, ask_or_fail, cluster_argument, target_options
+from pgregent.cli.target import Target, cluster_argument, poll_agents_or_fail, target_options
 from pgregent.core.errors import Refused
 
 _TIMEOUT_S = 30.0
@@ -40,10 +40,10 @@ class StoredConfig:
 def read_stored(target: Target) -> StoredConfig:
     """Read the configuration via an agent that reaches the DCS. Raises Refused, Unavailable."""
 
-    statuses = ask_or_fail(target)
+    statuses = poll_agents_or_fail(target)
     reaching = (n for n, s in statuses.by_node.items() if s is not None and s["dcs"]["ok"])
     agent = next(reaching, None) or str(statuses.best_name)
-    answer = ask_agent(target, agent, SHOW_CONFIG, {})
+    answer = call_agent(target, agent, SHOW_CONFIG, {})
     return StoredConfig(answer["config"], answer["version"], agent)
 
 
@@ -97,16 +97,16 @@ def edit_config(
     storing it. If someone else has changed the configuration in the meantime, nothing is stored.
     Parameters that need a restart take effect after `pgregent restart --pending`.
     """
-    from pgregent.agent.dynamic_config import merged
+    from pgregent.agent.dynamic_config import merge_patch
 
     stored = read_stored(target)
     pairs = (*settings, *(f"postgresql.parameters.{pair.lstrip()}" for pair in parameters))
-    after = stored.config if replace_file is None else merged({}, read_mapping(replace_file))
+    after = stored.config if replace_file is None else merge_patch({}, read_mapping(replace_file))
     if apply_file is not None:
-        after = merged(after, read_mapping(apply_file))
+        after = merge_patch(after, read_mapping(apply_file))
     after = with_settings(after, pairs)
     if not pairs and apply_file is None and replace_file is None:
-        after = merged({}, _in_editor(after))
+        after = merge_patch({}, _open_editor(after))
     if after == stored.config:
         click.echo("Not changed")
         return
@@ -119,7 +119,7 @@ def edit_config(
     click.echo("Configuration changed")
 
 
-def _in_editor(config: Mapping[str, Any]) -> dict[str, Any]:
+def _open_editor(config: Mapping[str, Any]) -> dict[str, Any]:
     try:
         text = click.edit(as_yaml(config), extension=".yaml", require_save=False)
     except click.ClickException as error:
@@ -132,7 +132,7 @@ def store_config(
 ) -> None:
     """Replace the configuration, unless it has changed since `stored` was read."""
     request = {"config": config, "version": stored.version}
-    ask_agent(target, stored.agent, EDIT_CONFIG, request, limit)
+    call_agent(target, stored.agent, EDIT_CONFIG, request, limit)
 
 
 def with_settings(config: Mapping[str, Any], pairs: Iterable[str]) -> dict[str, Any]:
@@ -147,31 +147,31 @@ def with_settings(config: Mapping[str, Any], pairs: Iterable[str]) -> dict[str, 
             keys[2:] = [".".join(keys[2:])]
         if not equals or not all(keys):
             raise Refused(f"{pair!r}: expected KEY=VALUE, as in ttl=20")
-        changed = _with(changed, keys, _value(key, text))
+        changed = _with_value(changed, keys, _parse_value(key, text))
     return changed
 
 
-def _with(section: Mapping[str, Any], keys: Sequence[str], value: object) -> dict[str, Any]:
+def _with_value(section: Mapping[str, Any], keys: Sequence[str], value: object) -> dict[str, Any]:
     """Return a copy of `section` with `value` at the path `keys`. None removes the key, and any
     section that becomes empty."""
     key, *deeper = keys
     if deeper:
         inner = section.get(key)
-        around = cast(dict[str, Any], inner) if isinstance(inner, dict) else {}
-        value = _with(around, deeper, value) or None
+        existing = cast(dict[str, Any], inner) if isinstance(inner, dict) else {}
+        value = _with_value(existing, deeper, value) or None
     if value is None:
         return {k: v for k, v in section.items() if k != key}
     return {**section, key: value}
 
 
-def _value(key: str, text: str) -> object:
+def _parse_value(key: str, text: str) -> object:
     import yaml
 
     try:
         value: object = yaml.safe_load(text)
     except (yaml.YAMLError, ValueError, RecursionError):
         raise Refused(f"{key}: found {text!r}, expected a YAML value") from None
-    return _storable(value, key)
+    return _as_json_value(value, key)
 
 
 def read_mapping(file: str) -> dict[str, Any]:
@@ -189,12 +189,12 @@ def parse_mapping(text: str, where: str) -> dict[str, Any]:
     from pgregent.config.yaml_document import parse_yaml
 
     document = parse_yaml(text)
-    if mistakes := (*document.mistakes, *document.doubles):
-        raise Refused("\n".join(mistake.worded(where) for mistake in mistakes))
-    return cast(dict[str, Any], _storable(document.value, where))
+    if mistakes := (*document.errors, *document.duplicates):
+        raise Refused("\n".join(mistake.format(where) for mistake in mistakes))
+    return cast(dict[str, Any], _as_json_value(document.value, where))
 
 
-def _storable(value: object, where: str) -> object:
+def _as_json_value(value: object, where: str) -> object:
     """Return the value after a round trip through JSON, with string keys. Raises Refused."""
     try:
         return cast(object, json.loads(json.dumps(value, allow_nan=False)))

@@ -15,12 +15,12 @@ if TYPE_CHECKING:
     from pgregent.adapters.entry.haproxy import Node, Tls
     from pgregent.config.schema import AgentConfig
 
-SYSTEM_AUTHORITIES = "@system-ca"
+SYSTEM_CA = "@system-ca"
 
 _PORT = click.IntRange(1, 65535)
 _SOCKET = "/run/haproxy/admin.sock"
-_files = click.argument("files", metavar="FILE.yml...", nargs=-1, required=True)
-_socket: Callable[[Any], Any] = click.option(
+_files_argument = click.argument("files", metavar="FILE.yml...", nargs=-1, required=True)
+_socket_option: Callable[[Any], Any] = click.option(
     "--socket",
     metavar="PATH",
     default=_SOCKET,
@@ -35,7 +35,7 @@ def command() -> None:
 
 
 @command.command("config")
-@_files
+@_files_argument
 @click.option(
     "--port",
     type=_PORT,
@@ -69,7 +69,7 @@ def command() -> None:
     show_default=True,
     help="Port for HAProxy's internal health checks, on 127.0.0.1 only.",
 )
-@_socket
+@_socket_option
 @click.option(
     "--hold",
     metavar="SECONDS",
@@ -110,8 +110,8 @@ def config_command(
 
 
 @command.command("watch")
-@_files
-@_socket
+@_files_argument
+@_socket_option
 def watch_command(files: tuple[str, ...], socket: str) -> None:
     """Run the HAProxy watcher, which points HAProxy at a new primary immediately.
 
@@ -141,7 +141,7 @@ def has_ipv6() -> bool:
 
 def _load(files: tuple[str, ...]) -> list[AgentConfig]:
     """Load the agents' configurations. Raises Refused unless they form one cluster."""
-    from pgregent.config.addresses import refuse_shared_addresses
+    from pgregent.config.addresses import check_distinct_addresses
     from pgregent.config.load import load_config
 
     configs = [load_config(Path(file)) for file in files]
@@ -170,7 +170,7 @@ def _load(files: tuple[str, ...]) -> list[AgentConfig]:
             raise Refused(
                 f"{file}: {key}: differs from that in {files[0]}, expected the same for all members"
             )
-    refuse_shared_addresses(dict(zip(files, configs, strict=True)))
+    check_distinct_addresses(dict(zip(files, configs, strict=True)))
     return configs
 
 
@@ -207,26 +207,28 @@ def agents_tls(files: Sequence[str], configs: Sequence[AgentConfig]) -> Tls | No
     if ctl.insecure:
         ca_file = None
     elif ctl.cacert is not None:
-        ca_file = _word(ctl.cacert, f"{file}: ctl.cacert")
+        ca_file = _unquoted_path(ctl.cacert, f"{file}: ctl.cacert")
     elif restapi.cafile is not None:
-        ca_file = _word(restapi.cafile, f"{file}: restapi.cafile")
+        ca_file = _unquoted_path(restapi.cafile, f"{file}: restapi.cafile")
     else:
-        ca_file = SYSTEM_AUTHORITIES
-    return Tls(ca_file, _certificate(file, configs[0]) if _is_required(configs) else None)
+        ca_file = SYSTEM_CA
+    return Tls(
+        ca_file, _certificate(file, configs[0]) if _needs_client_certificate(configs) else None
+    )
 
 
-def _is_required(configs: Iterable[AgentConfig]) -> bool:
+def _needs_client_certificate(configs: Iterable[AgentConfig]) -> bool:
     return any(config.restapi.verify_client == "required" for config in configs)
 
 
 def _certificate(file: str, config: AgentConfig) -> str:
     """Return the client certificate. HAProxy must be able to find and open its key unaided."""
-    from pgregent.adapters.entry.haproxy import key_of
+    from pgregent.adapters.entry.haproxy import key_file_of
 
     section = "ctl" if config.ctl.certfile is not None else "restapi"
     own = config.ctl if config.ctl.certfile is not None else config.restapi
     assert own.certfile is not None
-    expected = key_of(own.certfile)
+    expected = key_file_of(own.certfile)
     if own.keyfile not in (None, own.certfile, expected):
         raise Refused(
             f"{file}: {section}.keyfile: found {own.keyfile}, expected {expected}, where HAProxy "
@@ -239,10 +241,10 @@ def _certificate(file: str, config: AgentConfig) -> str:
             "restapi.verify_client is `required`: set ctl.certfile to a certificate whose key has "
             "no password"
         )
-    return _word(own.certfile, f"{file}: {section}.certfile")
+    return _unquoted_path(own.certfile, f"{file}: {section}.certfile")
 
 
-def _word(path: Path, key: str) -> str:
+def _unquoted_path(path: Path, key: str) -> str:
     """Return the path for use in haproxy.cfg. Raises Refused if it would need quotes."""
     if re.search(r"[\s\"'\\#$]", str(path)):
         raise Refused(f"{key}: found {path}, expected a path without spaces and quotes for HAProxy")

@@ -41,58 +41,58 @@ def run_watch(
     return uvloop.run(_run(tuple(nodes), derive_key(secret, scope), runtime, tls))
 
 
-class _Telling:
+class _RouteUpdater:
     """Passes routes to HAProxy, and logs each change and each unreachable agent."""
 
     def __init__(self, entry: HaproxyEntry, nodes: Iterable[Node]) -> None:
         self._entry = entry
         self._known = {(node.host, node.port) for node in nodes}
         self._last = ""
-        self._absent: Mapping[str, str] = {}
+        self._unreachable: Mapping[str, str] = {}
 
-    def routes(self, routes: Routes | None) -> None:
-        self._entry.set_routes(routes)
-        if routes is None:
+    def set_routes(self, set_routes: Routes | None) -> None:
+        self._entry.set_routes(set_routes)
+        if set_routes is None:
             text = "waiting for reports from the agents; HAProxy's health checks do the routing"
-        elif routes.primary is None:
-            text = f"holding new connections: {routes.reason}"
+        elif set_routes.primary is None:
+            text = f"holding new connections: {set_routes.reason}"
         else:
-            host, port = routes.primary
-            text = f"the primary is {host}:{port} (term {routes.term})"
-            if routes.primary not in self._known:
+            host, port = set_routes.primary
+            text = f"the primary is {host}:{port} (term {set_routes.term})"
+            if set_routes.primary not in self._known:
                 text += ", which is in none of the configuration files; holding new connections"
         if text != self._last:
             self._last = text
             log.info("%s", text)
 
-    def absent(self, reasons: Mapping[str, str]) -> None:
+    def log_unreachable(self, reasons: Mapping[str, str]) -> None:
         for name, reason in reasons.items():
-            if self._absent.get(name) != reason:
+            if self._unreachable.get(name) != reason:
                 log.warning("%s", reason)
-        for name in self._absent.keys() - reasons.keys():
+        for name in self._unreachable.keys() - reasons.keys():
             log.info("connected to agent %s", name)
-        self._absent = reasons
+        self._unreachable = reasons
 
 
 async def _run(
     nodes: tuple[Node, ...], key: bytes, runtime: str, tls: ssl.SSLContext | None
 ) -> int:
     entry = HaproxyEntry(nodes, runtime)
-    telling = _Telling(entry, nodes)
+    updater = _RouteUpdater(entry, nodes)
 
-    patient_until = time.monotonic() + STALE_AFTER
+    grace_until = time.monotonic() + STALE_AFTER
 
-    def take(routes: Routes) -> None:
-        nonlocal patient_until
-        heard = feed.heard_lately()
-        if not heard:
-            patient_until = time.monotonic() + STALE_AFTER
+    def on_routes(routes: Routes) -> None:
+        nonlocal grace_until
+        reporting = feed.recent_members()
+        if not reporting:
+            grace_until = time.monotonic() + STALE_AFTER
         # An agent that has not reported yet may be running: do not close its server's sessions.
-        early = len(heard) < len(nodes) and time.monotonic() < patient_until
-        telling.routes(None if early or not heard else routes)
-        telling.absent(channel.reasons())
+        early = len(reporting) < len(nodes) and time.monotonic() < grace_until
+        updater.set_routes(None if early or not reporting else routes)
+        updater.log_unreachable(channel.reasons())
 
-    feed = RouteFeed(take)
+    feed = RouteFeed(on_routes)
     # Two subscribers with the same name would disconnect each other.
     me = f"haproxy-{socket.gethostname()}-{os.getpid()}"
     channel = PeerChannel(me, key, feed.on_peer, subscriber=True, tls=tls)
@@ -102,7 +102,7 @@ async def _run(
     steering.add_done_callback(lambda _: stop.set())
     await channel.start()
     try:
-        await feed.look_until(stop)
+        await feed.refresh_until(stop)
     finally:
         await channel.close()
         steering.cancel()

@@ -6,7 +6,7 @@ from typing import Any
 import click
 
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table
-from pgregent.cli.target import Target, ask_or_fail, cluster_argument, target_options
+from pgregent.cli.target import Target, cluster_argument, poll_agents_or_fail, target_options
 
 COLUMNS = ("TL", "LSN", "Reason", "Timestamp", "New Leader", "Term")
 
@@ -20,7 +20,7 @@ def command(target: Target, form: str) -> None:
 
     TL is the timeline that ended, and LSN (in bytes) is where. Both are 0 for the first primary.
     """
-    statuses = ask_or_fail(target)
+    statuses = poll_agents_or_fail(target)
     rows = [_row(entry) for entry in (statuses.best or {}).get("history") or ()]
     if form == "pretty":
         print_table(f"Cluster: {target.scope}", COLUMNS, rows)

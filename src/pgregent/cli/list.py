@@ -9,17 +9,17 @@ import click
 from pgregent.api.client import Statuses
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table, watch_options
 from pgregent.cli.problems import warnings
-from pgregent.cli.target import Target, ask, cluster_argument, target_options
+from pgregent.cli.target import Target, cluster_argument, poll_agents, target_options
 from pgregent.up.cluster_dir import HOST
 
 Rows = Sequence[dict[str, Any]]
 
-_ALWAYS = (
+_COLUMNS = (
     *("Cluster", "Member", "Host", "Role", "State", "TL"),
     *("Receive LSN", "Receive Lag", "Replay LSN", "Replay Lag"),
 )
-_WHERE_THERE_ARE_ANY = ("Pending restart", "Pending restart reason", "Scheduled restart", "Tags")
-SILENT = "its agent does not answer"  # Must equal what agents report for such a member.
+_OPTIONAL_COLUMNS = ("Pending restart", "Pending restart reason", "Scheduled restart", "Tags")
+NO_ANSWER = "its agent does not answer"  # Must equal what agents report for such a member.
 _UNREPORTED_VERSION = "0.1.0"
 """The only release whose agents do not report their version."""
 
@@ -52,9 +52,9 @@ def list_members(
 def _watch(target: Target, every: float | None, show: Callable[[Statuses], None]) -> None:
     """Call `show` every `every` seconds, or once: then exit with code 1 if no agent answers."""
     while True:
-        show(statuses := ask(target))
+        show(statuses := poll_agents(target))
         if statuses.best is None:
-            click.echo(target.silence, err=True)
+            click.echo(target.no_answer_message, err=True)
         if every is None:
             raise SystemExit(int(statuses.best is None))
         time.sleep(every)
@@ -69,7 +69,7 @@ def _print(target: Target, statuses: Statuses, form: str, extended: bool) -> Non
     _print_members(target, rows, extended)
     for row in rows:
         click.echo(f"{row['Member']}: {row['Why']}")
-    for name, why in forgotten_members(statuses).items():
+    for name, why in expired_members(statuses).items():
         click.echo(f"{name} is missing: {why}")
     for line in warnings(statuses):
         click.echo(line)
@@ -91,37 +91,37 @@ def _print_members(target: Target, rows: Rows, extended: bool = False) -> None:
 
 def columns_of(rows: Rows, extended: bool = False) -> Sequence[str]:
     """Return the columns to show. New ones go last, because scripts read them by position."""
-    some = (c for c in _WHERE_THERE_ARE_ANY if extended or any(row[c] for row in rows))
-    return (*_ALWAYS, *some, "Why", "Version")
+    some = (c for c in _OPTIONAL_COLUMNS if extended or any(row[c] for row in rows))
+    return (*_COLUMNS, *some, "Why", "Version")
 
 
 def member_rows(target: Target, statuses: Statuses) -> list[dict[str, Any]]:
     """Return one row per member, whether or not its agent answers."""
     known = {m["name"]: m for m in (statuses.best or {}).get("members") or ()}
-    forgotten = forgotten_members(statuses)
-    names = sorted({*target.agents, *known} - forgotten.keys())
+    expired = expired_members(statuses)
+    names = sorted({*target.agents, *known} - expired.keys())
     return [_row(target, statuses, name, known.get(name) or {}) for name in names]
 
 
-def forgotten_members(statuses: Statuses) -> dict[str, str]:
+def expired_members(statuses: Statuses) -> dict[str, str]:
     """Return the members that have not reported for `ttl`, each with the effect of its absence. The
     table omits them, as Patroni's tools do."""
-    told: dict[str, str] = (statuses.best or {}).get("forgotten") or {}
-    return {name: why for name, why in told.items() if statuses.by_node.get(name) is None}
+    expired: dict[str, str] = (statuses.best or {}).get("forgotten") or {}
+    return {name: why for name, why in expired.items() if statuses.by_node.get(name) is None}
 
 
 def _row(target: Target, statuses: Statuses, name: str, member: dict[str, Any]) -> dict[str, Any]:
-    is_silent = name in statuses.silent
+    is_silent = name in statuses.unreachable
     # Only the member's own agent knows its version, its tags and its pending restart.
     own = statuses.by_node.get(name) or {}
     pending: dict[str, Sequence[str]] = own.get("pending_restart") or {}
     why = str(member.get("why") or "")
     if is_silent:
-        why = f"{SILENT}; {why}" if why not in ("", SILENT) else SILENT
+        why = f"{NO_ANSWER}; {why}" if why not in ("", NO_ANSWER) else NO_ANSWER
     return {
         "Cluster": target.scope,
         "Member": name,
-        "Host": _server(target, name, member),
+        "Host": _server_address(target, name, member),
         "Role": str(member.get("role") or "").replace("_", " ").title(),
         "State": member.get("state") or "unknown",
         "TL": member.get("timeline"),
@@ -131,19 +131,19 @@ def _row(target: Target, statuses: Statuses, name: str, member: dict[str, Any]) 
         "Replay Lag": _megabytes(member.get("replay_lag")),
         "Pending restart": "*" if pending else "",
         "Pending restart reason": "\n".join(f"{k}: {v[0]}->{v[1]}" for k, v in pending.items()),
-        "Scheduled restart": _scheduled(own.get("scheduled_restart") or {}),
+        "Scheduled restart": _format_scheduled_restart(own.get("scheduled_restart") or {}),
         "Tags": own.get("tags") or "",
         "Why": why,
         "Version": own.get("version", _UNREPORTED_VERSION) if own else "",
     }
 
 
-def _scheduled(restart: dict[str, Any]) -> str:
+def _format_scheduled_restart(restart: dict[str, Any]) -> str:
     below = restart.get("postgres_version")
     return f"{restart.get('schedule', '')}{f' if version < {below}' if below else ''}"
 
 
-def _server(target: Target, name: str, member: dict[str, Any]) -> str:
+def _server_address(target: Target, name: str, member: dict[str, Any]) -> str:
     if member.get("host"):
         return f"{member['host']}:{member.get('port')}"
     return f"{HOST}:{target.directory.node(name).port}" if target.directory else ""
@@ -168,24 +168,24 @@ def topology(target: Target, every: float | None) -> None:
 
 def _show_tree(target: Target, statuses: Statuses) -> None:
     rows, best = member_rows(target, statuses), statuses.best or {}
-    if (first := statuses.primary or statuses.standby_leader) is not None:
-        above = {m["name"]: m.get("upstream") for m in best.get("members") or ()}
+    if (root := statuses.primary or statuses.standby_leader) is not None:
+        upstreams = {m["name"]: m.get("upstream") for m in best.get("members") or ()}
         rows = [
             {**row, "Member": f"{'  ' * (depth - 1)}+ {row['Member']}" if depth else row["Member"]}
-            for depth, row in _below(first, {row["Member"]: row for row in rows}, above)
+            for depth, row in _walk_tree(root, {row["Member"]: row for row in rows}, upstreams)
         ]
     _print_members(target, rows)
 
 
-def _below(
-    first: str, rows: dict[str, dict[str, Any]], above: Mapping[str, str | None], depth: int = 0
+def _walk_tree(
+    root: str, rows: dict[str, dict[str, Any]], upstreams: Mapping[str, str | None], depth: int = 0
 ) -> Iterator[tuple[int, dict[str, Any]]]:
     """Yield the rows of `root` and of all members downstream of it, with their depths, and remove
     them from `rows`. Members without an upstream are placed directly below the top."""
-    if first in rows:
-        yield depth, rows.pop(first)
+    if root in rows:
+        yield depth, rows.pop(root)
     for name in [*rows]:
-        if name in rows and above.get(name) == first:
-            yield from _below(name, rows, above, depth + 1)
+        if name in rows and upstreams.get(name) == root:
+            yield from _walk_tree(name, rows, upstreams, depth + 1)
     if not depth:
         yield from ((1, row) for row in rows.values())

@@ -10,13 +10,13 @@ import click
 
 from pgregent.api.client import Statuses, request
 from pgregent.api.signing import HEADER, sign
-from pgregent.cli.target import Target, ask
+from pgregent.cli.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
 
 _POLL_S = 0.1
 _BEGIN_S = 2.0
 """Seconds after which an agent has certainly begun the requested operation."""
-_LEFT_S = 10.0
+_NO_ANSWER_S = 10.0
 """Seconds for which an agent may fail to answer while its operation is followed."""
 ROLES = ("leader", "primary", "standby-leader", "replica", "standby", "any")
 
@@ -24,18 +24,18 @@ TIMEOUT_S = 5.0
 """Seconds to wait for an agent to accept a request that only starts an operation."""
 
 
-def ask_agent(
+def call_agent(
     target: Target,
     name: str,
     path: str,
-    asked: Mapping[str, object],
+    payload: Mapping[str, object],
     limit: float = TIMEOUT_S,
 ) -> dict[str, Any]:
     """POST `payload` to `path` on the agent of member `name`, and return its answer within `limit`
     seconds. Raises Refused with the agent's reason, and Unavailable."""
     if name not in target.agents:
         raise Unavailable(f"agent {name}", "neither the DCS nor another agent knows its address")
-    body = json.dumps(asked).encode()
+    body = json.dumps(payload).encode()
     header = f"{HEADER}: {sign(target.key(), path, body)}\r\n"
     host, port = target.agents[name]
 
@@ -49,7 +49,7 @@ def ask_agent(
         code, answer = asyncio.run(post())
     except (OSError, TimeoutError, ValueError, asyncio.IncompleteReadError) as error:
         raise Unavailable(f"agent {name}", f"no answer from {host}:{port}: {error!r}") from None
-    found = _object(answer)
+    found = _parse_object(answer)
     if code in (200, 202):
         return found
     reason = found.get("error") or f"HTTP status {code}: {answer[:200].decode(errors='replace')}"
@@ -60,7 +60,7 @@ def ask_agent(
     raise Refused(f"{name}: {reason}")
 
 
-def _object(answer: bytes) -> dict[str, Any]:
+def _parse_object(answer: bytes) -> dict[str, Any]:
     try:
         found: Any = json.loads(answer)
     except ValueError:
@@ -68,7 +68,7 @@ def _object(answer: bytes) -> dict[str, Any]:
     return cast(dict[str, Any], found) if isinstance(found, dict) else {}
 
 
-def chosen_members(
+def select_members(
     target: Target, statuses: Statuses, names: Sequence[str], role: str = "any"
 ) -> list[str]:
     """Return the members named by the arguments [CLUSTER] [MEMBER]..., or all if none is named,
@@ -87,20 +87,20 @@ def chosen_members(
     return chosen
 
 
-def follow(
+def follow_operation(
     target: Target, name: str, is_over: Callable[[Mapping[str, Any]], bool], timeout: float
 ) -> float:
     """Poll the member's status until `is_over` is true, print each new state, and return the
     seconds taken. Raises Unavailable after `timeout` seconds, or if the agent stops answering."""
-    steps, heard_at = Steps(), time.monotonic()
+    steps, answered_at = Steps(), time.monotonic()
     while steps.seconds < timeout:
-        status = ask(target).by_node.get(name)
+        status = poll_agents(target).by_node.get(name)
         if status is not None:
-            heard_at = time.monotonic()
+            answered_at = time.monotonic()
             if is_over(status):
                 return steps.seconds
-            steps.say(str(status["register"] and own_why(status)))
-        elif time.monotonic() - heard_at > _LEFT_S:
+            steps.show(str(status["register"] and state_message(status)))
+        elif time.monotonic() - answered_at > _NO_ANSWER_S:
             raise Unavailable(f"agent {name}", f"stopped answering; last state: {steps.last}")
         time.sleep(_POLL_S)
     raise Unavailable(f"member {name}", f"not finished after {timeout:g} s: {steps.last}")
@@ -117,7 +117,7 @@ class Steps:
         """Seconds since the request."""
         return time.monotonic() - self._began
 
-    def say(self, text: str) -> None:
+    def show(self, text: str) -> None:
         """Print the step, unless it repeats the previous one."""
         if text != self.last:
             click.echo(f"{self.seconds:5.1f} s  {text}")
@@ -128,13 +128,13 @@ class Progress:
     """Distinguishes an operation that an agent has canceled from one that it has not begun yet."""
 
     def __init__(self) -> None:
-        self._asked_at = time.monotonic()
+        self._requested_at = time.monotonic()
         self._begun = False
 
-    def has_ended(self, under_way: bool) -> bool:
+    def has_ended(self, in_progress: bool) -> bool:
         """True if the operation has ended. `in_progress` is what the agent currently reports."""
-        self._begun = self._begun or under_way
-        return not under_way and (self._begun or time.monotonic() - self._asked_at > _BEGIN_S)
+        self._begun = self._begun or in_progress
+        return not in_progress and (self._begun or time.monotonic() - self._requested_at > _BEGIN_S)
 
 
 def find_member(status: Mapping[str, Any], name: str) -> Mapping[str, Any]:
@@ -142,7 +142,7 @@ def find_member(status: Mapping[str, Any], name: str) -> Mapping[str, Any]:
     return next((m for m in status.get("members") or () if m["name"] == name), dict[str, Any]())
 
 
-def own_why(status: Mapping[str, Any]) -> str:
+def state_message(status: Mapping[str, Any]) -> str:
     """Return the sentence in which the member explains its own state."""
     return str(find_member(status, status["name"]).get("why", ""))
 

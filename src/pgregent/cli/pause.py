@@ -5,7 +5,7 @@ import time
 import click
 
 from pgregent.cli.edit_config import read_stored, store_config
-from pgregent.cli.target import Target, ask, cluster_argument, target_options
+from pgregent.cli.target import Target, cluster_argument, poll_agents, target_options
 from pgregent.core.errors import Refused, Unavailable
 
 _WAIT_S = 15.0
@@ -58,7 +58,7 @@ def set_paused(target: Target, paused: bool, wait: bool) -> None:
 def _wait_for_all(target: Target, paused: bool) -> None:
     until = time.monotonic() + _WAIT_S
     while True:
-        by_node = ask(target).by_node
+        by_node = poll_agents(target).by_node
         others = [n for n, status in by_node.items() if status and status["paused"] != paused]
         if not others:
             return

@@ -7,15 +7,15 @@ import click
 
 from pgregent.api.signing import REINITIALIZE
 from pgregent.cli.operate import (
-    ask_agent,
-    chosen_members,
+    call_agent,
     find_member,
-    follow,
-    own_why,
+    follow_operation,
     require_status,
+    select_members,
+    state_message,
 )
 from pgregent.cli.options import confirm, force_option
-from pgregent.cli.target import Target, ask_or_fail, target_options
+from pgregent.cli.target import Target, poll_agents_or_fail, target_options
 from pgregent.core.errors import Refused, Unavailable
 
 _TIMEOUT_S = 7 * 86400.0
@@ -40,10 +40,10 @@ def command(
     Each MEMBER keeps serving reads and confirming commits until the base backup is complete. It
     then restarts, which ends its sessions. Its old data directory is renamed, not deleted.
     """
-    statuses = ask_or_fail(target)
+    statuses = poll_agents_or_fail(target)
     if not names or names == (target.scope,):
         raise Refused("MEMBER: missing; name the standbys to rebuild")
-    members = chosen_members(target, statuses, names)
+    members = select_members(target, statuses, names)
     confirm(f"{target.scope}: rebuild {', '.join(members)}?", force)
     for name in members:
         _reinitialize(target, name, statuses.by_node.get(name), from_leader, wait)
@@ -54,28 +54,30 @@ def _reinitialize(
 ) -> None:
 
     old = incarnation(require_status(name, before))
-    ask_agent(target, name, REINITIALIZE, {"incarnation": old, "from_leader": from_leader})
+    call_agent(target, name, REINITIALIZE, {"incarnation": old, "from_leader": from_leader})
     click.echo(f"{name}: rebuild requested")
 
-    source = "streaming"
+    replication = "streaming"
 
     def is_over(status: Mapping[str, Any]) -> bool:
         if incarnation(status) == old:
             if not status["reinitializing"]:
-                why = status.get("clone_failure") or own_why(status)
+                why = status.get("clone_failure") or state_message(status)
                 raise Unavailable(f"member {name}", f"rebuild failed: {why}")
             return not wait
         if failure := status.get("clone_failure"):
             raise Unavailable(f"member {name}", f"rebuild failed: {failure}")
-        nonlocal source
+        nonlocal replication
         if status.get("reads_archive"):
-            source = "restoring WAL from the archive"
+            replication = "restoring WAL from the archive"
         return (
-            not wait or source != "streaming" or find_member(status, name)["state"] == "streaming"
+            not wait
+            or replication != "streaming"
+            or find_member(status, name)["state"] == "streaming"
         )
 
-    seconds = follow(target, name, is_over, _TIMEOUT_S)
-    done = f"rebuilt and {source}" if wait else "rebuild started"
+    seconds = follow_operation(target, name, is_over, _TIMEOUT_S)
+    done = f"rebuilt and {replication}" if wait else "rebuild started"
     click.echo(f"{name}: {done} after {seconds:.1f} s")
 
 

@@ -3,9 +3,9 @@
 import click
 
 from pgregent.api.signing import RELOAD
-from pgregent.cli.operate import ask_agent, chosen_members, role_option
+from pgregent.cli.operate import call_agent, role_option, select_members
 from pgregent.cli.options import confirm, force_option
-from pgregent.cli.target import Target, ask_or_fail, target_options
+from pgregent.cli.target import Target, poll_agents_or_fail, target_options
 from pgregent.core.errors import Refused, Unavailable
 
 _TIMEOUT_S = 30.0
@@ -23,8 +23,8 @@ def command(target: Target, names: tuple[str, ...], role: str, force: bool) -> N
     Without MEMBER, all agents reload. The command prints each agent's result. Exit code 1 if an
     agent does not answer, or rejects its file and keeps its previous settings.
     """
-    statuses = ask_or_fail(target)
-    members = chosen_members(target, statuses, names, role)
+    statuses = poll_agents_or_fail(target)
+    members = select_members(target, statuses, names, role)
     confirm(f"{target.scope}: reload {', '.join(members)}?", force)
     failed = [name for name in members if not _reload(target, name)]
     if failed:
@@ -34,12 +34,12 @@ def command(target: Target, names: tuple[str, ...], role: str, force: bool) -> N
 def _reload(target: Target, name: str) -> bool:
 
     try:
-        remarks = ask_agent(target, name, RELOAD, {}, _TIMEOUT_S)["remarks"]
+        warnings = call_agent(target, name, RELOAD, {}, _TIMEOUT_S)["remarks"]
     except Unavailable as unavailable:
         click.echo(f"{name}: failed: {unavailable}", err=True)
         return False
     except Refused as refused:
         click.echo(f"failed: {refused}", err=True)
         return False
-    click.echo("\n".join((f"{name}: configuration reloaded", *(f"  {r}" for r in remarks))))
+    click.echo("\n".join((f"{name}: configuration reloaded", *(f"  {r}" for r in warnings))))
     return True

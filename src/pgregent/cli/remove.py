@@ -6,9 +6,9 @@ from typing import Any
 import click
 
 from pgregent.api.signing import REMOVE
-from pgregent.cli.operate import Progress, ask_agent, find_member, follow, own_why
+from pgregent.cli.operate import Progress, call_agent, find_member, follow_operation, state_message
 from pgregent.cli.options import confirm, force_option
-from pgregent.cli.target import Target, ask_or_fail, target_options
+from pgregent.cli.target import Target, poll_agents_or_fail, target_options
 from pgregent.core.errors import Refused, Unavailable
 
 _TIMEOUT_S = 30.0
@@ -25,7 +25,7 @@ def command(target: Target, name: str, *, force: bool) -> None:
     it is no longer listed. Its data directory is not touched. If its agent is started again, it
     joins as a new member.
     """
-    statuses = ask_or_fail(target)
+    statuses = poll_agents_or_fail(target)
     primary = statuses.primary
     if primary is None and statuses.standby_leader is not None:
         raise Refused(f"cannot remove members from a standby cluster; just stop {name}'s agent")
@@ -39,7 +39,7 @@ def command(target: Target, name: str, *, force: bool) -> None:
     if "beat" not in member:
         raise Refused(f"the pgregent version on {primary} cannot remove members; upgrade it first")
     confirm(f"{target.scope}: remove {name} permanently?", force)
-    ask_agent(target, primary, REMOVE, {"name": name, "beat": member["beat"]})
+    call_agent(target, primary, REMOVE, {"name": name, "beat": member["beat"]})
     click.echo(f"{name}: removal requested from the primary, {primary}")
     progress = Progress()
 
@@ -47,8 +47,8 @@ def command(target: Target, name: str, *, force: bool) -> None:
         if not find_member(status, name):
             return True
         if progress.has_ended(name in status["removing"]):
-            raise Unavailable(f"member {name}", f"removal failed: {own_why(status)}")
+            raise Unavailable(f"member {name}", f"removal failed: {state_message(status)}")
         return False
 
-    seconds = follow(target, primary, is_over, _TIMEOUT_S)
+    seconds = follow_operation(target, primary, is_over, _TIMEOUT_S)
     click.echo(f"{name}: removed after {seconds:.1f} s")

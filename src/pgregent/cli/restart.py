@@ -8,24 +8,24 @@ import click
 
 from pgregent.api.signing import RESTART, SHOW_CONFIG
 from pgregent.cli.operate import (
-    ask_agent,
-    chosen_members,
+    call_agent,
     find_member,
-    follow,
-    own_why,
+    follow_operation,
     require_status,
     role_option,
+    select_members,
+    state_message,
 )
 from pgregent.cli.options import confirm, force_option
-from pgregent.cli.schedule import later, schedule_restarts, scheduled_option
-from pgregent.cli.target import Target, ask_or_fail, target_options
+from pgregent.cli.schedule import parse_scheduled, schedule_restarts, scheduled_option
+from pgregent.cli.target import Target, poll_agents_or_fail, target_options
 from pgregent.config.types import duration, version_number
 from pgregent.core.errors import Refused, Unavailable
 
 _TIMEOUT = "86400"
 _APPLY_TIMEOUT_S = 30.0
 """Seconds to wait for an agent that is still applying a changed configuration."""
-_NOT_BELOW_PRIMARY = frozenset(
+_LOWER_ON_PRIMARY_FIRST = frozenset(
     {"max_connections", "max_locks_per_transaction", "max_prepared_transactions"}
     | {"max_wal_senders", "max_worker_processes"}
 )
@@ -76,15 +76,19 @@ def command(
     With --scheduled, all selected members restart at the same time, and --pending and --pg-version
     are evaluated then. A member can have one scheduled restart; --force replaces it.
     """
-    at, limit = later(scheduled), _parse("--timeout", timeout, duration)
+    at, limit = parse_scheduled(scheduled), _parse("--timeout", timeout, duration)
     below = None if pg_version is None else _parse("--pg-version", pg_version, version_number)
-    statuses = ask_or_fail(target)
-    members = chosen_members(target, statuses, names, role)
-    told = {name: statuses.by_node.get(name) for name in members}
+    statuses = poll_agents_or_fail(target)
+    members = select_members(target, statuses, names, role)
+    status_of = {name: statuses.by_node.get(name) for name in members}
     waiting: dict[str, Pending] = {}
     if at is None:
-        waiting = {name: _pending(target, name, told[name], pending) for name in members}
-        members = [n for n in members if _is_older(told[n], below) and (waiting[n] or not pending)]
+        waiting = {
+            name: _fetch_pending_restart(target, name, status_of[name], pending) for name in members
+        }
+        members = [
+            n for n in members if _is_older(status_of[n], below) and (waiting[n] or not pending)
+        ]
     if one:
         members = random.sample(members, min(1, len(members)))
     if not members:
@@ -93,17 +97,19 @@ def command(
     members.sort(key=lambda name: name == statuses.primary)
     if at is not None:
         filters = {"restart_pending": pending, "postgres_version": pg_version}
-        asked = {key: value for key, value in filters.items() if value}
-        schedule_restarts(target, {name: told[name] for name in members}, at, asked, force)
+        conditions = {key: value for key, value in filters.items() if value}
+        schedule_restarts(
+            target, {name: status_of[name] for name in members}, at, conditions, force
+        )
         return
     confirm(f"{target.scope}: restart {', '.join(members)}?", force)
     standbys = members[:-1] if members[-1] == statuses.primary else []
-    later_on = [name for name in standbys if _lowered(waiting[name])]
+    after_primary = [name for name in standbys if _lowered(waiting[name])]
     for name in members:
-        if name not in later_on or _lowered(waiting[name]) != set(waiting[name]):
-            _restart(target, name, told[name], limit)
-    for name in later_on:
-        _restart(target, name, _after_replay(target, name, members[-1], limit), limit)
+        if name not in after_primary or _lowered(waiting[name]) != set(waiting[name]):
+            _restart(target, name, status_of[name], limit)
+    for name in after_primary:
+        _restart(target, name, _wait_for_replay(target, name, members[-1], limit), limit)
 
 
 def _parse(option: str, text: str, parser: Callable[[str], float]) -> float:
@@ -119,7 +125,9 @@ def _is_older(status: Mapping[str, Any] | None, below: float | None) -> bool:
     return below is None or (version is not None and version < below)
 
 
-def _pending(target: Target, name: str, status: Mapping[str, Any] | None, needed: bool) -> Pending:
+def _fetch_pending_restart(
+    target: Target, name: str, status: Mapping[str, Any] | None, needed: bool
+) -> Pending:
     """Ask the agent which parameters need a restart. `status` may predate the last configuration
     change, so it is only the fallback if the agent cannot be asked or is of an older release.
     Raises Refused and Unavailable if the answer is `needed`."""
@@ -128,7 +136,7 @@ def _pending(target: Target, name: str, status: Mapping[str, Any] | None, needed
     if status is None or status["state"] != "running" or not status["dcs"]["ok"]:
         return known
     try:
-        answer = ask_agent(target, name, SHOW_CONFIG, {"pending_restart": True}, _APPLY_TIMEOUT_S)
+        answer = call_agent(target, name, SHOW_CONFIG, {"pending_restart": True}, _APPLY_TIMEOUT_S)
     except (Refused, Unavailable):
         if needed:
             raise
@@ -138,11 +146,11 @@ def _pending(target: Target, name: str, status: Mapping[str, Any] | None, needed
 
 def _lowered(pending: Pending) -> set[str]:
     """Return the pending parameters that can take effect only after the primary's restart."""
-    limits = ((name, *pending[name]) for name in _NOT_BELOW_PRIMARY & set(pending))
+    limits = ((name, *pending[name]) for name in _LOWER_ON_PRIMARY_FIRST & set(pending))
     return {name for name, old, new in limits if new.isdigit() and int(new) < int(old)}
 
 
-def _after_replay(target: Target, name: str, primary: str, limit: float) -> Mapping[str, Any]:
+def _wait_for_replay(target: Target, name: str, primary: str, limit: float) -> Mapping[str, Any]:
     """Wait until the standby has replayed the primary's startup, which carries the new limits, and
     return its status."""
     seen: list[Mapping[str, Any]] = []
@@ -159,14 +167,14 @@ def _after_replay(target: Target, name: str, primary: str, limit: float) -> Mapp
         end[:] = end or [replayed + own["replay_lag"]]
         return replayed >= end[0]
 
-    follow(target, name, has_replayed, limit)
+    follow_operation(target, name, has_replayed, limit)
     return seen[0]
 
 
 def _restart(target: Target, name: str, before: Mapping[str, Any] | None, limit: float) -> None:
 
     before = require_status(name, before)
-    ask_agent(target, name, RESTART, {"started_at": before["started_at"]})
+    call_agent(target, name, RESTART, {"started_at": before["started_at"]})
     old = before["processes"]["postmaster"]
     click.echo(f"{name}: restart requested")
 
@@ -175,8 +183,8 @@ def _restart(target: Target, name: str, before: Mapping[str, Any] | None, limit:
             return False
         # An agent that has restarted meanwhile has forgotten the request.
         if status["processes"]["postmaster"] in (None, old):
-            raise Unavailable(f"member {name}", f"restart failed: {own_why(status)}")
+            raise Unavailable(f"member {name}", f"restart failed: {state_message(status)}")
         return status["state"] == "running" and (status["primary"] != name or status["serving"])
 
-    seconds = follow(target, name, is_over, limit)
+    seconds = follow_operation(target, name, is_over, limit)
     click.echo(f"{name}: restarted after {seconds:.1f} s")

@@ -8,12 +8,12 @@ import click
 
 from pgregent.api.client import Statuses
 from pgregent.api.signing import SCHEDULE
-from pgregent.cli.operate import ask_agent, require_status
+from pgregent.cli.operate import call_agent, require_status
 from pgregent.cli.options import confirm
 from pgregent.cli.target import Target
 from pgregent.core.errors import Refused
 
-Told = Mapping[str, Any] | None
+MaybeStatus = Mapping[str, Any] | None
 """An agent's status, or None if it does not answer."""
 
 
@@ -27,7 +27,7 @@ def scheduled_option(action: str) -> Any:
     )
 
 
-def later(scheduled: str | None) -> datetime | None:
+def parse_scheduled(scheduled: str | None) -> datetime | None:
     """Parse --scheduled; None means now. A time without a zone is local time. Raises Refused."""
     from pgregent.api.schedule import parse_time
 
@@ -42,34 +42,38 @@ def later(scheduled: str | None) -> datetime | None:
 
 
 def schedule_restarts(
-    target: Target, told: Mapping[str, Told], at: datetime, asked: Mapping[str, object], force: bool
+    target: Target,
+    statuses: Mapping[str, MaybeStatus],
+    at: datetime,
+    conditions: Mapping[str, object],
+    force: bool,
 ) -> None:
     """Schedule a restart on each member, to run if `conditions` hold at that time. Raises Refused,
     Unavailable."""
     when = at.isoformat()
-    for name, status in told.items():
+    for name, status in statuses.items():
         if not force and (other := (status or {}).get("scheduled_restart")):
             raise Refused(
                 f"{name}: another restart is scheduled for {other['schedule']}; --force replaces it"
             )
-    confirm(f"{target.scope}: restart {', '.join(told)} at {when}?", force)
-    for name, status in told.items():
-        _schedule(target, name, status, "restart", {**asked, "schedule": when})
+    confirm(f"{target.scope}: restart {', '.join(statuses)} at {when}?", force)
+    for name, status in statuses.items():
+        _schedule(target, name, status, "restart", {**conditions, "schedule": when})
         click.echo(f"{name}: restart scheduled for {when}")
 
 
 def schedule_switchover(target: Target, statuses: Statuses, at: datetime, candidate: str) -> None:
     """Schedule a switchover on the primary. Raises Refused, Unavailable."""
     when, primary = at.isoformat(), str(statuses.primary or statuses.standby_leader)
-    asked = {"leader": primary, "candidate": candidate, "scheduled_at": when}
-    _schedule(target, primary, statuses.by_node.get(primary), "switchover", asked)
+    payload = {"leader": primary, "candidate": candidate, "scheduled_at": when}
+    _schedule(target, primary, statuses.by_node.get(primary), "switchover", payload)
     click.echo(f"{target.scope}: switchover scheduled for {when}")
 
 
 def _schedule(
-    target: Target, name: str, status: Told, action: str, asked: Mapping[str, object]
+    target: Target, name: str, status: MaybeStatus, action: str, payload: Mapping[str, object]
 ) -> None:
 
     status = require_status(name, status)
     seen = {key: status[key] for key in ("started_at", "schedules")}
-    ask_agent(target, name, SCHEDULE, {"action": action, "asked": asked, **seen})
+    call_agent(target, name, SCHEDULE, {"action": action, "asked": payload, **seen})

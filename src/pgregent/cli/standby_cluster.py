@@ -10,7 +10,7 @@ from pgregent.cli.edit_config import read_stored, store_config
 from pgregent.cli.operate import find_member
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.problems import warnings
-from pgregent.cli.target import Target, ask, cluster_argument, target_options
+from pgregent.cli.target import Target, cluster_argument, poll_agents, target_options
 from pgregent.core.errors import Refused, Unavailable
 
 KEY = "standby_cluster"
@@ -28,14 +28,14 @@ def promote_cluster(target: Target, force: bool) -> None:
     The standby leader becomes the primary. Demote or stop the upstream cluster first: commits made
     there after the promotion do not reach this cluster.
     """
-    statuses = ask(target)
+    statuses = poll_agents(target)
     if statuses.standby_leader is None:
         raise Refused(f"{target.scope} is not a standby cluster")
     for line in warnings(statuses):
         click.echo(line, err=True)
     confirm(f"Promote {target.scope}, so that it accepts writes?", force)
-    _change(target, {})
-    _wait(target, "primary")
+    _set_standby_cluster(target, {})
+    _wait_for_role(target, "primary")
 
 
 @click.command("demote-cluster")
@@ -65,21 +65,21 @@ def demote_cluster(target: Target, force: bool, **options: object) -> None:
     if read_stored(target).config.get(KEY):
         raise Refused(f"{target.scope} is already a standby cluster; use `pgregent edit-config`")
     confirm(f"Demote {target.scope}, so that it stops accepting writes?", force)
-    _change(target, given)
-    _wait(target, "standby_leader")
+    _set_standby_cluster(target, given)
+    _wait_for_role(target, "standby_leader")
 
 
-def _change(target: Target, section: dict[str, Any]) -> None:
+def _set_standby_cluster(target: Target, section: dict[str, Any]) -> None:
 
     stored = read_stored(target)
     store_config(target, stored, {**stored.config, KEY: section})
 
 
-def _wait(target: Target, role: str) -> None:
+def _wait_for_role(target: Target, role: str) -> None:
     """Wait until a member has the role, and print its name. Raises Unavailable."""
-    until, told = time.monotonic() + _WAIT_S, ""
+    until, last_message = time.monotonic() + _WAIT_S, ""
     while time.monotonic() < until:
-        best = ask(target).best or {}
+        best = poll_agents(target).best or {}
         name, why = best.get(role), str(best.get("why") or "")
         runs = find_member(best, name or "").get("state") in ("running", "streaming")
         if name and runs and (best.get("serving") or role != "primary"):
@@ -87,8 +87,8 @@ def _wait(target: Target, role: str) -> None:
             click.echo(register.get("why", ""))
             click.echo(f"{name} is the {role.replace('_', ' ')} of {target.scope}")
             return
-        if why != told:
-            told = why
+        if why != last_message:
+            last_message = why
             click.echo(why)
         time.sleep(_POLL_S)
     raise Unavailable(

@@ -6,10 +6,16 @@ from typing import Any
 import click
 
 from pgregent.api.signing import SWITCHOVER
-from pgregent.cli.operate import Steps, ask_agent, find_member
+from pgregent.cli.operate import Steps, call_agent, find_member
 from pgregent.cli.options import confirm, force_option
-from pgregent.cli.schedule import later, schedule_switchover, scheduled_option
-from pgregent.cli.target import Target, ask, ask_or_fail, cluster_argument, target_options
+from pgregent.cli.schedule import parse_scheduled, schedule_switchover, scheduled_option
+from pgregent.cli.target import (
+    Target,
+    cluster_argument,
+    poll_agents,
+    poll_agents_or_fail,
+    target_options,
+)
 from pgregent.core.errors import Refused, Unavailable
 
 _TIMEOUT_S = 60.0
@@ -43,7 +49,7 @@ def switchover(
     A scheduled switchover replaces any earlier one. It is canceled if the primary has changed by
     then, or if no switchover is possible at that time.
     """
-    at, statuses = later(scheduled), ask_or_fail(target)
+    at, statuses = parse_scheduled(scheduled), poll_agents_or_fail(target)
     status = statuses.best or {}
     primary = status.get("primary") or status.get("standby_leader")
     if primary is None:
@@ -55,7 +61,7 @@ def switchover(
     to, when = candidate or "the best standby", "" if at is None else f" at {at.isoformat()}"
     confirm(f"{target.scope}: switch over from {primary} to {to}{when}?", force)
     if at is None:
-        hand_over(target, status, candidate, "switched over")
+        switch_over(target, status, candidate, "switched over")
     else:
         schedule_switchover(target, statuses, at, candidate)
 
@@ -87,7 +93,7 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
 
         make_primary(target, candidate, force)
         return
-    status: Any = ask_or_fail(target).best or {}
+    status: Any = poll_agents_or_fail(target).best or {}
     primary = status.get("primary") or status.get("standby_leader")
     register: dict[str, Any] = status.get("register") or {}
     if primary is None or register.get("electing"):
@@ -101,29 +107,29 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
     if candidate == primary:
         raise Refused(f"--candidate {candidate}: this member is already the primary")
     confirm(f"{target.scope}: fail over from {primary} to {candidate}?", force)
-    hand_over(target, status, candidate, "failed over")
+    switch_over(target, status, candidate, "failed over")
 
 
-def hand_over(target: Target, status: Any, candidate: str, done: str) -> None:
+def switch_over(target: Target, status: Any, candidate: str, done: str) -> None:
     """Request a switchover to `candidate` ("": the best standby), and wait for it. `done` is the
     verb for the final message, such as "switched over". Raises Refused, Unavailable."""
 
     primary, term = str(status["primary"] or status["standby_leader"]), int(status["term"])
     steps = Steps()
-    answer = ask_agent(target, primary, SWITCHOVER, {"term": term, "candidate": candidate})
-    steps.say(f"switchover requested from {primary}")
+    answer = call_agent(target, primary, SWITCHOVER, {"term": term, "candidate": candidate})
+    steps.show(f"switchover requested from {primary}")
     ended = answer.get("switchovers_ended", 0)
-    new = _wait_until_it_serves(target, primary, term, ended, steps)
+    new = _wait_for_new_primary(target, primary, term, ended, steps)
     if candidate not in ("", new):
         raise Unavailable("candidate", f"{new} became the primary instead of {candidate}")
     click.echo(f"Successfully {done} to {new!r} after {steps.seconds:.1f} s")
 
 
-def _wait_until_it_serves(target: Target, primary: str, term: int, ended: int, steps: Steps) -> str:
+def _wait_for_new_primary(target: Target, primary: str, term: int, ended: int, steps: Steps) -> str:
     """Wait until a new primary accepts writes, or a standby cluster has a new leader, and return
     its name. `ended` is the number of switchovers that had ended before this one."""
     while steps.seconds < _TIMEOUT_S:
-        statuses = ask(target)
+        statuses = poll_agents(target)
         status: Any = statuses.best or {}
         of_primary: Any = statuses.by_node.get(primary) or {}
         now, serving = status.get("term", term), status.get("serving")
@@ -131,21 +137,21 @@ def _wait_until_it_serves(target: Target, primary: str, term: int, ended: int, s
             return str(status["standby_leader"])
         if now > term:
             new = str(status["primary"])
-            steps.say(f"new primary: {new} for term {now}")
+            steps.show(f"new primary: {new} for term {now}")
             if serving:
-                steps.say(f"{new} accepts writes")
+                steps.show(f"{new} accepts writes")
                 return new
         elif not serving and not status.get("standby_leader"):
-            steps.say(f"write downtime: {_why(status, primary)}")
+            steps.show(f"write downtime: {_primary_message(status, primary)}")
         elif of_primary.get("switchovers_ended", 0) > ended:
             why = of_primary["switchover_failure"]
             after = f"after {steps.seconds:.1f} s"
             raise Unavailable("switchover", f"{primary} is still the primary {after}: {why}")
         elif of_primary.get("switchover"):
-            steps.say(f"in progress: {_why(status, primary)}")
+            steps.show(f"in progress: {_primary_message(status, primary)}")
         time.sleep(_POLL_S)
     raise Unavailable("switchover", f"not finished after {_TIMEOUT_S:.0f} s: {steps.last}")
 
 
-def _why(status: Any, primary: str) -> str:
+def _primary_message(status: Any, primary: str) -> str:
     return find_member(status, primary).get("why") or status.get("why") or "no agent answers"

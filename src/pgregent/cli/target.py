@@ -71,7 +71,7 @@ class Target:
     """The context for connections to the agents; None if they do not use TLS."""
 
     @property
-    def silence(self) -> str:
+    def no_answer_message(self) -> str:
         """The message for when no agent answers."""
         return f"no agent answers; {self.hint}"
 
@@ -93,12 +93,12 @@ def find_target(directory: str | None, config_file: str | None) -> Target:
         raise Refused(f"-d {directory} and -c {config_file} both select a cluster; use only one")
     chosen = config_file or (None if directory else os.environ.get(CONFIG_VARIABLE))
     if chosen:
-        return _of_file(Path(chosen).absolute())
+        return _target_from_file(Path(chosen).absolute())
     cluster = open_cluster(resolve_dir(None, directory))
     return Target(cluster.scope, cluster.path, cluster.agents, cluster.cluster_secret, cluster)
 
 
-def _of_file(path: Path) -> Target:
+def _target_from_file(path: Path) -> Target:
     from pgregent.api.tls import client_context
     from pgregent.config.load import load
 
@@ -107,15 +107,15 @@ def _of_file(path: Path) -> Target:
     agents: dict[str, tuple[str, int]] = {
         name: (address.host, address.port) for name, address in config.pgregent.peers.items()
     }
-    agents.update(asyncio.run(_in_dcs(config)))
+    agents.update(asyncio.run(_read_agents_from_dcs(config)))
     agents[config.name] = (own.host, own.port)
     tls = client_context(config.restapi, config.ctl)
     # An unreachable or wiped DCS lists no members, but the agents that answer know the others.
-    agents = {**asyncio.run(_told_by(agents, tls)), **agents}
+    agents = {**asyncio.run(_discover_agents(agents, tls)), **agents}
     return Target(config.scope, path, agents, lambda: config.secret, tls=tls)
 
 
-async def _in_dcs(config: "AgentConfig") -> Agents:
+async def _read_agents_from_dcs(config: "AgentConfig") -> Agents:
     """Return the agents that have a key in the DCS, or none if the DCS does not answer."""
     from pgregent.agent.open_dcs import keys, open_dcs
     from pgregent.core.codec import api_address, decode
@@ -138,7 +138,7 @@ async def _in_dcs(config: "AgentConfig") -> Agents:
     return found
 
 
-async def _told_by(agents: Agents, tls: ssl.SSLContext | None) -> Agents:
+async def _discover_agents(agents: Agents, tls: ssl.SSLContext | None) -> Agents:
     """Return the agents that these agents know of. Takes at most a second."""
     from pgregent.core.codec import api_address
 
@@ -148,15 +148,15 @@ async def _told_by(agents: Agents, tls: ssl.SSLContext | None) -> Agents:
     return {name: address for name, address in found.items() if address is not None}
 
 
-def ask(target: Target) -> Statuses:
+def poll_agents(target: Target) -> Statuses:
     """Fetch the status of all agents in parallel. Takes at most a second."""
 
     return asyncio.run(fetch_statuses(target.agents, target.tls))
 
 
-def ask_or_fail(target: Target) -> Statuses:
+def poll_agents_or_fail(target: Target) -> Statuses:
     """Like `poll_agents`, but raises Unavailable if no agent answers."""
-    statuses = ask(target)
+    statuses = poll_agents(target)
     if statuses.best is None:
         names = ", ".join(f"{n} at {host}:{port}" for n, (host, port) in target.agents.items())
         raise Unavailable("agents", f"no answer within 1 s from {names}; {target.hint}")

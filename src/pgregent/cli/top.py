@@ -10,7 +10,7 @@ import click
 
 from pgregent.api.client import Event, Statuses, fetch_events
 from pgregent.cli.list import member_rows
-from pgregent.cli.target import Target, ask, target_options
+from pgregent.cli.target import Target, poll_agents, target_options
 
 if TYPE_CHECKING:
     from rich.console import Group
@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 
 
 _EVERY_S = 0.5
-_OUTAGES = 3
-_EVENTS = 50
-_OF_ALL = ("suspect", "election", "register")
+_DOWNTIMES_SHOWN = 3
+_EVENTS_SHOWN = 50
+_CLUSTER_WIDE_EVENTS = ("suspect", "election", "register")
 """Events that every member reports."""
 _BAR = 40
 _COLOURS = ("red", "yellow", "blue", "cyan", "magenta", "green", "white")
@@ -54,13 +54,13 @@ def command(target: Target) -> None:
 def _page(target: Target) -> "Group":
     from rich.console import Group
 
-    statuses = ask(target)
+    statuses = poll_agents(target)
     events = asyncio.run(fetch_events(target.agents, target.tls))
     return Group(
         *_head(target, statuses),
         _members(target, statuses),
-        *(line for outage in _outages(events) for line in _parts(outage)),
-        *map(_event, _without_echoes(events)[:_EVENTS]),
+        *(line for outage in _downtimes(events) for line in _downtime_bar(outage)),
+        *map(_event, _without_duplicates(events)[:_EVENTS_SHOWN]),
     )
 
 
@@ -70,13 +70,13 @@ def _head(target: Target, statuses: Statuses) -> "Iterator[Text]":
 
     best = statuses.best
     if best is None:
-        yield Text(f"{target.scope}: {target.silence}", style="bold red")
+        yield Text(f"{target.scope}: {target.no_answer_message}", style="bold red")
         return
     serves = next((m["name"] for m in best.get("members") or () if m.get("serving")), None)
     verdict = f"{serves} accepts writes" if serves else "no member accepts writes"
     yield Text(f"{target.scope}: {verdict}", style="bold green" if serves else "bold red")
     for sentence in (best.get("why"), best.get("succession")):
-        yield Text(_clean(sentence or ""))
+        yield Text(_printable(sentence or ""))
 
 
 def _members(target: Target, statuses: Statuses) -> "Table":
@@ -89,56 +89,56 @@ def _members(target: Target, statuses: Statuses) -> "Table":
         table.add_column(column, no_wrap=column != "Why", ratio=1 if column == "Why" else None)
     for row in member_rows(target, statuses):
         colour = {"running": "green", "streaming": "blue"}.get(row["State"], "red")
-        cells = ("" if row[column] is None else _clean(str(row[column])) for column in _MEMBERS)
+        cells = ("" if row[column] is None else _printable(str(row[column])) for column in _MEMBERS)
         table.add_row(*(Text(cell) for cell in cells), style=colour)
     return table
 
 
-def _outages(events: Sequence[Event]) -> Sequence[Event]:
+def _downtimes(events: Sequence[Event]) -> Sequence[Event]:
     """Return the latest events that ended a write downtime, newest first."""
-    return [e for e in events if e["event"] == "primary" and e.get("outage_ms")][:_OUTAGES]
+    return [e for e in events if e["event"] == "primary" and e.get("outage_ms")][:_DOWNTIMES_SHOWN]
 
 
-def _without_echoes(events: Sequence[Event]) -> Sequence[Event]:
+def _without_duplicates(events: Sequence[Event]) -> Sequence[Event]:
     """Return the events, keeping only one of those that every member reports."""
     seen = set[tuple[str, str, int]]()
     found: list[Event] = []
     for event in events:
-        told = (event["event"], event["why"], event["term"])
-        if event["event"] not in _OF_ALL or told not in seen:
+        key = (event["event"], event["why"], event["term"])
+        if event["event"] not in _CLUSTER_WIDE_EVENTS or key not in seen:
             found.append(event)
-        seen.add(told)
+        seen.add(key)
     return found
 
 
-def _parts(outage: Event) -> "Iterator[Text]":
+def _downtime_bar(downtime: Event) -> "Iterator[Text]":
     """Yield a write downtime as a bar with one colour per phase, and a legend in milliseconds."""
     from rich.text import Text
 
-    total = outage["outage_ms"]
-    parts: dict[str, int] = outage.get("parts_ms") or {}
-    head = f"{_clock(outage)}  write downtime {total} ms; {outage['member']} became the primary"
+    total = downtime["outage_ms"]
+    parts: dict[str, int] = downtime.get("parts_ms") or {}
+    head = f"{_clock(downtime)}  write downtime {total} ms; {downtime['member']} became the primary"
     yield Text(head, style="bold")
     bar, legend, done = Text("          "), Text("          "), 0
     for (name, took), colour in zip(parts.items(), _COLOURS, strict=False):
         done, before = done + took, done
         bar.append("█" * (done * _BAR // total - before * _BAR // total), style=colour)
-        legend.append(f"{_clean(name)} {took}  ", style=colour)
+        legend.append(f"{_printable(name)} {took}  ", style=colour)
     yield from (bar, legend, Text()) if parts else (Text(),)
 
 
 def _event(event: Event) -> "Text":
     from rich.text import Text
 
-    kind = _clean(event["event"]).replace("_", " ")
+    kind = _printable(event["event"]).replace("_", " ")
     text = Text(f"{_clock(event)}  {event['member']:<8}  ", no_wrap=True, overflow="ellipsis")
-    return text.append(f"{kind:<16}", style="cyan").append(_clean(event["why"]))
+    return text.append(f"{kind:<16}", style="cyan").append(_printable(event["why"]))
 
 
 def _clock(event: Any) -> str:
     return time.strftime("%H:%M:%S", time.localtime(event["ts"]))
 
 
-def _clean(text: str) -> str:
+def _printable(text: str) -> str:
     """Replace terminal control characters: the text may quote PostgreSQL's messages."""
     return "".join(c if c.isprintable() else " " for c in text)

@@ -51,13 +51,13 @@ def command(
     """
     from pgregent.up.cluster_dir import resolve_dir
     from pgregent.up.event_log import JsonPrinter, PrettyPrinter
-    from pgregent.up.plan import Wishes
+    from pgregent.up.plan import UpOptions
     from pgregent.up.prepare import prepare
     from pgregent.up.running import run_cluster
 
     if wished["bin_dir"] is not None:
         wished["bin_dir"] = Path(wished["bin_dir"]).expanduser().absolute()
-    cluster, lock = prepare(resolve_dir(directory_argument, directory), Wishes(**wished))
+    cluster, lock = prepare(resolve_dir(directory_argument, directory), UpOptions(**wished))
     printer = JsonPrinter() if as_json else PrettyPrinter()
     try:
         code = run_cluster(cluster, printer)

@@ -67,10 +67,10 @@ def push(archive: str, system_id: int | None, path: str) -> None:
     try:
         note = wal_archive.push(archive, path, system_id)
     except Refused as error:
-        _say(f"error: {error}")
+        _print_error(f"error: {error}")
         raise SystemExit(_EXIT_FAILED) from None
     if note:
-        _say(note)
+        _print_error(note)
 
 
 @command.command("fetch", cls=_Fetch)
@@ -93,11 +93,11 @@ def fetch(archive: str, system_id: int | None, name: str, path: str) -> None:
             return
     except Exception as error:  # No error may look like the end of the archive.
         what = str(error) if isinstance(error, Refused) else f"could not fetch {name}: {error!r}"
-        _say(f"error: {what}")
+        _print_error(f"error: {what}")
         retried = wal_archive.is_standby(path)
         raise SystemExit(_EXIT_FAILED if retried else _EXIT_STOP_RECOVERY) from None
     raise SystemExit(_EXIT_ABSENT)
 
 
-def _say(text: str) -> None:
+def _print_error(text: str) -> None:
     click.echo(f"pgregent wal-archive: {text}", err=True)

@@ -7,7 +7,7 @@ import click
 from pgregent.api.client import Statuses
 from pgregent.cli.options import format_option, print_json
 from pgregent.cli.problems import problems_by_member, warnings
-from pgregent.cli.target import Target, ask_or_fail, target_options
+from pgregent.cli.target import Target, poll_agents_or_fail, target_options
 
 
 @click.command("why")
@@ -18,7 +18,7 @@ def command(target: Target, form: str) -> None:
 
     Shows what each member is doing or waiting for, and what would happen if it failed now.
     """
-    statuses = ask_or_fail(target)
+    statuses = poll_agents_or_fail(target)
     if form == "json":
         print_json(_summary(statuses))
         return
@@ -38,7 +38,7 @@ def _summary(statuses: Statuses) -> dict[str, Any]:
         "v": 1,
         **{key: best.get(key) for key in keys},
         "members": members,
-        "silent": statuses.silent,
+        "silent": statuses.unreachable,
     }
 
 

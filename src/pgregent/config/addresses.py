@@ -7,22 +7,22 @@ from pgregent.config.types import HostPort
 from pgregent.core.errors import Refused
 
 
-def refuse_shared_addresses(configs: Mapping[str, AgentConfig]) -> None:
+def check_distinct_addresses(configs: Mapping[str, AgentConfig]) -> None:
     """Raise Refused if two members of a cluster advertise the same address, as after a file was
     copied. `configs` is keyed by file name. Two files may describe the same member."""
-    found: list[str] = []
+    errors: list[str] = []
     known: dict[tuple[str, str, str, HostPort], tuple[str, str, str]] = {}
     for file, config in configs.items():
         for section, key, address in _addresses(config):
             place = (config.namespace, config.scope, section, address)
-            member, where, theirs = known.setdefault(place, (config.name, file, key))
+            member, where, other_key = known.setdefault(place, (config.name, file, key))
             if member != config.name:
-                found.append(
-                    f"{file}: {key}: found {address}, which is also {theirs} in {where}: give each "
-                    "member its own address"
+                errors.append(
+                    f"{file}: {key}: found {address}, which is also {other_key} in {where}: give "
+                    "each member its own address"
                 )
-    if found:
-        raise Refused("\n".join(found))
+    if errors:
+        raise Refused("\n".join(errors))
 
 
 def _addresses(config: AgentConfig) -> Iterator[tuple[str, str, HostPort]]:

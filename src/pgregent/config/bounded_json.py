@@ -44,13 +44,13 @@ def parse_json(text: str | bytes) -> Any:
         values += len(level)
         if values > VALUES_MAX:
             raise TooLarge(_TOO_MANY)
-        level = [inner for one in level for inner in _inside(one)]
+        level = [inner for one in level for inner in _children(one)]
     if level:
         raise TooLarge(_TOO_DEEP)
     return value
 
 
-def _inside(value: object) -> list[object]:
+def _children(value: object) -> list[object]:
     """Return the items of a list or an object. Raises TooLarge for a long string or key."""
     mapping = cast(dict[str, object], value) if isinstance(value, dict) else {}
     texts = [value] if isinstance(value, str) else mapping

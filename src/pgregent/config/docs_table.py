@@ -9,11 +9,11 @@ from pathlib import Path
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
-from pgregent.config.downtime import outage_table, outages
+from pgregent.config.downtime import downtime_table, estimate_downtime
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import AgentConfig, Pgregent
-from pgregent.config.sections.base import NO_EFFECT, section_in, spellings, waits_for_restart
-from pgregent.config.types import Expecting
+from pgregent.config.sections.base import NO_EFFECT, needs_restart, section_in, spellings
+from pgregent.config.types import DescribedValidator
 
 _ROLE = re.compile(r"\.(superuser|replication|rewind)\.")
 
@@ -33,7 +33,7 @@ class Row:
 
 def rows(
     model: type[BaseModel] = AgentConfig,
-    around: str = "",
+    prefix: str = "",
     optional: str = "",
     *,
     restart: bool = True,
@@ -42,21 +42,21 @@ def rows(
     `restart` is False inside a section that is reloaded as a whole."""
     for name, info in model.model_fields.items():
         names = spellings(name, info)
-        key = f"{around}{names[0]}"
+        key = f"{prefix}{names[0]}"
         section = section_in(info)
         if section is not None:
             inner = key if info.default is None else optional
-            waits = restart and waits_for_restart(info)
+            waits = restart and needs_restart(info)
             yield from rows(section, f"{key}.", inner, restart=waits)
             continue
-        expecting = next((m for m in info.metadata if isinstance(m, Expecting)), None)
+        validator = next((m for m in info.metadata if isinstance(m, DescribedValidator)), None)
         yield Row(
             key=key,
             aliases=names[1:],
             default=_default(info, optional),
-            values=expecting.expects if expecting else "",
+            values=validator.expects if validator else "",
             meaning=info.description or "",
-            restart=restart and waits_for_restart(info),
+            restart=restart and needs_restart(info),
         )
 
 
@@ -77,12 +77,12 @@ def _default(info: FieldInfo, optional: str) -> str:
 def key_tables() -> str:
     """Return the keys as Markdown: a table per section, and one for the keys without effect."""
     sections: dict[str, dict[str, str]] = {}
-    idle: list[str] = []
+    no_effect: list[str] = []
     for row in rows():
         key = _ROLE.sub(".ROLE.", row.key)
         names = " or ".join(f"`{name}`" for name in (key, *row.aliases))
         if row.meaning.startswith(NO_EFFECT):
-            idle.append(f"| {names} | {row.meaning.removeprefix(f'{NO_EFFECT}: ')} |")
+            no_effect.append(f"| {names} | {row.meaning.removeprefix(f'{NO_EFFECT}: ')} |")
             continue
         restart = "restart" if row.restart else ""
         line = f"| {names} | {row.default} | {row.values} | {restart} | {row.meaning} |"
@@ -92,7 +92,7 @@ def key_tables() -> str:
     parts = [
         "\n".join((f"### {title}\n", head, *lines.values())) for title, lines in sections.items()
     ]
-    parts.append("\n".join(("### Keys without effect\n", "| key | why |", "|---|---|", *idle)))
+    parts.append("\n".join(("### Keys without effect\n", "| key | why |", "|---|---|", *no_effect)))
     return "\n\n".join(parts)
 
 
@@ -106,17 +106,17 @@ def _section_of(key: str) -> str:
 
 def tables() -> Mapping[str, str]:
     """Return the generated parts of the page, keyed by the name in their marker comments."""
-    waits = outage_table(outages(Pgregent(), Dcs(synchronous_mode="on")))
-    free = outage_table(outages(Pgregent(), Dcs()))
+    synchronous = downtime_table(estimate_downtime(Pgregent(), Dcs(synchronous_mode="on")))
+    asynchronous = downtime_table(estimate_downtime(Pgregent(), Dcs()))
     note = (
         "With `synchronous_mode: off`, a failover can lose the latest commits. To prevent split "
         "brain,\nit waits until the old primary's PostgreSQL has stopped or its lease has expired:"
     )
-    found = f"{waits}\n\n{note}\n\n{free}"
+    found = f"{synchronous}\n\n{note}\n\n{asynchronous}"
     return {"keys": key_tables(), "outages": found}
 
 
-def fill(page: str, parts: Mapping[str, str]) -> str:
+def fill_page(page: str, parts: Mapping[str, str]) -> str:
     """Insert each part between its marker comments. Raises ValueError if a marker is missing."""
     for name, text in parts.items():
         begin, end = f"<!-- {name} -->\n", f"\n<!-- end of {name} -->"
@@ -127,4 +127,4 @@ def fill(page: str, parts: Mapping[str, str]) -> str:
 
 if __name__ == "__main__":
     path = Path(sys.argv[1])
-    path.write_text(fill(path.read_text(encoding="utf-8"), tables()), encoding="utf-8")
+    path.write_text(fill_page(path.read_text(encoding="utf-8"), tables()), encoding="utf-8")

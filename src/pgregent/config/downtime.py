@@ -8,7 +8,7 @@ from pgregent.config.schema import Pgregent
 from pgregent.core.failover.asynchronous import DRIFT, GUARD_TIME
 from pgregent.core.failover.election import STUCK_LIMIT
 from pgregent.core.health import FAULT_LIMIT
-from pgregent.core.primary import SUCCESSION_WAIT, UNANSWERED_LIMIT
+from pgregent.core.primary import FAILOVER_WAIT, UNANSWERED_LIMIT
 
 PROBE_S = 0.2
 """Seconds to probe a server that has closed its connections."""
@@ -16,25 +16,25 @@ DISK_PROBE_S = 1.0
 """Seconds until the agent's next test write, which reveals a hung disk."""
 TAKEOVER_S = 0.5
 """A typical value, not a limit: see TAKEOVER."""
-RULE_CHANGE_S = 0.5
+SYNC_SET_CHANGE_S = 0.5
 """Typical time to change synchronous_standby_names: two register updates, a reload, a commit."""
 
-TAKEOVER = (
+TAKEOVER_NOTE = (
     "takeover: election, WAL replay, promotion and the first acknowledged commit, about "
     f"{TAKEOVER_S:g} s; longer if the standby has much WAL to replay"
 )
-UNUSED = (
+PATRONI_TIMERS_NOTE = (
     "ttl, loop_wait and retry_timeout do not affect downtime (suspect_after and lease do what ttl "
     "does in Patroni)"
 )
-SEED_HAPROXY = (
+HAPROXY_NOTE = (
     "behind HAProxy with `inter 3s fall 3 rise 2`, add 3 to 9 s: HAProxy needs 3 to 6 s to mark "
     "the new primary up, and 6 to 9 s to mark the old one down and close its sessions"
 )
 
 
 @dataclass(frozen=True, slots=True)
-class Outage:
+class Downtime:
     """The write downtime of one fault. `seconds` is 0 for none, and None if it is unbounded."""
 
     fault: str
@@ -42,7 +42,7 @@ class Outage:
     seconds: float | None
 
     @property
-    def bound(self) -> str:
+    def estimate(self) -> str:
         """The estimate as text."""
         match self.seconds:
             case None:
@@ -53,108 +53,108 @@ class Outage:
                 return f"about {seconds:.1f} s"
 
 
-_SWITCHOVER = Outage(
+_SWITCHOVER = Downtime(
     "planned switchover", "takeover, after a checkpoint and a clean shutdown", TAKEOVER_S
 )
 
 
-def outages(own: Pgregent, dcs: Dcs) -> tuple[Outage, ...]:
+def estimate_downtime(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
     """Return the downtime of each single fault, assuming that an up-to-date standby exists."""
     if dcs.synchronous_mode == "off":
         return _asynchronous(own)
     hung = max(3 * own.suspect_after, STUCK_LIMIT)
     silence = own.suspect_after
     return (
-        Outage(
+        Downtime(
             "primary's PostgreSQL or host crashes, and its connections are closed",
             f"probe {PROBE_S:g} s + takeover",
             PROBE_S + TAKEOVER_S,
         ),
-        Outage(
+        Downtime(
             "primary's host freezes, loses power or is cut off",
             f"suspect_after {silence:g} s + takeover",
             silence + TAKEOVER_S,
         ),
-        Outage(
+        Downtime(
             "primary's PostgreSQL hangs, its agent still runs",
             f"max(3 × suspect_after, {STUCK_LIMIT:g} s) + takeover",
             hung + TAKEOVER_S,
         ),
-        Outage(
+        Downtime(
             "primary's PostgreSQL hangs, in a cluster of two members",
             f"{UNANSWERED_LIMIT:g} s until its agent stops it + takeover",
             UNANSWERED_LIMIT + TAKEOVER_S,
         ),
-        _cannot_commit(own),
-        Outage(
+        _disk_hang(own),
+        Downtime(
             "primary crashes, and no standby can be promoted",
-            f"{SUCCESSION_WAIT:g} s + crash recovery; a start that exceeds primary_start_timeout "
+            f"{FAILOVER_WAIT:g} s + crash recovery; a start that exceeds primary_start_timeout "
             f"({dcs.primary_start_timeout:g} s) is retried",
             None,
         ),
         *_standby_lost(own, dcs),
         _SWITCHOVER,
-        Outage("DCS is unavailable", "writes continue; no failover until the DCS is back", 0),
+        Downtime("DCS is unavailable", "writes continue; no failover until the DCS is back", 0),
     )
 
 
-def _asynchronous(own: Pgregent) -> tuple[Outage, ...]:
+def _asynchronous(own: Pgregent) -> tuple[Downtime, ...]:
     """Return the downtime with asynchronous replication. To prevent split brain, a failover waits
     until the old primary is known to have stopped."""
     return (
-        Outage(
+        Downtime(
             "primary's PostgreSQL crashes, its agent still runs",
             "takeover, after a standby has fetched the missing WAL from the primary's disk",
             TAKEOVER_S,
         ),
-        Outage(
+        Downtime(
             "primary's host crashes, freezes or is cut off",
             f"suspect_after {own.suspect_after:g} s + lease {own.lease:g} s + takeover",
             own.suspect_after + own.lease * DRIFT + GUARD_TIME + TAKEOVER_S,
         ),
-        _cannot_commit(own, asynchronous=True),
-        Outage("a standby fails", "commits do not wait for standbys", 0),
+        _disk_hang(own, asynchronous=True),
+        Downtime("a standby fails", "commits do not wait for standbys", 0),
         _SWITCHOVER,
-        Outage("DCS is unavailable", "writes continue while all standbys respond", 0),
+        Downtime("DCS is unavailable", "writes continue while all standbys respond", 0),
     )
 
 
-def _cannot_commit(own: Pgregent, *, asynchronous: bool = False) -> Outage:
+def _disk_hang(own: Pgregent, *, asynchronous: bool = False) -> Downtime:
     limit = DISK_PROBE_S + FAULT_LIMIT * max(1.0, own.suspect_after)
     lease = f" + lease {own.lease:g} s" if asynchronous else ""
-    return Outage(
+    return Downtime(
         "primary's disk hangs",
         f"probe {DISK_PROBE_S:g} s + {FAULT_LIMIT:g} × max(suspect_after, 1 s){lease} + takeover",
         limit + (own.lease * DRIFT + GUARD_TIME if asynchronous else 0) + TAKEOVER_S,
     )
 
 
-def _standby_lost(own: Pgregent, dcs: Dcs) -> tuple[Outage, ...]:
+def _standby_lost(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
     k = dcs.synchronous_node_count
     others = "another one streams" if k == 1 else f"{k} others stream"
-    another = Outage(f"a standby fails while {others}", "the other standbys confirm commits", 0)
+    another = Downtime(f"a standby fails while {others}", "the other standbys confirm commits", 0)
     text = "synchronous_mode_strict: writes wait until a standby streams again"
-    waits = Outage("the only standby fails", text, None)
+    waits = Downtime("the only standby fails", text, None)
     if dcs.synchronous_mode_strict and k == 1:
         return (another, waits)
     one = "the only standby" if k == 1 else f"one of the last {k} standbys"
     return (
         another,
         *((waits,) if dcs.synchronous_mode_strict else ()),
-        Outage(
+        Downtime(
             f"{one} crashes",
             f"probe {PROBE_S:g} s + change of synchronous_standby_names",
-            PROBE_S + RULE_CHANGE_S,
+            PROBE_S + SYNC_SET_CHANGE_S,
         ),
-        Outage(
+        Downtime(
             f"{one} freezes or is cut off",
             f"suspect_after {own.suspect_after:g} s + change of synchronous_standby_names",
-            own.suspect_after + RULE_CHANGE_S,
+            own.suspect_after + SYNC_SET_CHANGE_S,
         ),
     )
 
 
-def outage_table(rows: Sequence[Outage]) -> str:
+def downtime_table(rows: Sequence[Downtime]) -> str:
     """Return the formulas as a Markdown table. Measured times belong in docs/benchmarks.md."""
     lines = ["| fault | write downtime |", "|---|---|"]
     lines += [f"| {r.fault} | {'none: ' if r.seconds == 0 else ''}{r.formula} |" for r in rows]

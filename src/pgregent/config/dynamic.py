@@ -19,7 +19,7 @@ from pgregent.config.sections.slots import SLOTS_KEYS, Ignored, Slots
 from pgregent.config.sections.standby_cluster import StandbyCluster
 from pgregent.config.types import DURATION, choice, integer, seconds
 
-_WHOLE_NUMBER = re.compile(r"0|[1-9][0-9]{0,17}")
+_INTEGER = re.compile(r"0|[1-9][0-9]{0,17}")
 
 
 class DcsPostgresql(Section):
@@ -160,7 +160,7 @@ class Dcs(Section):
     def ends_standby_cluster(self) -> bool:
         """True if an empty `standby_cluster` section requests promotion. A missing section does
         not: an old copy of the configuration may have been stored again."""
-        return "standby_cluster" in self.model_fields_set and not self.standby_cluster.counts
+        return "standby_cluster" in self.model_fields_set and not self.standby_cluster.is_configured
 
 
 def document(dcs: Dcs) -> str:
@@ -195,4 +195,4 @@ def _number_or_text(value: object) -> Any:
     """Return a parameter's value as an operator would write it: an integer without quotes."""
     if not isinstance(value, str):
         return _plain(value)
-    return int(value) if _WHOLE_NUMBER.fullmatch(value) else value
+    return int(value) if _INTEGER.fullmatch(value) else value

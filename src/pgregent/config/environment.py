@@ -13,27 +13,27 @@ from typing import Any, cast, get_args, get_origin
 import yaml
 from pydantic import SecretStr
 
-from pgregent.config.ignored_keys import IN_VAIN
+from pgregent.config.ignored_keys import IGNORED_KEYS
 from pgregent.config.schema import ANY_OTHER, AgentConfig
 from pgregent.config.sections.base import NO_EFFECT, all_keys, plain_type, section_in, spellings
 from pgregent.config.suggest import nearest
-from pgregent.config.unsupported_keys import DCS_LATER, LATER
+from pgregent.config.unsupported_keys import UNSUPPORTED_DCS, UNSUPPORTED_KEYS
 from pgregent.config.yaml_document import Document, Finding, Keys
 
 PREFIXES = ("PGREGENT_", "PATRONI_")
 ETCD = "PATRONI_ETCD_"
 """Prefix of the variables of Patroni's `etcd` section, which set the keys of `etcd3`."""
-WHOLE = "CONFIGURATION"
+FULL_CONFIG = "CONFIGURATION"
 NOT_SETTINGS = frozenset({"PGREGENT_DIR", "PGREGENT_CONFIG_FILE"})
 """Variables that the command line reads."""
 
-_WHOLE_NAMES = tuple(prefix + WHOLE for prefix in PREFIXES)
+_FULL_CONFIG_NAMES = tuple(prefix + FULL_CONFIG for prefix in PREFIXES)
 _LOG_NAMES = {"LOGLEVEL": "level", "LOGFORMAT": "format", "LOG_DATEFMT": "dateformat"}
 """Patroni's older variables for the section `log`, without their prefix, and the keys they set."""
 _OWN_SECTION = "pgregent"
 _FILE = "_FILE"
 _SECRET_FILE_BYTES_MAX = 1 << 16
-_ALIKE = 0.8
+_SIMILARITY = 0.8
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,11 +41,11 @@ class _Setting:
     """The key that a variable sets: `keys` is its path, `older_names` its older spellings."""
 
     keys: Keys
-    others: tuple[str, ...] = ()
+    older_names: tuple[str, ...] = ()
     is_collection: bool = False
     is_mapping: bool = False
     is_secret: bool = False
-    adds: bool = False
+    merges: bool = False
     """Whether the variable's mapping is merged into the file's mapping instead of replacing it."""
 
 
@@ -54,7 +54,9 @@ def _settings() -> Mapping[str, _Setting]:
     """Map each variable name, without _FILE, to its setting. For one key, the later entry wins."""
     found: dict[str, _Setting] = {}
     for prefix in PREFIXES:
-        found[f"{prefix}TAGS"] = _Setting(("tags",), is_collection=True, is_mapping=True, adds=True)
+        found[f"{prefix}TAGS"] = _Setting(
+            ("tags",), is_collection=True, is_mapping=True, merges=True
+        )
         for name, key in _LOG_NAMES.items():
             found[prefix + name] = _Setting(("log", key))
     for keys, info in all_keys(AgentConfig).items():
@@ -90,9 +92,9 @@ def _holds_secret(kind: Any) -> bool:
     return kind is SecretStr or any(_holds_secret(part) for part in get_args(kind))
 
 
-def whole_text(environ: Mapping[str, str]) -> tuple[str, str]:
+def full_config_text(environ: Mapping[str, str]) -> tuple[str, str]:
     """Return name and value of the variable with a complete configuration, or ("", "")."""
-    for name in _WHOLE_NAMES:
+    for name in _FULL_CONFIG_NAMES:
         if text := environ.get(name):
             return name, text
     return "", ""
@@ -108,14 +110,14 @@ def forget_secrets(environ: MutableMapping[str, str]) -> tuple[str, ...]:
     secret = [
         name
         for name in environ
-        if (name in settings and settings[name].is_secret) or name in _WHOLE_NAMES
+        if (name in settings and settings[name].is_secret) or name in _FULL_CONFIG_NAMES
     ]
     for name in secret:
         del environ[name]
     return tuple(sorted(secret))
 
 
-def overlay(document: Document, environ: Mapping[str, str]) -> tuple[Finding, ...]:
+def apply_environment(document: Document, environ: Mapping[str, str]) -> tuple[Finding, ...]:
     """Override the document's values with those of the environment, and return warnings.
 
     Variables that cannot be used are added to the document's errors.
@@ -123,44 +125,46 @@ def overlay(document: Document, environ: Mapping[str, str]) -> tuple[Finding, ..
     if not isinstance(document.value, dict):
         return ()
     given = {n: v for n, v in environ.items() if n.startswith(PREFIXES) and v}
-    _refuse_later(document, given)
+    _reject_unsupported(document, given)
     # PATRONI_ first, so that PGREGENT_ overrides it.
     for prefix in reversed(PREFIXES):
         for name, setting in _settings().items():
             if name.startswith(prefix):
-                _use(document, given, name, setting)
-    return tuple(w for name in sorted(given) if (w := _doubt(name, given)) is not None)
+                _apply_variable(document, given, name, setting)
+    return tuple(w for name in sorted(given) if (w := _warning_for(name, given)) is not None)
 
 
-def _refuse_later(document: Document, given: Mapping[str, str]) -> None:
+def _reject_unsupported(document: Document, given: Mapping[str, str]) -> None:
     """Add an error for each variable of an unsupported Patroni feature: only one per DCS, and none
     if the file has that DCS's section."""
-    told = set(cast(dict[str, Any], document.value))
-    for name in filter(_is_later, sorted(given)):
+    reported = set(cast(dict[str, Any], document.value))
+    for name in filter(_is_unsupported, sorted(given)):
         dcs = name.split("_")[1].lower()
         text = "not supported yet (a variable of Patroni's): remove it"
-        if dcs in DCS_LATER:
-            if dcs in told:
+        if dcs in UNSUPPORTED_DCS:
+            if dcs in reported:
                 continue
-            told.add(dcs)
-            text = f"not supported yet: {LATER[''][dcs]}"
-        document.mistakes.append(Finding(0, "", text, name))
+            reported.add(dcs)
+            text = f"not supported yet: {UNSUPPORTED_KEYS[''][dcs]}"
+        document.errors.append(Finding(0, "", text, name))
 
 
-def _use(document: Document, given: Mapping[str, str], name: str, setting: _Setting) -> None:
+def _apply_variable(
+    document: Document, given: Mapping[str, str], name: str, setting: _Setting
+) -> None:
     file = name + _FILE if setting.is_secret else ""
     if file in given and name in given:
         text = f"{file} is also set: unset one of the two"
-        document.mistakes.append(Finding(0, "", text, name))
+        document.errors.append(Finding(0, "", text, name))
     elif file in given:
-        content = _content(document, file, given[file])
+        content = _read_secret_file(document, file, given[file])
         if content is not None:
             _set(document, file, setting, content)
     elif name in given:
         _set(document, name, setting, given[name])
 
 
-def _content(document: Document, variable: str, path: str) -> str | None:
+def _read_secret_file(document: Document, variable: str, path: str) -> str | None:
     try:
         with Path(path).open("rb") as file:
             data = file.read(_SECRET_FILE_BYTES_MAX + 1)
@@ -172,7 +176,7 @@ def _content(document: Document, variable: str, path: str) -> str | None:
     except UnicodeDecodeError:
         reason = "not UTF-8 text"
     text = f"could not read the secret from file {path}: {reason}"
-    document.mistakes.append(Finding(0, "", text, variable))
+    document.errors.append(Finding(0, "", text, variable))
     return None
 
 
@@ -184,11 +188,11 @@ def _set(document: Document, variable: str, setting: _Setting, text: str) -> Non
         value = _parsed(text)
     if (section := document.ensure_section(setting.keys[:-1])) is None:
         return
-    for other in setting.others:
+    for other in setting.older_names:
         section.pop(other, None)
     key = setting.keys[-1]
     before = section.get(key)
-    if setting.adds and isinstance(value, dict) and isinstance(before, dict):
+    if setting.merges and isinstance(value, dict) and isinstance(before, dict):
         added = cast(dict[Any, Any], value)
         document.variables |= {(*setting.keys, name): variable for name in added}
         section[key] = {**cast(dict[Any, Any], before), **added}
@@ -206,36 +210,38 @@ def _parsed(text: str) -> Any:
 
 
 @cache
-def _later() -> tuple[str, ...]:
-    keys = [(*section.split("."), key) for section, names in LATER.items() for key in names]
+def _unsupported_variables() -> tuple[str, ...]:
+    keys = [
+        (*section.split("."), key) for section, names in UNSUPPORTED_KEYS.items() for key in names
+    ]
     found = {name for path in keys for name in _names(tuple(word for word in path if word))}
     return tuple(found)
 
 
-def _is_later(name: str) -> bool:
+def _is_unsupported(name: str) -> bool:
     """True if the variable sets one of Patroni's keys in `UNSUPPORTED_KEYS`."""
-    return not _known(name) and any(
-        name == later or name.startswith(later + "_") for later in _later()
+    return not _is_known(name) and any(
+        name == prefix or name.startswith(prefix + "_") for prefix in _unsupported_variables()
     )
 
 
-def _known(name: str) -> bool:
+def _is_known(name: str) -> bool:
     settings = _settings()
-    if name in settings or name in NOT_SETTINGS or name in _WHOLE_NAMES:
+    if name in settings or name in NOT_SETTINGS or name in _FULL_CONFIG_NAMES:
         return True
     secret = settings.get(name.removesuffix(_FILE))
     return name.endswith(_FILE) and secret is not None and secret.is_secret
 
 
-def _doubt(name: str, given: Mapping[str, str]) -> Finding | None:
-    if name in _WHOLE_NAMES:
+def _warning_for(name: str, given: Mapping[str, str]) -> Finding | None:
+    if name in _FULL_CONFIG_NAMES:
         return Finding(0, "", "ignored, because a configuration file is given", name)
-    if _known(name) or _is_later(name):
+    if _is_known(name) or _is_unsupported(name):
         return None
     role = name.removesuffix("_PASSWORD")
     if f"{role}_OPTIONS" in given:
-        return Finding(0, "", f"{NO_EFFECT}: {IN_VAIN['bootstrap.users']}", name)
-    meant = nearest(name, _settings(), alike=_ALIKE)
-    if meant is None:
+        return Finding(0, "", f"{NO_EFFECT}: {IGNORED_KEYS['bootstrap.users']}", name)
+    suggestion = nearest(name, _settings(), cutoff=_SIMILARITY)
+    if suggestion is None:
         return None
-    return Finding(0, "", f"unknown variable; did you mean {meant}?", name)
+    return Finding(0, "", f"unknown variable; did you mean {suggestion}?", name)

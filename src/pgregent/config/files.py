@@ -15,42 +15,42 @@ def read_document(path: Path) -> Document:
     """Read a file, or merge the *.yml and *.yaml files of a directory in the order of their names
     (later files override earlier ones). Raises Refused if a file cannot be read."""
     try:
-        return _of_directory(path) if path.is_dir() else parse_yaml(_text(path))
+        return _read_directory(path) if path.is_dir() else parse_yaml(_read_text(path))
     except OSError as error:
         where = error.filename or path
         raise Refused(f"could not read configuration file {where}: {error.strerror}") from None
 
 
-def _of_directory(path: Path) -> Document:
+def _read_directory(path: Path) -> Document:
     files = sorted(f for f in path.iterdir() if f.suffix in _SUFFIXES and f.is_file())
     if not files:
         raise Refused(f"configuration directory {path} contains no *.yml or *.yaml file")
-    whole, values = Document(), dict[Any, Any]()
+    merged, values = Document(), dict[Any, Any]()
     for file in files:
-        part = parse_yaml(_text(file))
-        whole.lines |= part.lines
-        whole.files |= dict.fromkeys(part.lines, str(file))
-        whole.mistakes += [replace(found, file=str(file)) for found in part.mistakes]
-        whole.doubles += [replace(found, file=str(file)) for found in part.doubles]
+        part = parse_yaml(_read_text(file))
+        merged.lines |= part.lines
+        merged.files |= dict.fromkeys(part.lines, str(file))
+        merged.errors += [replace(found, file=str(file)) for found in part.errors]
+        merged.duplicates += [replace(found, file=str(file)) for found in part.duplicates]
         given: Any = part.value
         if isinstance(given, dict):
-            values = _laid_over(values, cast(dict[Any, Any], given))
-    whole.value = values
-    return whole
+            values = _merge(values, cast(dict[Any, Any], given))
+    merged.value = values
+    return merged
 
 
-def _laid_over(below: dict[Any, Any], above: dict[Any, Any]) -> dict[Any, Any]:
+def _merge(below: dict[Any, Any], above: dict[Any, Any]) -> dict[Any, Any]:
     """Merge mappings, replace other values. An empty key in `above` removes that in `below`."""
     found = dict(below)
     for key, value in above.items():
         inner = found.get(key)
         if isinstance(inner, dict) and isinstance(value, dict):
-            value = _laid_over(cast(dict[Any, Any], inner), cast(dict[Any, Any], value))
+            value = _merge(cast(dict[Any, Any], inner), cast(dict[Any, Any], value))
         found[key] = value
     return found
 
 
-def _text(path: Path) -> str:
+def _read_text(path: Path) -> str:
     if path.stat().st_size > _FILE_BYTES_MAX:
         raise Refused(f"{path} is larger than 1 MB: is it a configuration file?")
     content = path.read_bytes()

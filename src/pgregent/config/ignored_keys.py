@@ -5,25 +5,25 @@ from collections.abc import Mapping
 
 from pydantic import BaseModel
 
-from pgregent.config.misspelt_keys import meant
+from pgregent.config.misspelt_keys import suggest_key
 from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.base import NO_EFFECT, all_keys, unknown_keys
-from pgregent.config.unsupported_keys import LATER
+from pgregent.config.unsupported_keys import UNSUPPORTED_KEYS
 from pgregent.config.yaml_document import Document, Keys, dotted
 
 _CLONED = "such a member is recloned, and its old data directory is set aside"
 _REWIND = "pgregent passes no custom options to pg_rewind"
-_OF_ALL = "set bootstrap.dcs.postgresql.{} instead, which applies to all members"
+_CLUSTER_WIDE = "set bootstrap.dcs.postgresql.{} instead, which applies to all members"
 _ASYNCHRONOUS = (
     "as with Patroni, a new cluster replicates asynchronously, and a failover can lose commits; "
     'move this key to "bootstrap.dcs.synchronous_mode"'
 )
 
-IN_VAIN: Mapping[str, str] = {
+IGNORED_KEYS: Mapping[str, str] = {
     "bootstrap.users": "no roles are created, as in Patroni since 4.0: create them with SQL, for "
     "instance in bootstrap.post_bootstrap",
-    "postgresql.use_pg_rewind": _OF_ALL.format("use_pg_rewind"),
-    "postgresql.use_slots": _OF_ALL.format("use_slots"),
+    "postgresql.use_pg_rewind": _CLUSTER_WIDE.format("use_pg_rewind"),
+    "postgresql.use_slots": _CLUSTER_WIDE.format("use_slots"),
     "postgresql.pg_rewind": "pg_rewind connects as postgresql.authentication.rewind, or as the "
     "superuser",
     **{
@@ -38,7 +38,7 @@ IN_VAIN: Mapping[str, str] = {
 }
 """Patroni's keys that have no effect in pgregent, each with what applies instead."""
 
-_OURS = ("pgregent", "local", "tags")
+_STRICT_SECTIONS = ("pgregent", "local", "tags")
 """Sections in which an unknown key is never ignored: it is an error, or a custom tag."""
 _DANGEROUS = frozenset(
     f"{section}.{key}"
@@ -59,31 +59,33 @@ miss the primary. So a misspelt or misplaced one is an error. A misplaced `synch
 gets a warning: existing clusters run with such files, asynchronously."""
 
 
-def take_out(document: Document, model: type[BaseModel] = AgentConfig, section: Keys = ()) -> None:
+def remove_ignored_keys(
+    document: Document, model: type[BaseModel] = AgentConfig, section: Keys = ()
+) -> None:
     """Remove the ignored keys. `model` is the schema of the document, which is at `section` of an
     agent's file. Keys that must be rejected stay, so that the schema reports them."""
     for keys in list(unknown_keys(model, document.value)):
-        whole = (*section, *keys)
-        if whole[0] in _OURS:
+        path = (*section, *keys)
+        if path[0] in _STRICT_SECTIONS:
             continue
-        if dotted(whole[-1:]) in LATER.get(dotted(whole[:-1]), {}):
+        if dotted(path[-1:]) in UNSUPPORTED_KEYS.get(dotted(path[:-1]), {}):
             if not document.at(keys):
-                document.take(keys)  # Switched off, or empty.
+                document.pop(keys)  # Switched off, or empty.
             continue
-        known = meant(whole)
-        if dotted(whole) in IN_VAIN:
-            document.remark(keys, f"{NO_EFFECT}: {IN_VAIN[dotted(whole)]}")
-        elif known is not None and _is_missed(document, known, section):
-            if whole[-1] != "synchronous_mode":
+        known = suggest_key(path)
+        if dotted(path) in IGNORED_KEYS:
+            document.warn(keys, f"{NO_EFFECT}: {IGNORED_KEYS[dotted(path)]}")
+        elif known is not None and _is_missing(document, known, section):
+            if path[-1] != "synchronous_mode":
                 continue
-            document.remark(keys, f"{NO_EFFECT}: {_ASYNCHRONOUS}")
+            document.warn(keys, f"{NO_EFFECT}: {_ASYNCHRONOUS}")
         else:
-            hint = _hint(whole, known, document.at(keys))
-            document.remark(keys, f"{NO_EFFECT}: unknown key, which Patroni ignores too{hint}")
-        document.take(keys)
+            hint = _hint(path, known, document.at(keys))
+            document.warn(keys, f"{NO_EFFECT}: unknown key, which Patroni ignores too{hint}")
+        document.pop(keys)
 
 
-def _is_missed(document: Document, known: Keys, section: Keys) -> bool:
+def _is_missing(document: Document, known: Keys, section: Keys) -> bool:
     """True if `known` is a key that the configuration needs but does not have."""
     is_here = known[: len(section)] == section
     if is_here and document.has(known[len(section) :]):

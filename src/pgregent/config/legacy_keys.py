@@ -14,7 +14,7 @@ from pgregent.config.yaml_document import Document, Finding, Keys, dotted
 
 _POSTGRESQL: Keys = ("postgresql",)
 _SHARED: Keys = ("bootstrap", "dcs", "postgresql")
-_LOGINS: Keys = ("postgresql", "authentication")
+_AUTHENTICATION: Keys = ("postgresql", "authentication")
 _PORT = 5432
 _HOST = re.compile(r"(?!\d+$)[^:]+|.*\]")
 """A host, or a list of them, without a port."""
@@ -47,90 +47,92 @@ def rename_etcd(document: Document) -> None:
     if not isinstance(document.value, dict) or document.at(old) is None:
         return
     if document.at(new) is None:
-        document.remark(old, _ETCD)
+        document.warn(old, _ETCD)
         document.move(old, new)
     else:
         text = "etcd3 is also configured, expected one DCS: remove one of the two"
-        document.mistakes.append(document.finding(old, text))
-        document.take(old)
+        document.errors.append(document.finding(old, text))
+        document.pop(old)
 
 
-def respell(document: Document) -> None:
+def rewrite_legacy_keys(document: Document) -> None:
     """Rewrite all other legacy keys. Call this after the environment is applied."""
     used = sorted(name for name in document.variables.values() if name.startswith(ETCD))
-    if used and not any(remark.key == "etcd" for remark in document.remarks):
-        document.remarks.append(Finding(0, "", _ETCD, used[0]))
-    _port_of_etcd(document)
-    _one_way_to_name_etcd(document)
-    _paths(document)
-    _logins(document)
-    _members_own_keys(document)
-    _addresses(document)
-    settle(document)
-    replica_methods.gather(document)
-    bootstrap_method.gather(document)
+    if used and not any(remark.key == "etcd" for remark in document.warnings):
+        document.warnings.append(Finding(0, "", _ETCD, used[0]))
+    _apply_etcd_port(document)
+    _drop_redundant_etcd_hosts(document)
+    _resolve_paths(document)
+    _move_credentials(document)
+    _move_per_member_keys(document)
+    _complete_addresses(document)
+    normalise_parameters(document)
+    replica_methods.inline_sections(document)
+    bootstrap_method.inline_section(document)
 
 
-def _port_of_etcd(document: Document) -> None:
+def _apply_etcd_port(document: Document) -> None:
     """Apply Patroni's `etcd3.port` to the hosts that are given without a port."""
-    port = document.take(("etcd3", "port"))
+    port = document.pop(("etcd3", "port"))
     for key in (("etcd3", "hosts"), ("etcd3", "host")):
         given = document.at(key)
         if port is None or not isinstance(given, str | list):
             continue
         hosts = given.split(",") if isinstance(given, str) else cast(list[Any], given)
-        whole = [host if ":" in str(host) else f"{str(host).strip()}:{port}" for host in hosts]
-        document.put(key, whole if key[-1] == "hosts" else ",".join(map(str, whole)), of=key)
+        with_port = [host if ":" in str(host) else f"{str(host).strip()}:{port}" for host in hosts]
+        document.put(
+            key, with_port if key[-1] == "hosts" else ",".join(map(str, with_port)), like=key
+        )
 
 
-def _paths(document: Document) -> None:
+def _resolve_paths(document: Document) -> None:
     """Resolve relative paths against the agent's working directory."""
     for name in ("data_dir", "config_dir", "bin_dir", "pgpass"):
         key = ("postgresql", name)
         given = document.at(key)
         if isinstance(given, str) and given.strip() and not os.path.isabs(given):
-            whole = os.path.abspath(given)
-            text = f"using {whole}, relative to the agent's working directory"
-            document.remark(key, f"found {given}: {text}")
-            document.put(key, whole, of=key)
+            absolute = os.path.abspath(given)
+            text = f"using {absolute}, relative to the agent's working directory"
+            document.warn(key, f"found {given}: {text}")
+            document.put(key, absolute, like=key)
 
 
-def _one_way_to_name_etcd(document: Document) -> None:
+def _drop_redundant_etcd_hosts(document: Document) -> None:
     given = [key for key in ("url", "hosts", "host") if document.at(("etcd3", key))]
     for key in given[1:]:
         text = f"{NO_EFFECT}: etcd3.{given[0]} is also set and takes precedence, as in Patroni"
-        document.remark(("etcd3", key), text)
-        document.take(("etcd3", key))
+        document.warn(("etcd3", key), text)
+        document.pop(("etcd3", key))
 
 
-def _logins(document: Document) -> None:
+def _move_credentials(document: Document) -> None:
     """Move credentials from Patroni's older locations, and default the superuser's name."""
     for section in ("restapi", "ctl"):
         login = document.at((section, "auth"))
         if isinstance(login, str) and not document.has((section, "authentication")):
             name, _, password = login.partition(":")
             pair = {"username": name, "password": password}
-            document.put((section, "authentication"), pair, of=(section, "auth"))
-            document.take((section, "auth"))
+            document.put((section, "authentication"), pair, like=(section, "auth"))
+            document.pop((section, "auth"))
     if not document.has(("name",)) and document.at(("postgresql", "name")):
         document.move(("postgresql", "name"), ("name",))
-    if not document.has(_LOGINS):
+    if not document.has(_AUTHENTICATION):
         for role in ("replication", "superuser"):
-            _move_if_there(document, ("postgresql", role), (*_LOGINS, role))
-    if not document.has((*_LOGINS, "superuser")):
-        _move_if_there(document, ("postgresql", "pg_rewind"), (*_LOGINS, "superuser"))
-    name = (*_LOGINS, "superuser", "username")
+            _move_section(document, ("postgresql", role), (*_AUTHENTICATION, role))
+    if not document.has((*_AUTHENTICATION, "superuser")):
+        _move_section(document, ("postgresql", "pg_rewind"), (*_AUTHENTICATION, "superuser"))
+    name = (*_AUTHENTICATION, "superuser", "username")
     if isinstance(document.at(_POSTGRESQL), dict) and not document.at(name):
-        document.put(name, "postgres", of=(*_LOGINS, "superuser"))
-        document.remark(name, "not set: using postgres")
+        document.put(name, "postgres", like=(*_AUTHENTICATION, "superuser"))
+        document.warn(name, "not set: using postgres")
 
 
-def _move_if_there(document: Document, old: Keys, new: Keys) -> None:
+def _move_section(document: Document, old: Keys, new: Keys) -> None:
     if isinstance(document.at(old), dict):
         document.move(old, new)
 
 
-def _members_own_keys(document: Document) -> None:
+def _move_per_member_keys(document: Document) -> None:
     """Move per-member keys from the dynamic configuration to the member's `postgresql` section.
     Patroni merges the two sections; pgregent does not."""
     own = key_names(Postgresql).keys() - key_names(DcsPostgresql).keys() - _NEVER_SHARED
@@ -138,24 +140,24 @@ def _members_own_keys(document: Document) -> None:
         old, new = (*_SHARED, key), (*_POSTGRESQL, key)
         if document.at(old) is not None and not document.has(new):
             text = f"read as {dotted(new)}: in pgregent, each member sets this in its own file"
-            document.remark(old, text)
+            document.warn(old, text)
             document.move(old, new)
 
 
-def _addresses(document: Document) -> None:
+def _complete_addresses(document: Document) -> None:
     for name in ("listen", "connect_address", "proxy_address"):
         key = ("postgresql", name)
         text = document.at(key)
         if isinstance(text, str) and _HOST.fullmatch(text.strip()):
-            document.put(key, f"{text.strip()}:{_PORT}", of=key)
+            document.put(key, f"{text.strip()}:{_PORT}", like=key)
     listen = document.at(("restapi", "listen"))
     if isinstance(listen, str) and listen.startswith(":"):
-        document.put(("restapi", "listen"), f"*{listen}", of=("restapi", "listen"))
+        document.put(("restapi", "listen"), f"*{listen}", like=("restapi", "listen"))
     for section, other in (("postgresql", "restapi"), ("restapi", "postgresql")):
-        _address_of_host(document, section, other)
+        _derive_connect_address(document, section, other)
 
 
-def _address_of_host(document: Document, section: str, other: str) -> None:
+def _derive_connect_address(document: Document, section: str, other: str) -> None:
     """If a section has no usable connect address, take the host from the other section: both
     describe the same machine."""
     address, listen = (section, "connect_address"), document.at((section, "listen"))
@@ -163,12 +165,16 @@ def _address_of_host(document: Document, section: str, other: str) -> None:
     if not _is_wildcard(given or listen) or not port.isdigit():
         return
     for key in ("connect_address", "listen"):
-        theirs = document.at((other, key))
-        if isinstance(theirs, str) and "," not in theirs and not _is_wildcard(theirs):
-            found = f"{theirs.rpartition(':')[0]}:{port}"
+        other_address = document.at((other, key))
+        if (
+            isinstance(other_address, str)
+            and "," not in other_address
+            and not _is_wildcard(other_address)
+        ):
+            found = f"{other_address.rpartition(':')[0]}:{port}"
             what = "not set" if given is None else f"found the wildcard address {given}"
-            document.remark(address, f"{what}: using {found}, derived from {other}.{key}")
-            document.put(address, found, of=address)
+            document.warn(address, f"{what}: using {found}, derived from {other}.{key}")
+            document.put(address, found, like=address)
             return
 
 
@@ -177,14 +183,14 @@ def _is_wildcard(address: object) -> bool:
     return isinstance(address, str) and any(_WILDCARD.fullmatch(host.strip()) for host in hosts)
 
 
-def settle(document: Document) -> None:
+def normalise_parameters(document: Document) -> None:
     """Drop a weak synchronous_commit, and move restore_command to `recovery_conf`. The document may
     also be a dynamic configuration, whose `postgresql` section has the same keys."""
     for section in (_POSTGRESQL, _SHARED):
         commit = (*section, "parameters", "synchronous_commit")
         if is_weak_commit(document.at(commit)):
-            document.remark(commit, _COMMIT)
-            document.take(commit)
+            document.warn(commit, _COMMIT)
+            document.pop(commit)
         restore = (*section, "parameters", "restore_command")
         if document.at(restore):
             document.move(restore, (*section, "recovery_conf", "restore_command"))

@@ -11,15 +11,15 @@ from pydantic import ValidationError
 
 from pgregent.config.bounded_json import TooLarge, parse_json
 from pgregent.config.dynamic import Dcs
-from pgregent.config.environment import WHOLE, overlay, whole_text
-from pgregent.config.error_messages import unknown_key, worded
+from pgregent.config.environment import FULL_CONFIG, apply_environment, full_config_text
+from pgregent.config.error_messages import describe_error, unknown_key_message
 from pgregent.config.files import read_document
-from pgregent.config.ignored_keys import take_out
-from pgregent.config.legacy_keys import rename_etcd, respell, settle
+from pgregent.config.ignored_keys import remove_ignored_keys
+from pgregent.config.legacy_keys import normalise_parameters, rename_etcd, rewrite_legacy_keys
 from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.base import unknown_keys
-from pgregent.config.sections.replica_methods import leave_to_members
-from pgregent.config.unsupported_keys import DCS_LATER
+from pgregent.config.sections.replica_methods import remove_replica_methods
+from pgregent.config.unsupported_keys import UNSUPPORTED_DCS
 from pgregent.config.warnings import dynamic_warnings, file_warnings
 from pgregent.config.yaml_document import Document, Finding, dotted, parse_yaml
 from pgregent.core.errors import Refused
@@ -49,45 +49,45 @@ class LoadedDynamic:
 
 
 @dataclass(frozen=True, slots=True)
-class Read:
+class ParsedConfig:
     """The result of reading a configuration. `config` is None if there are errors. `valid_part` is
     the configuration without the erroneous keys, or None if that is incomplete."""
 
     where: str
     document: Document
     config: AgentConfig | None
-    right: AgentConfig | None
+    valid_part: AgentConfig | None
     warnings: tuple[Finding, ...]
 
 
-def read(path: Path | None, environ: Mapping[str, str]) -> Read:
+def read(path: Path | None, environ: Mapping[str, str]) -> ParsedConfig:
     """Read a file or a directory of files; the environment overrides it. If `path` is None, read
     the text in PGREGENT_CONFIGURATION or PATRONI_CONFIGURATION, and ignore other variables. Raises
     Refused if nothing can be read."""
     if path is not None:
         return _validate_document(str(path), read_document(path), environ)
-    where, text = whole_text(environ)
+    where, text = full_config_text(environ)
     if not where:
-        raise Refused(f"no configuration: name a file, or put its text into PGREGENT_{WHOLE}")
+        raise Refused(f"no configuration: name a file, or put its text into PGREGENT_{FULL_CONFIG}")
     return _validate_document(where, parse_yaml(text), {})
 
 
-def _validate_document(where: str, document: Document, environ: Mapping[str, str]) -> Read:
+def _validate_document(where: str, document: Document, environ: Mapping[str, str]) -> ParsedConfig:
     rename_etcd(document)
-    warnings = overlay(document, environ)
-    config = _checked(document)
-    rest = document if config is not None else _without_mistakes(document)
-    right = config if config is not None else _validated(rest)
-    remarks = document.remarks if right is None else file_warnings(rest, right)
-    return Read(where, document, config, right, (*warnings, *remarks))
+    warnings = apply_environment(document, environ)
+    config = _check_document(document)
+    rest = document if config is not None else _without_errors(document)
+    valid_part = config if config is not None else _validate_schema(rest)
+    file_findings = document.warnings if valid_part is None else file_warnings(rest, valid_part)
+    return ParsedConfig(where, document, config, valid_part, (*warnings, *file_findings))
 
 
-def _without_mistakes(document: Document) -> Document:
+def _without_errors(document: Document) -> Document:
     """Return a copy of the document without the keys that have errors."""
-    rest = replace(document, value=deepcopy(cast(object, document.value)), mistakes=[])
+    rest = replace(document, value=deepcopy(cast(object, document.value)), errors=[])
     places = {dotted(keys): keys for keys in (*document.lines, *document.variables)}
-    for mistake in document.mistakes:
-        rest.take(places.get(mistake.key, (mistake.key,)))
+    for error in document.errors:
+        rest.pop(places.get(error.key, (error.key,)))
     return rest
 
 
@@ -96,9 +96,9 @@ def load(path: Path | None, environ: Mapping[str, str]) -> Loaded:
     `environment.forget_secrets` afterwards."""
     found = read(path, environ)
     if found.config is None:
-        raise Refused(all_of(found.where, found.document.mistakes))
+        raise Refused(format_errors(found.where, found.document.errors))
     variables = tuple(sorted(set(found.document.variables.values())))
-    return Loaded(found.config, tuple(w.worded(found.where) for w in found.warnings), variables)
+    return Loaded(found.config, tuple(w.format(found.where) for w in found.warnings), variables)
 
 
 def load_config(path: Path) -> AgentConfig:
@@ -111,7 +111,7 @@ def check_config(
 ) -> tuple[AgentConfig | None, tuple[Finding, ...]]:
     """Return the configuration and its warnings, or None and its errors, in line order."""
     found = _validate_document("", parse_yaml(text), environ or {})
-    return found.config, found.warnings if found.config else tuple(found.document.mistakes)
+    return found.config, found.warnings if found.config else tuple(found.document.errors)
 
 
 def parse_dynamic(text: str, where: str, stored: object = None) -> LoadedDynamic:
@@ -121,31 +121,31 @@ def parse_dynamic(text: str, where: str, stored: object = None) -> LoadedDynamic
     and `stored` is ignored with a warning: members of a newer release may use it.
     """
     document = _parse_json(text, where)
-    return _dynamic(document, where, _ignore_stored(document, Document(stored)))
+    return _validate_dynamic(document, where, _ignore_stored(document, Document(stored)))
 
 
-def _dynamic(document: Document, where: str, ignored: list[Finding]) -> LoadedDynamic:
+def _validate_dynamic(document: Document, where: str, ignored: list[Finding]) -> LoadedDynamic:
     try:
         dcs = Dcs.model_validate(document.value)
     except ValidationError as error:
-        first = [worded(document, e, Dcs, _DYNAMIC) for e in error.errors()[:FINDINGS_MAX]]
-        raise Refused(all_of(where, first, error.error_count() - len(first))) from None
+        first = [describe_error(document, e, Dcs, _DYNAMIC) for e in error.errors()[:FINDINGS_MAX]]
+        raise Refused(format_errors(where, first, error.error_count() - len(first))) from None
     found = (*ignored, *dynamic_warnings(document))
-    warnings = [w.worded(where) for w in found[:FINDINGS_MAX]]
+    warnings = [w.format(where) for w in found[:FINDINGS_MAX]]
     if more := len(found) - len(warnings):
         warnings.append(f"{where}: {more} more warnings")
     return LoadedDynamic(dcs, tuple(warnings))
 
 
-def parse_patronis(text: str, where: str) -> LoadedDynamic:
+def parse_patroni_dynamic(text: str, where: str) -> LoadedDynamic:
     """Parse a dynamic configuration that Patroni wrote. Keys without effect are ignored with a
     warning. Raises Refused with a message that begins with `where`."""
     document = _parse_json(text, where)
     if isinstance(document.value, dict):
-        settle(document)
-        leave_to_members(document)
-        take_out(document, Dcs, ("bootstrap", "dcs"))
-    return _dynamic(document, where, document.remarks)
+        normalise_parameters(document)
+        remove_replica_methods(document)
+        remove_ignored_keys(document, Dcs, ("bootstrap", "dcs"))
+    return _validate_dynamic(document, where, document.warnings)
 
 
 def parse_stored(text: str, where: str) -> LoadedDynamic:
@@ -174,49 +174,53 @@ def _ignore_stored(document: Document, stored: Document) -> list[Finding]:
     found: list[Finding] = []
     for keys in list(unknown_keys(Dcs, document.value)):
         if stored.has(keys) and stored.at(keys) == document.at(keys):
-            what = unknown_key(Dcs, _DYNAMIC, keys) if len(found) < FINDINGS_MAX else "unknown key"
+            what = (
+                unknown_key_message(Dcs, _DYNAMIC, keys)
+                if len(found) < FINDINGS_MAX
+                else "unknown key"
+            )
             found.append(document.finding(keys, f"{what}; ignored, a newer pgregent may use it"))
-            document.take(keys)
+            document.pop(keys)
     return found
 
 
-def all_of(where: str, mistakes: Sequence[Finding], more: int = 0) -> str:
+def format_errors(where: str, errors: Sequence[Finding], more: int = 0) -> str:
     """Format the errors one per line, with a count if there are several. `more` were omitted."""
-    lines = [m.worded(where) for m in mistakes]
+    lines = [m.format(where) for m in errors]
     if len(lines) > 1:
         shown = f", showing the first {len(lines)}" if more else ""
         lines.insert(0, f"{len(lines) + more} errors in {where}{shown}")
     return "\n".join(lines)
 
 
-def _checked(document: Document) -> AgentConfig | None:
+def _check_document(document: Document) -> AgentConfig | None:
     """Return the configuration, or None if the document has errors, which are sorted by line."""
     config = None
-    _judge_doubles(document)
+    _report_duplicates(document)
     if isinstance(document.value, dict):
-        respell(document)
-        take_out(document)
-        config = _validated(document)
+        rewrite_legacy_keys(document)
+        remove_ignored_keys(document)
+        config = _validate_schema(document)
         _expect_one_dcs(document)
-    document.mistakes.sort(key=lambda m: (m.file, m.line))
-    return None if document.mistakes else config
+    document.errors.sort(key=lambda m: (m.file, m.line))
+    return None if document.errors else config
 
 
-def _judge_doubles(document: Document) -> None:
+def _report_duplicates(document: Document) -> None:
     """Warn about duplicate keys (Patroni uses the last); under `pgregent` they are errors."""
-    for double in document.doubles:
-        if double.key.startswith("pgregent."):
-            document.mistakes.append(double)
+    for duplicate in document.duplicates:
+        if duplicate.key.startswith("pgregent."):
+            document.errors.append(duplicate)
         else:
-            text = f"{double.text}: the last value is used, as in Patroni"
-            document.remarks.append(replace(double, text=text))
+            text = f"{duplicate.text}: the last value is used, as in Patroni"
+            document.warnings.append(replace(duplicate, text=text))
 
 
-def _validated(document: Document) -> AgentConfig | None:
+def _validate_schema(document: Document) -> AgentConfig | None:
     try:
         return AgentConfig.model_validate(document.value)
     except ValidationError as error:
-        document.mistakes += [worded(document, e, AgentConfig, "") for e in error.errors()]
+        document.errors += [describe_error(document, e, AgentConfig, "") for e in error.errors()]
         return None
 
 
@@ -226,12 +230,12 @@ def _expect_one_dcs(document: Document) -> None:
     ours = [name for name in known if document.at((name,)) is not None]
     for name in ours[1:]:
         text = f"{ours[0]} is also configured, expected one DCS: remove one of the two"
-        document.mistakes.append(document.finding((name,), text))
-    variables = (mistake.variable.lower().split("_") for mistake in document.mistakes)
+        document.errors.append(document.finding((name,), text))
+    variables = (mistake.variable.lower().split("_") for mistake in document.errors)
     others = {*document.value, *(words[1] for words in variables if len(words) > 1)}
-    if not ours and not others & DCS_LATER:
+    if not ours and not others & UNSUPPORTED_DCS:
         text = (
             "missing, expected the DCS: `zookeeper: {hosts: [HOST:2181]}`, "
             "`etcd3: {hosts: [HOST:2379]}`, or `local: {path: /…/dcs.sqlite}` on one machine"
         )
-        document.mistakes.append(Finding(0, "zookeeper", text))
+        document.errors.append(Finding(0, "zookeeper", text))

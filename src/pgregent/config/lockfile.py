@@ -16,7 +16,7 @@ from pathlib import Path
 
 from pgregent.core.errors import Refused
 
-_PATIENCE_S = 0.5
+_TIMEOUT_S = 0.5
 _POLL_S = 0.02
 
 
@@ -36,7 +36,7 @@ class Lock:
             self.fd = -1
 
 
-def take_free_lock(path: Path) -> Lock | None:
+def try_lock(path: Path) -> Lock | None:
     """Take the lock without waiting. Returns None if another process holds it."""
     fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
@@ -48,14 +48,14 @@ def take_free_lock(path: Path) -> Lock | None:
     return Lock(path, fd)
 
 
-def hand_on(lock: Lock, pid: int) -> None:
+def pass_lock(lock: Lock, pid: int) -> None:
     """Pass the lock to the process `pid`, which has inherited its file descriptor."""
     os.pwrite(lock.fd, f"{pid}\n".encode(), 0)
     os.close(lock.fd)
     lock.fd = -1
 
 
-def _handed_on(path: Path) -> int | None:
+def _inherited_fd(path: Path) -> int | None:
     """Return the descriptor of the lock if this process has inherited it, otherwise None."""
     for fd in (int(name) for name in os.listdir("/proc/self/fd")):
         with suppress(OSError):
@@ -71,10 +71,10 @@ def hold_lock(path: Path) -> Lock:
     Raises Refused if another process still holds the lock after 0.5 s. The wait is needed because
     `lock_holder` in another process takes the lock briefly to test it.
     """
-    inherited = _handed_on(path)
+    inherited = _inherited_fd(path)
     lock = None if inherited is None else Lock(path, inherited)
-    deadline = time.monotonic() + _PATIENCE_S
-    while lock is None and (lock := take_free_lock(path)) is None:
+    deadline = time.monotonic() + _TIMEOUT_S
+    while lock is None and (lock := try_lock(path)) is None:
         if time.monotonic() > deadline:
             pid = lock_holder(path)
             who = f"process {pid}" if pid else "another process"
@@ -95,7 +95,7 @@ def lock_holder(path: Path) -> int | None:
     except FileNotFoundError:
         return None
     try:
-        deadline = time.monotonic() + _PATIENCE_S
+        deadline = time.monotonic() + _TIMEOUT_S
         while True:
             try:
                 fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)

@@ -5,27 +5,27 @@ from functools import cache
 from pgregent.config.schema import ANY_OTHER, AgentConfig
 from pgregent.config.sections.base import all_keys
 from pgregent.config.suggest import nearest
-from pgregent.config.unsupported_keys import LATER
+from pgregent.config.unsupported_keys import UNSUPPORTED_KEYS
 from pgregent.config.yaml_document import Keys
 
-_ALIKE = 0.7
+_SIMILARITY = 0.7
 
 
-def meant(keys: Keys, *, guess: bool = False) -> Keys | None:
+def suggest_key(keys: Keys, *, guess: bool = False) -> Keys | None:
     """Return a known key of the same section that resembles the unknown key `keys`, or else a key
     of the same name in the nearest other section, or None. With `guess`, a weaker resemblance is
     accepted as a last resort."""
     around, name = keys[:-1], str(keys[-1])
     siblings = {known[-1]: known for known in _known() if known[:-1] == around}
-    if match := nearest(name, map(str, siblings), _ALIKE):
+    if match := nearest(name, map(str, siblings), _SIMILARITY):
         return siblings[match]
-    if namesakes := [known for known in _known() if known[-1] == name]:
-        return max(namesakes, key=lambda known: (_shared(known, keys), -len(known)))
-    faint = nearest(name, map(str, siblings)) if guess else None
-    return siblings[faint] if faint is not None else None
+    if same_name := [known for known in _known() if known[-1] == name]:
+        return max(same_name, key=lambda known: (_common_depth(known, keys), -len(known)))
+    weak_match = nearest(name, map(str, siblings)) if guess else None
+    return siblings[weak_match] if weak_match is not None else None
 
 
-def _shared(one: Keys, other: Keys) -> int:
+def _common_depth(one: Keys, other: Keys) -> int:
     """Return how many leading sections two key paths have in common."""
     pairs = list(zip(one, other, strict=False))
     return next((n for n, (a, b) in enumerate(pairs) if a != b), len(pairs))
@@ -33,5 +33,7 @@ def _shared(one: Keys, other: Keys) -> int:
 
 @cache
 def _known() -> tuple[Keys, ...]:
-    later = ((*filter(None, s.split(".")), key) for s, keys in LATER.items() for key in keys)
-    return (*(keys for keys in all_keys(AgentConfig) if keys[-1] != ANY_OTHER), *later)
+    unsupported = (
+        (*filter(None, s.split(".")), key) for s, keys in UNSUPPORTED_KEYS.items() for key in keys
+    )
+    return (*(keys for keys in all_keys(AgentConfig) if keys[-1] != ANY_OTHER), *unsupported)

@@ -6,7 +6,7 @@ from typing import Annotated, Any, cast
 
 from pydantic import BeforeValidator
 
-from pgregent.config.sections.base import mistake
+from pgregent.config.sections.base import config_error
 from pgregent.config.types import PARAMETER, parameter_text
 
 _NAME = re.compile(r"[a-z_][a-z0-9_$]*(\.[a-z_][a-z0-9_$]*)?")
@@ -14,7 +14,7 @@ _WAL_SEGMENT_MB = 16
 _WAL_SEGMENTS_MAX = 1 << 20
 _UNSAFE_COPY = re.compile(r"(test|\[)\s+!\s+-[fe]\s+\S+\s*+(\])?\s*+&&\s*(/\S*/)?cp\s")
 
-OWN = frozenset(
+MANAGED = frozenset(
     {"cluster_name", "hba_file", "hot_standby", "ident_file", "listen_addresses", "port"}
     | {"restart_after_crash", "wal_log_hints", "wal_retrieve_retry_interval"}
     | {"primary_conninfo", "primary_slot_name", "promote_trigger_file", "restore_command"}
@@ -25,8 +25,8 @@ OWN = frozenset(
 )
 """pgregent sets these parameters itself and ignores their values in a configuration."""
 
-_OWN_VALUES = {"hot_standby": "on", "wal_log_hints": "on", "restart_after_crash": "off"}
-_INSTEAD = {
+_MANAGED_VALUES = {"hot_standby": "on", "wal_log_hints": "on", "restart_after_crash": "off"}
+_MANAGED_HINTS = {
     "listen_addresses": "it is derived from postgresql.listen",
     "port": "it is derived from postgresql.listen",
     "restore_command": "it belongs in postgresql.recovery_conf",
@@ -61,13 +61,15 @@ def normalise(given: Any) -> Any:
         name = key.lower() if isinstance(key, str) else key
         if value is None:
             continue
-        if name in OWN:
+        if name in MANAGED:
             _expect_plain(key, value)
             continue
         if isinstance(name, str) and not _NAME.fullmatch(name):
-            raise mistake(str(key), "a parameter name: letters, digits, '_' and at most one '.'")
+            raise config_error(
+                str(key), "a parameter name: letters, digits, '_' and at most one '.'"
+            )
         if name in parameters:
-            raise mistake(str(key), "each parameter only once (names are case-insensitive)")
+            raise config_error(str(key), "each parameter only once (names are case-insensitive)")
         parameters[name] = value
     segments = parameters.pop("wal_keep_segments", None)
     if segments is not None:
@@ -93,16 +95,16 @@ def _expect_plain(key: str, value: object) -> None:
     try:
         parameter_text(value)
     except ValueError as error:
-        raise mistake(key, str(error)) from None
+        raise config_error(key, str(error)) from None
 
 
 def _segments_as_size(segments: object) -> str:
     text = str(segments)
     if isinstance(segments, bool) or not re.fullmatch(r"\d{1,9}", text):
-        raise mistake("wal_keep_segments", "an integer number of segments")
+        raise config_error("wal_keep_segments", "an integer number of segments")
     count = int(text)
     if count > _WAL_SEGMENTS_MAX:
-        raise mistake("wal_keep_segments", f"at most {_WAL_SEGMENTS_MAX} segments")
+        raise config_error("wal_keep_segments", f"at most {_WAL_SEGMENTS_MAX} segments")
     return f"{count * _WAL_SEGMENT_MB}MB"
 
 
@@ -132,9 +134,11 @@ def parameter_warnings(given: Mapping[Any, Any], *, local: bool) -> list[tuple[s
 
 
 def _warning(name: str, value: str, names: set[str], local: bool) -> str | None:
-    if name in OWN:
-        wanted = _OWN_VALUES.get(name)
-        why = _INSTEAD.get(name, "pgregent sets it itself" + (f" to {wanted}" if wanted else ""))
+    if name in MANAGED:
+        wanted = _MANAGED_VALUES.get(name)
+        why = _MANAGED_HINTS.get(
+            name, "pgregent sets it itself" + (f" to {wanted}" if wanted else "")
+        )
         return None if value.lower() == wanted else f"ignored: {why}; remove it"
     if local and name in CLUSTER_WIDE:
         return (

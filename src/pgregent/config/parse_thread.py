@@ -13,6 +13,6 @@ Arguments = TypeVarTuple("Arguments")
 _THREAD = ThreadPoolExecutor(max_workers=1, thread_name_prefix="parse")
 
 
-async def off_loop(work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
+async def run_in_parse_thread(work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
     """Run `work` in the parse thread. It must only compute: no disk or network I/O."""
     return await asyncio.get_running_loop().run_in_executor(_THREAD, work, *arguments)

@@ -23,7 +23,7 @@ def is_secret_name(name: str) -> bool:
     return name != "password_encryption" and _SECRET_NAME.search(name) is not None
 
 
-def masked(text: str, known: Iterable[str]) -> str:
+def mask_secrets(text: str, known: Iterable[str]) -> str:
     """Return the text with the `known` secrets, and anything that looks like one, masked."""
     for secret in sorted(filter(None, known), key=len, reverse=True):
         text = text.replace(secret, HIDDEN)

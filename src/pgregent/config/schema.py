@@ -31,7 +31,7 @@ from pgregent.config.sections.base import (
     Secret,
     Section,
     Text,
-    mistake,
+    config_error,
 )
 from pgregent.config.sections.basebackup import Options, arguments
 from pgregent.config.sections.callbacks import Callbacks, Command
@@ -52,13 +52,13 @@ from pgregent.config.types import (
     seconds,
     size,
 )
-from pgregent.ports.postgres import ReplicaMethod, Restoration
+from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 
 ANY_OTHER = "(any other)"
-_MISSPELT = 0.8
-_LEAST_LEASE = 4
+_TAG_SIMILARITY = 0.8
+_MIN_WATCHDOG_LEASE = 4
 """Minimum lease in seconds with a watchdog: the guard stops PostgreSQL 2 s before it expires."""
-_OURS = ("postgresql.conf", "postgresql.custom.conf", "pgregent.role.conf")
+_GENERATED_FILES = ("postgresql.conf", "postgresql.custom.conf", "pgregent.role.conf")
 SSL_MODES = ("disable", "allow", "prefer", "require", "verify-ca", "verify-full")
 _SOCKET_BYTES_MAX = 107
 _FLAGS = ("nofailover", "noloadbalance", "clonefrom", "nosync", "nostream")
@@ -80,9 +80,11 @@ class _Listening(Section):
     @model_validator(mode="after")
     def _is_reachable(self) -> Self:
         if self.connect_address is None and self.listen.is_wildcard:
-            raise mistake("connect_address", f"an address, because listen is {self.listen}")
+            raise config_error("connect_address", f"an address, because listen is {self.listen}")
         if self.connect_address is not None and self.connect_address.is_wildcard:
-            raise mistake("connect_address", "a single address that other members can connect to")
+            raise config_error(
+                "connect_address", "a single address that other members can connect to"
+            )
         return self
 
 
@@ -236,21 +238,25 @@ class Postgresql(_Listening):
         return None if folder == info.data.get("data_dir") else folder
 
     @model_validator(mode="after")
-    def _files_are_the_operators(self) -> Self:
+    def _check_paths(self) -> Self:
         data, folder, custom = self.data_dir, self.config_dir or self.data_dir, self.custom_conf
         if folder != data and folder.is_relative_to(data):
-            raise mistake("config_dir", "a directory outside data_dir")
-        if custom is not None and custom.parent in (data, folder) and custom.name in _OURS:
-            raise mistake("custom_conf", "a file that pgregent does not write: rename it")
+            raise config_error("config_dir", "a directory outside data_dir")
+        if (
+            custom is not None
+            and custom.parent in (data, folder)
+            and custom.name in _GENERATED_FILES
+        ):
+            raise config_error("custom_conf", "a file that pgregent does not write: rename it")
         socket = f"{data}.pgregent/socket/.s.PGSQL.{self.listen.port}"
         if self.use_unix_socket and len(os.fsencode(socket)) > _SOCKET_BYTES_MAX:
             expected = f"false, because {socket} has more than {_SOCKET_BYTES_MAX} bytes"
-            raise mistake("use_unix_socket", expected)
+            raise config_error("use_unix_socket", expected)
         return self
 
 
-def _restoration(value: object) -> Restoration:
-    if not isinstance(value, Restoration):
+def _restoration(value: object) -> BackupBootstrap:
+    if not isinstance(value, BackupBootstrap):
         raise ValueError("the name of a section of `bootstrap`")
     return value
 
@@ -264,7 +270,7 @@ class Bootstrap(Section):
         description="initdb options, added to UTF8, C.UTF-8 and data checksums; `auth`, "
         "`auth-local` and `auth-host` apply only if `postgresql.pg_hba` is not set",
     )
-    method: Annotated[Restoration | None, PlainValidator(_restoration)] = Field(
+    method: Annotated[BackupBootstrap | None, PlainValidator(_restoration)] = Field(
         default=None,
         description="creates the cluster from a backup (for example for PITR): the name of a "
         "section of `bootstrap` with your own `command`; see [Scripts](#scripts)",
@@ -331,7 +337,7 @@ class Tags(Section):
         if not isinstance(data, dict):
             return data
         items = cast(dict[Any, Any], data)
-        custom = {k: v for k, v in items.items() if nearest(str(k), _TAGS, _MISSPELT) is None}
+        custom = {k: v for k, v in items.items() if nearest(str(k), _TAGS, _TAG_SIMILARITY) is None}
         rest: dict[Any, Any] = {k: v for k, v in items.items() if k not in custom}
         return rest | {ANY_OTHER: {k: v for k, v in custom.items() if v is not None}}
 
@@ -423,9 +429,9 @@ class Pgregent(Section):
     )
 
     @model_validator(mode="after")
-    def _lease_outlasts_suspicion(self) -> Self:
+    def _check_lease(self) -> Self:
         if self.lease <= self.suspect_after:
-            raise mistake("lease", f"more than suspect_after, which is {self.suspect_after:g}")
+            raise config_error("lease", f"more than suspect_after, which is {self.suspect_after:g}")
         return self
 
 
@@ -457,19 +463,19 @@ class AgentConfig(Section):
     pgregent: Pgregent = Pgregent()
 
     @model_validator(mode="after")
-    def _lease_outlasts_the_watchdog(self) -> Self:
-        if self.watchdog.mode == "required" and self.pgregent.lease < _LEAST_LEASE:
-            raise mistake(
-                "watchdog", f"pgregent.lease of at least {_LEAST_LEASE} s in mode `required`"
+    def _check_watchdog_lease(self) -> Self:
+        if self.watchdog.mode == "required" and self.pgregent.lease < _MIN_WATCHDOG_LEASE:
+            raise config_error(
+                "watchdog", f"pgregent.lease of at least {_MIN_WATCHDOG_LEASE} s in mode `required`"
             )
         return self
 
     @model_validator(mode="after")
-    def _has_a_key_if_protected(self) -> Self:
+    def _check_key_is_set(self) -> Self:
         rest = self.restapi
         protected = rest.authentication is not None or rest.verify_client == "optional"
         if protected and not self.secret:
-            raise mistake(
+            raise config_error(
                 ("postgresql", "authentication", "replication", "password"),
                 "a password, or pgregent.key: the agents derive their key from it, and without a "
                 "key any user of their hosts could bypass the checks of `restapi`",
@@ -509,7 +515,7 @@ class AgentConfig(Section):
     def replica_methods(self, dcs: Dcs) -> tuple[ReplicaMethod, ...]:
         """Return the methods for cloning this member, in order; () means pg_basebackup."""
         own, wanted = self.postgresql.create_replica_methods, dcs.standby_cluster
-        if not wanted.counts or not wanted.create_replica_methods:
+        if not wanted.is_configured or not wanted.create_replica_methods:
             return own
         known = {method.name: method for method in (ReplicaMethod("basebackup"), *own)}
         return tuple(known[name] for name in wanted.create_replica_methods if name in known)

@@ -7,12 +7,12 @@ _CHARS_MAX = 100
 """Comparison time grows faster than the length, and no known name is this long."""
 
 
-def nearest(name: str, known: Iterable[str], alike: float = 0.6) -> str | None:
+def nearest(name: str, known: Iterable[str], cutoff: float = 0.6) -> str | None:
     """Return the closest known name, or None. `cutoff` is from 0 (anything) to 1 (equal)."""
     if len(name) > _CHARS_MAX:
         return None
     by_lower = {k.lower(): k for k in known}
-    matches = get_close_matches(name.lower(), by_lower, n=1, cutoff=alike)
+    matches = get_close_matches(name.lower(), by_lower, n=1, cutoff=cutoff)
     return by_lower[matches[0]] if matches else None
 
 

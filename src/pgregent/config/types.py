@@ -9,7 +9,7 @@ from pydantic import BeforeValidator, PlainValidator
 
 Scalar = str | int | float | bool
 
-_WORDS = {"on": True, "yes": True, "true": True, "off": False, "no": False, "false": False}
+_BOOLEANS = {"on": True, "yes": True, "true": True, "off": False, "no": False, "false": False}
 _NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}")
 _SIZE = re.compile(r"([0-9]{1,15}) *(|B|kB|MB|GB|TB)")
 _UNITS = {"": 1, "B": 1, "kB": 1 << 10, "MB": 1 << 20, "GB": 1 << 30, "TB": 1 << 40}
@@ -23,7 +23,7 @@ _PERMISSIONS = ("READ", "WRITE", "CREATE", "DELETE", "ADMIN", "ALL")
 
 _INITDB_AUTH = ("auth", "auth-local", "auth-host")
 # initdb options that pgregent sets itself, or that would break its guarantees.
-_INITDB_OWN = frozenset(
+_INITDB_RESERVED = frozenset(
     {"pgdata", "pwfile", "pwprompt", "username", "no-sync", "nosync", "sync-only", "no-clean"}
     | {"waldir", "version", "show", *_INITDB_AUTH}
 )
@@ -70,7 +70,7 @@ def parse_host_port(value: object) -> HostPort:
 
 
 @dataclass(frozen=True, slots=True)
-class Expecting(BeforeValidator):
+class DescribedValidator(BeforeValidator):
     """A validator that describes the values it accepts, for the manual."""
 
     expects: str = ""
@@ -87,7 +87,7 @@ def _number(value: object) -> float | int | None:
     return value
 
 
-def seconds(low: float, high: float) -> Expecting:
+def seconds(low: float, high: float) -> DescribedValidator:
     """Return a validator for a number of seconds from `low` to `high`, inclusive."""
 
     def check(value: object) -> float:
@@ -96,10 +96,10 @@ def seconds(low: float, high: float) -> Expecting:
             raise ValueError(f"a number of seconds from {low:g} to {high:g}, without a unit")
         return float(number)
 
-    return Expecting(check, expects=f"{low:g} to {high:g} s")
+    return DescribedValidator(check, expects=f"{low:g} to {high:g} s")
 
 
-def integer(low: int, high: int) -> Expecting:
+def integer(low: int, high: int) -> DescribedValidator:
     """Return a validator for an integer from `low` to `high`, inclusive."""
 
     def check(value: object) -> int:
@@ -108,10 +108,10 @@ def integer(low: int, high: int) -> Expecting:
             raise ValueError(f"an integer from {low} to {high}")
         return int(number)
 
-    return Expecting(check, expects=f"{low} to {high}")
+    return DescribedValidator(check, expects=f"{low} to {high}")
 
 
-def size(low: int) -> Expecting:
+def size(low: int) -> DescribedValidator:
     """Return a validator for at least `low` bytes, optionally with one of PostgreSQL's units."""
 
     def check(value: object) -> int:
@@ -123,26 +123,26 @@ def size(low: int) -> Expecting:
             )
         return number
 
-    return Expecting(check, expects=f"from {low >> 10}kB")
+    return DescribedValidator(check, expects=f"from {low >> 10}kB")
 
 
-def choice(*allowed: str, **spelt: str) -> Expecting:
+def choice(*allowed: str, **aliases: str) -> DescribedValidator:
     """Return a validator for one of `allowed` or of `aliases`. Booleans mean "on" and "off"."""
 
     def check(value: object) -> str:
         if isinstance(value, bool):
             value = "on" if value else "off"
         word = value.lower() if isinstance(value, str) else ""
-        word = spelt.get(word, word)
+        word = aliases.get(word, word)
         if word not in allowed:
             raise ValueError(f"one of {', '.join(allowed)}")
         return word
 
-    return Expecting(check, expects=", ".join(allowed))
+    return DescribedValidator(check, expects=", ".join(allowed))
 
 
 def _flag(value: object) -> bool:
-    known = _WORDS.get(value.lower()) if isinstance(value, str) else value
+    known = _BOOLEANS.get(value.lower()) if isinstance(value, str) else value
     if not isinstance(known, bool):
         raise ValueError("true or false")
     return known
@@ -290,7 +290,7 @@ def _initdb_option(name: object, text: object, expected: str) -> str:
     if not isinstance(name, str) or not re.fullmatch(r"[a-z][a-z-]*", name):
         raise ValueError(expected)
     # initdb accepts any prefix of an option's name.
-    own = name not in _INITDB_AUTH and any(full.startswith(name) for full in _INITDB_OWN)
+    own = name not in _INITDB_AUTH and any(full.startswith(name) for full in _INITDB_RESERVED)
     if own:
         raise ValueError(f"initdb's options without {name!r}, which pgregent sets itself")
     if _SEGMENT_SIZE.startswith(name) and str(text) not in _SEGMENT_MEGABYTES:
@@ -306,8 +306,8 @@ HOST_PORT = PlainValidator(parse_host_port)
 HOSTS = _hosts("zoo", _ZOOKEEPER_PORT)
 ETCD_HOSTS = _hosts("etcd", ETCD_PORT)
 ETCD_HOST = PlainValidator(lambda value: _host(value, ETCD_PORT, "a host, as in `etcd1:2379`"))
-FLAG = Expecting(_flag, expects="true, false")
-DURATION = Expecting(duration, expects="seconds, or with ms, s, min, h, d")
+FLAG = DescribedValidator(_flag, expects="true, false")
+DURATION = DescribedValidator(duration, expects="seconds, or with ms, s, min, h, d")
 TEXT = BeforeValidator(_text)
 SECRET = BeforeValidator(_secret)
 NAME = BeforeValidator(_name)

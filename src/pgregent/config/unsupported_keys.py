@@ -5,18 +5,18 @@ from collections.abc import Mapping
 
 _DCS = "expected `etcd3` or `zookeeper`: move the Patroni cluster to one of them first"
 _MEMBERS = "list all etcd members in `hosts`"
-_NO_VETO = "pgregent lets no script delay a failover: remove it"
+_NO_HOOKS = "pgregent lets no script delay a failover: remove it"
 _PARAMETERS = "PostgreSQL's configuration file is always postgresql.conf: remove it"
 
-DCS_LATER = frozenset({"consul", "exhibitor", "kubernetes", "raft"})
+UNSUPPORTED_DCS = frozenset({"consul", "exhibitor", "kubernetes", "raft"})
 
-LATER: Mapping[str, Mapping[str, str]] = {
-    "": {**dict.fromkeys(sorted(DCS_LATER), _DCS), "citus": "keep Citus clusters on Patroni"},
+UNSUPPORTED_KEYS: Mapping[str, Mapping[str, str]] = {
+    "": {**dict.fromkeys(sorted(UNSUPPORTED_DCS), _DCS), "citus": "keep Citus clusters on Patroni"},
     "etcd3": dict.fromkeys(("proxy", "use_proxies", "srv", "srv_suffix"), _MEMBERS),
     "postgresql": {
         "bin_name": "PostgreSQL's programs must have their standard names: set bin_dir instead",
-        "pre_promote": _NO_VETO,
-        "before_stop": _NO_VETO,
+        "pre_promote": _NO_HOOKS,
+        "before_stop": _NO_HOOKS,
         "krbsrvname": "agents authenticate by password or certificate: remove it",
         "config_base_name": _PARAMETERS,
     },

@@ -19,7 +19,7 @@ _DYNAMIC: Keys = ("bootstrap", "dcs", "postgresql")
 def file_warnings(document: Document, config: AgentConfig) -> tuple[Finding, ...]:
     """Return the warnings about an agent's valid file, parsed as `config`, in line order."""
     found = [
-        *document.remarks,
+        *document.warnings,
         *_postgresql(document, _LOCAL, local=True),
         *_postgresql(document, _DYNAMIC, local=False),
         *_without_effect(document, AgentConfig),

@@ -29,7 +29,7 @@ class Finding:
     variable: str = ""
     file: str = ""
 
-    def worded(self, where: str) -> str:
+    def format(self, where: str) -> str:
         """Format the finding as one line. `where` names the configuration, such as its file."""
         if self.variable:
             of = f" ({self.key})" if self.key else ""
@@ -48,9 +48,9 @@ class Document:
     value: Any = None
     lines: dict[Keys, int] = field(default_factory=dict[Keys, int])
     files: dict[Keys, str] = field(default_factory=dict[Keys, str])
-    mistakes: list[Finding] = field(default_factory=list[Finding])
-    doubles: list[Finding] = field(default_factory=list[Finding])
-    remarks: list[Finding] = field(default_factory=list[Finding])
+    errors: list[Finding] = field(default_factory=list[Finding])
+    duplicates: list[Finding] = field(default_factory=list[Finding])
+    warnings: list[Finding] = field(default_factory=list[Finding])
     variables: dict[Keys, str] = field(default_factory=dict[Keys, str])
 
     def finding(self, keys: Keys, text: str) -> Finding:
@@ -72,11 +72,11 @@ class Document:
         around = self.at(keys[:-1])
         return isinstance(around, dict) and keys[-1] in around
 
-    def remark(self, keys: Keys, text: str) -> None:
+    def warn(self, keys: Keys, text: str) -> None:
         """Add a warning about the key `keys`."""
-        self.remarks.append(self.finding(keys, text))
+        self.warnings.append(self.finding(keys, text))
 
-    def take(self, keys: Keys) -> Any:
+    def pop(self, keys: Keys) -> Any:
         """Remove the key `keys` and return its value, or None."""
         return self.at(keys[:-1]).pop(keys[-1]) if self.has(keys) else None
 
@@ -92,18 +92,18 @@ class Document:
             section = section[key]
         return section
 
-    def put(self, keys: Keys, value: Any, of: Keys) -> None:
+    def put(self, keys: Keys, value: Any, like: Keys) -> None:
         """Set the value at the path `keys`. Findings about it point to the line of `like`."""
         if (section := self.ensure_section(keys[:-1])) is None:
             return
         section[keys[-1]] = value
-        _copy_below(self.lines, of, keys)
-        _copy_below(self.files, of, keys)
-        _copy_below(self.variables, of, keys)
+        _copy_below(self.lines, like, keys)
+        _copy_below(self.files, like, keys)
+        _copy_below(self.variables, like, keys)
 
     def move(self, old: Keys, new: Keys) -> None:
         """Move the key `old` to the path `new`."""
-        self.put(new, self.take(old), old)
+        self.put(new, self.pop(old), old)
 
 
 def _nearest_around(known: Mapping[Keys, T], keys: Keys) -> T | None:
@@ -131,28 +131,28 @@ def parse_yaml(text: str) -> Document:
     try:
         node = loader.get_single_node()  # pyright: ignore[reportUnknownMemberType, reportUnknownVariableType]
         if node is None:
-            document.mistakes.append(Finding(0, "", "the file is empty"))
+            document.errors.append(Finding(0, "", "the file is empty"))
             return document
-        _note_lines(document, node, ())  # pyright: ignore[reportUnknownArgumentType]
+        _record_lines(document, node, ())  # pyright: ignore[reportUnknownArgumentType]
         document.value = loader.construct_document(node)  # pyright: ignore
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         line = mark.line + 1 if mark else 0
-        why = f"not valid YAML: {error.problem}{_look_alike(text, line)}"
-        document.mistakes.append(Finding(line, "", why))
+        why = f"not valid YAML: {error.problem}{_no_break_space_hint(text, line)}"
+        document.errors.append(Finding(line, "", why))
     except (yaml.YAMLError, ValueError, RecursionError) as error:
         reason = "nested too deeply" if isinstance(error, RecursionError) else str(error)
-        document.mistakes.append(Finding(0, "", f"not valid YAML: {reason}"))
+        document.errors.append(Finding(0, "", f"not valid YAML: {reason}"))
     finally:
         loader.dispose()  # pyright: ignore[reportUnknownMemberType]
-    if not document.mistakes and not isinstance(document.value, dict):
+    if not document.errors and not isinstance(document.value, dict):
         kind = "a list" if isinstance(document.value, list) else "a single value"
         text = f"found {kind}, expected a mapping of sections"
-        document.mistakes.append(Finding(1, "", text))
+        document.errors.append(Finding(1, "", text))
     return document
 
 
-def _look_alike(text: str, line: int) -> str:
+def _no_break_space_hint(text: str, line: int) -> str:
     """Return a hint if a line up to `line` has a no-break space, as after pasting from a web
     page."""
     lines = [n for n, one in enumerate(text.splitlines()[:line], 1) if _NO_BREAK_SPACE in one]
@@ -161,13 +161,13 @@ def _look_alike(text: str, line: int) -> str:
     return f"; line {lines[-1]} has a no-break space: replace it with a normal space"
 
 
-def _note_lines(document: Document, node: yaml.Node, path: Keys) -> None:
+def _record_lines(document: Document, node: yaml.Node, path: Keys) -> None:
     if len(path) > _DEPTH_MAX:
         raise RecursionError
     if isinstance(node, yaml.SequenceNode):
         for i, item in enumerate(node.value):
             document.lines[(*path, i)] = item.start_mark.line + 1
-            _note_lines(document, item, (*path, i))
+            _record_lines(document, item, (*path, i))
     if not isinstance(node, yaml.MappingNode):
         return
     seen: dict[str, int] = {}
@@ -175,13 +175,13 @@ def _note_lines(document: Document, node: yaml.Node, path: Keys) -> None:
         name, line = str(key.value), key.start_mark.line + 1
         if name in seen and name != "<<":
             text = f"given twice, first in line {seen[name]}"
-            document.doubles.append(Finding(line, dotted((*path, name)), text))
+            document.duplicates.append(Finding(line, dotted((*path, name)), text))
         seen[name] = line
         document.lines[(*path, name)] = line
-        _note_lines(document, value, (*path, name))
+        _record_lines(document, value, (*path, name))
 
 
-def shown(loc: Keys, value: object) -> str:
+def display_value(loc: Keys, value: object) -> str:
     """Format a value for a message: hide secrets, and truncate long strings."""
     match value:
         case None:

@@ -7,7 +7,7 @@ The seals keep commits safe, however long that is.
 """
 
 from pgregent.core.effects import Detach
-from pgregent.core.lease import AGENT_RESTART_LIMIT, authority_until
+from pgregent.core.lease import AGENT_RESTART_LIMIT, lease_end
 from pgregent.core.state import State
 
 ANNOUNCE_LIMIT = 3.0
@@ -31,7 +31,7 @@ def awaited_term(state: State) -> int:
     return register.term if awaited else 0
 
 
-def patience(state: State) -> tuple[float, float]:
+def suspicion_timeouts(state: State) -> tuple[float, float]:
     """The seconds after which a primary is suspected: without any response from its agent or its
     PostgreSQL; and without a heartbeat from its agent."""
     if awaited_term(state):
@@ -44,7 +44,7 @@ def plan_agent_restart(state: State) -> None:
     since = state.agent_restart_since
     if state.now < since or state.exiting:
         return
-    kept = state.server.deadline_kept
+    kept = state.server.confirmed_deadline
     has_time = kept is not None and kept >= since + AGENT_RESTART_LIMIT
     if not has_time and _needs_time(state) and state.now - since < ANNOUNCE_LIMIT:
         return
@@ -59,4 +59,4 @@ def _needs_time(state: State) -> bool:
         return False
     if state.leaving is not None:
         return False
-    return authority_until(state) is not None
+    return lease_end(state) is not None

@@ -5,22 +5,22 @@ the cluster was released to Patroni, the agents end instead."""
 from dataclasses import replace
 
 from pgregent.core.effects import Exit, Initdb, Start, Stop
-from pgregent.core.failover.standby_leader import following
+from pgregent.core.failover.standby_leader import as_standby_cluster
 from pgregent.core.health import why_unfit
-from pgregent.core.requests import do, write
+from pgregent.core.requests import request, write_register
 from pgregent.core.state import State
-from pgregent.core.types import PgState, Register, Rule, Stage, Term
+from pgregent.core.types import PgState, Register, Stage, SyncSet, Term
 
 TAKEOVER_AFTER = 30.0
 """Seconds of silence after which another member creates the cluster instead: nothing was
 acknowledged before term 1, so nothing can be lost."""
-LOOK_AROUND = 1.0
+DISCOVERY_TIME = 1.0
 """Seconds after its start in which a member discovers the others. The first by name creates the
 cluster, so that the first primary is predictable."""
 TURN_AFTER = 4.0
 """Seconds for which a member leaves the creation to the first one by name. They count from when it
 found the DCS empty, since all members may have waited for the DCS."""
-CREATE_PATIENCE = 2.0
+MIN_CREATE_TIME = 2.0
 """Seconds from a member's claim to the end of the creation, at least: the DCS may have been
 emptied, and members that have the cluster may be about to say so."""
 
@@ -29,9 +29,9 @@ def plan_bootstrap(state: State) -> None:
     """Create the cluster, or wait for the member that does."""
     register = state.register
     if register is None:
-        _take_register(state)
+        _claim_register(state)
     elif register.released:
-        _end(state, register)
+        _exit_after_release(state, register)
     elif state.is_primary and state.read_at == float("-inf"):
         # An earlier agent made the claim, perhaps long ago: this disk may be an old one.
         state.why = "reading the DCS to check whether this member still has to create the cluster"
@@ -43,17 +43,17 @@ def plan_bootstrap(state: State) -> None:
         peer = state.peer(name)
         silent = state.now - max(peer.heard_at, state.started_at, state.register_seen_at)
         if silent > TAKEOVER_AFTER and state.postgres.state is PgState.ABSENT:
-            write(state, _claim(state, register.seq))
+            write_register(state, _claim(state, register.seq))
 
 
-def _end(state: State, register: Register) -> None:
+def _exit_after_release(state: State, register: Register) -> None:
     """Stop this agent and its server, which still ran when the cluster was released to Patroni."""
     state.why = f"{register.why}; this agent exits"
     if state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
         state.exiting = True
         state.out.append(Exit())
     else:
-        do(state, Stop(immediate=True), preempt=True)
+        request(state, Stop(immediate=True), preempt=True)
 
 
 def _claim(state: State, seq: int) -> Register:
@@ -61,12 +61,12 @@ def _claim(state: State, seq: int) -> Register:
     return Register(seq + 1, 0, 0, state.me, (), False, "", (), why, plain_slots=True)
 
 
-def _take_register(state: State) -> None:
+def _claim_register(state: State) -> None:
     if not state.register_absent:
-        state.why = f"waiting for the DCS: {state.dcs_why}"
+        state.why = f"waiting for the DCS: {state.dcs_error}"
     elif state.postgres.state is PgState.UNKNOWN:
         state.why = "checking the data directory"
-    elif holder := _has_data(state):
+    elif holder := _member_with_data(state):
         state.why = (
             f"the DCS is empty, but {holder} has the cluster's data: waiting for {holder} to "
             "restore the register"
@@ -82,14 +82,14 @@ def _take_register(state: State) -> None:
         state.why = f"waiting for {first} to create the cluster"
     elif state.settings.follows:
         why = f"{state.me.name} is creating the standby cluster as its leader"
-        write(state, following(state, None, why))
+        write_register(state, as_standby_cluster(state, None, why))
     else:
-        write(state, _claim(state, 0))
+        write_register(state, _claim(state, 0))
 
 
 def _whose_turn(state: State) -> str:
     """Who is to create the cluster before this member does; empty: it is this member's turn."""
-    if state.now - state.started_at < LOOK_AROUND:
+    if state.now - state.started_at < DISCOVERY_TIME:
         return "any member that is still starting"
     if state.now - state.absent_since >= TURN_AFTER:
         return ""
@@ -98,7 +98,7 @@ def _whose_turn(state: State) -> str:
     return first if first < state.me.name else ""
 
 
-def _has_data(state: State) -> str:
+def _member_with_data(state: State) -> str:
     """A member whose copy of the register shows that the cluster exists; empty if none is known."""
     records = (peer.record for peer in state.peers.values())
     return next((r.incarnation.name for r in records if r and r.register and r.register.term), "")
@@ -107,45 +107,45 @@ def _has_data(state: State) -> str:
 def _create(state: State, register: Register) -> None:
     postgres = state.postgres
     match postgres.state:
-        case PgState.ABSENT if holder := _has_data(state):
+        case PgState.ABSENT if holder := _member_with_data(state):
             state.why = (
                 f"not creating a cluster: {holder} already has one, and must restore its register "
                 "in the DCS"
             )
         case PgState.ABSENT:
             state.why = "creating the cluster: running initdb"
-            do(state, Initdb())
+            request(state, Initdb())
         case PgState.STOPPED if postgres.disk_timeline:
             state.why = "creating the cluster: starting PostgreSQL"
-            do(state, Start(postgres.disk_timeline, Rule(state.me, 0, ()), None))
-        case PgState.PRIMARY if not state.began:
+            request(state, Start(postgres.disk_timeline, SyncSet(state.me, 0, ()), None))
+        case PgState.PRIMARY if not state.started_server:
             # An earlier agent started it, and may not have created the roles: start it again.
-            do(state, Stop(immediate=False))
-        case PgState.PRIMARY if holder := _has_data(state):
+            request(state, Stop(immediate=False))
+        case PgState.PRIMARY if holder := _member_with_data(state):
             state.why = (
                 f"not creating a cluster: {holder} already has one, and must restore its register "
                 "in the DCS"
             )
-        case PgState.PRIMARY if state.now - state.register_seen_at < CREATE_PATIENCE:
+        case PgState.PRIMARY if state.now - state.register_seen_at < MIN_CREATE_TIME:
             state.why = (
                 "creating the cluster: waiting in case a member with existing data is starting"
             )
         case PgState.PRIMARY if postgres.system_id and postgres.position is not None:
-            _created(state, register, postgres.position.timeline)
+            _register_new_cluster(state, register, postgres.position.timeline)
         case _:
             state.why = "creating the cluster: waiting for PostgreSQL"
 
 
-def _created(state: State, register: Register, term: int) -> None:
+def _register_new_cluster(state: State, register: Register, term: int) -> None:
     why = f"{state.me.name} created the cluster"
     state.durable = replace(state.durable, promoted=term)
     created = replace(
         register,
         seq=register.seq + 1,
         term=term,
-        rules=(Rule(state.me, 0, ()),),
+        rules=(SyncSet(state.me, 0, ()),),
         system_id=state.postgres.system_id,
         terms=(Term(term, state.me, 0, 0, why, state.epoch),),
         why=why,
     )
-    write(state, created)
+    write_register(state, created)

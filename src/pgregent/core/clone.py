@@ -1,54 +1,54 @@
 """Takes a base backup while the member's own data directory stays in use."""
 
-from pgregent.core.cascading import relays
-from pgregent.core.effects import Copy
+from pgregent.core.cascading import can_be_upstream
+from pgregent.core.effects import PrepareClone
 from pgregent.core.events import Done, Failed
 from pgregent.core.state import State
 from pgregent.core.types import Incarnation, Register
-from pgregent.core.upstream import data_origin
+from pgregent.core.upstream import clone_upstream
 
-COPY_RETRY = 5.0
+CLONE_RETRY = 5.0
 """Seconds before a failed base backup is retried."""
 
 
-def copied(state: State, register: Register) -> bool:
+def ensure_clone(state: State, register: Register) -> bool:
     """Start a base backup unless a suitable one is complete or running; returns whether one is
     complete. The member keeps its own data until then."""
-    source, of = data_origin(state, register), copy_source(state, register)
-    wanted = Copy(source, register.term, of, state.copies_leader)
-    if state.copied == wanted:
+    source, donor = clone_upstream(state, register), clone_donor(state, register)
+    wanted = PrepareClone(source, register.term, donor, state.reinit_from_leader)
+    if state.clone_ready == wanted:
         return True
-    state.copied = None
-    if state.copy != wanted and state.now - state.copy_failed_at >= COPY_RETRY:
-        state.copy = wanted
+    state.clone_ready = None
+    if state.clone_in_progress != wanted and state.now - state.clone_failed_at >= CLONE_RETRY:
+        state.clone_in_progress = wanted
         state.out.append(wanted)
     return False
 
 
-def copy_source(state: State, register: Register) -> Incarnation:
+def clone_donor(state: State, register: Register) -> Incarnation:
     """The member to clone: a standby tagged clonefrom, or else the upstream."""
-    if state.copies_primary or state.copies_leader or register.follows:
-        return data_origin(state, register)
+    if state.clone_from_primary or state.reinit_from_leader or register.follows:
+        return clone_upstream(state, register)
     for name in sorted(state.peers):
-        record = state.told_lately(name)
-        if record is not None and record.clone_source and relays(record, register):
+        record = state.recent_record_or_dcs(name)
+        if record is not None and record.clone_source and can_be_upstream(record, register):
             return record.incarnation
     return register.primary
 
 
-def copy_answered(state: State, answer: Done | Failed) -> None:
+def handle_clone_result(state: State, answer: Done | Failed) -> None:
     """Note that the base backup is complete or has failed. Results of earlier ones are ignored."""
-    effect = state.copy
+    effect = state.clone_in_progress
     if effect is None or effect != answer.effect:
         return
-    state.copy = None
+    state.clone_in_progress = None
     if isinstance(answer, Done):
-        state.copied, state.copies_primary = effect, False
-    elif effect.of not in (None, effect.source):
-        state.copies_primary = True
-        state.announce("failed", f"base backup of {effect.of.name}: {answer.reason}")
+        state.clone_ready, state.clone_from_primary = effect, False
+    elif effect.donor not in (None, effect.source):
+        state.clone_from_primary = True
+        state.announce("failed", f"base backup of {effect.donor.name}: {answer.reason}")
     else:
-        state.copy_failed_at = state.now
+        state.clone_failed_at = state.now
         state.announce("failed", f"base backup: {answer.reason}")
         if state.reinitializing:
             # The member's own data is intact: the operator decides whether to try again.

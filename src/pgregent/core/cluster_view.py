@@ -5,24 +5,24 @@ from dataclasses import replace
 from pgregent.core.agent_restart import awaited_term
 from pgregent.core.cascading import streams_from_primary
 from pgregent.core.events import CasAnswer, PeerClosed, Probed
-from pgregent.core.failover.asynchronous import note_told
+from pgregent.core.failover.asynchronous import note_reported_wal_ends
 from pgregent.core.operations.removal import forget_removed
 from pgregent.core.rejoin import MAX_TERMS
 from pgregent.core.state import Peer, State
 from pgregent.core.types import PgState, Record, Register, Stage
-from pgregent.core.wal_high_water import note_proved
+from pgregent.core.wal_high_water import note_high_water
 
-SPEAKS_EVERY = 0.5
+HEARD_WITHIN = 0.5
 """Seconds within which a live agent is heard at least once, even if another agent with the same
 name interrupts its channel."""
 
 
-def see(state: State, register: Register) -> None:
+def accept_register(state: State, register: Register) -> None:
     """Keep `register` if it is newer than the known one."""
     known = state.register
     if known is not None and register.seq <= known.seq:
         return
-    if is_anothers(known, register):
+    if is_foreign_register(known, register):
         return
     created = known is not None and known.term == 0 and not known.follows
     claimed = created and state.is_primary
@@ -40,7 +40,7 @@ def see(state: State, register: Register) -> None:
     state.durable = replace(state.durable, register=register)
     state.seq_seen_at = state.now
     state.register_absent = False
-    _restored(state, register)
+    _note_register_restored(state, register)
     if changed:
         state.register_seen_at = state.now
         if register.electing:
@@ -61,33 +61,33 @@ def _may_have_created(state: State, register: Register) -> bool:
     return state.durable.promoted > 0 and (listed or forgotten)
 
 
-def register_read(
+def handle_register_read(
     state: State, register: Register | None, asked_at: float, members: tuple[Record, ...]
 ) -> None:
     """Apply the result of a linearizable read of the DCS."""
     if state.put_failure and not state.dcs_reads:
         state.put_at = float("-inf")  # The DCS is back: see at once whether it takes writes.
     state.dcs_reads, state.dcs_foreign = True, False
-    state.dcs_ok, state.dcs_why = not state.put_failure, state.put_failure
-    state.stored = next((r for r in members if r.incarnation.name == state.me.name), None)
+    state.dcs_ok, state.dcs_error = not state.put_failure, state.put_failure
+    state.own_dcs_record = next((r for r in members if r.incarnation.name == state.me.name), None)
     known = state.register
     if register is None:
         if known is None and not state.register_absent:
             state.register_absent, state.absent_since = True, state.now
         if known is not None and asked_at > state.seq_seen_at:
-            _lost(state, 0)
-    elif is_anothers(known, register):
+            _note_register_lost(state, 0)
+    elif is_foreign_register(known, register):
         state.dcs_ok, state.dcs_foreign = False, True
-        state.dcs_why = (
+        state.dcs_error = (
             "the DCS holds the register of another cluster: correct this member's DCS or scope"
         )
     else:
-        see(state, register)
+        accept_register(state, register)
         newest = state.register
         if newest is None:
             return
         if register.is_copy_of(newest):
-            _restored(state, newest)
+            _note_register_restored(state, newest)
             if register != newest:
                 # This copy came from a member of an older release, and lacks the newer fields.
                 state.durable = replace(state.durable, register=register)
@@ -95,110 +95,110 @@ def register_read(
             if not register.electing:
                 state.confirmed_at = max(state.confirmed_at, asked_at)
         elif register.seq <= newest.seq and asked_at > state.seq_seen_at:
-            _lost(state, register.seq)
+            _note_register_lost(state, register.seq)
     for record in members:
-        _member_read(state, record)
+        _handle_dcs_record(state, record)
     forget_removed(state, {record.incarnation.name for record in members})
 
 
-def member_put(state: State, failure: str) -> None:
+def handle_member_put(state: State, failure: str) -> None:
     """Note whether the DCS takes writes. One that is full, for instance, still answers reads."""
     state.put_failure = f"writes to the DCS fail: {failure}" if failure else ""
     if state.dcs_reads and not state.dcs_foreign:
-        state.dcs_ok, state.dcs_why = not failure, state.put_failure
+        state.dcs_ok, state.dcs_error = not failure, state.put_failure
 
 
-def is_anothers(known: Register | None, shown: Register) -> bool:
+def is_foreign_register(known: Register | None, shown: Register) -> bool:
     """Whether `shown` is the register of another cluster than `known`."""
     if known is None or not known.system_id:
         return False
     return shown.system_id not in ("", known.system_id)
 
 
-def _lost(state: State, shown: int) -> None:
+def _note_register_lost(state: State, shown: int) -> None:
     if not state.register_lost:
         state.announce("dcs_lost", "the DCS lost data: the register is missing or outdated")
         state.lost_beat = state.beat + 1
     state.register_lost, state.lost_seq = True, shown
 
 
-def _restored(state: State, register: Register) -> None:
+def _note_register_restored(state: State, register: Register) -> None:
     """Note that the DCS has the newest register, again if it was lost there."""
     if state.register_lost:
         state.announce("dcs_restored", register.why)
     state.register_lost = False
 
 
-def _is_somebody_else(state: State, record: Record) -> bool:
+def _is_duplicate_or_foreign(state: State, record: Record) -> bool:
     """Whether the record is from another agent than the member whose name it has: from a member of
     another cluster in the same scope, or from a second agent that uses the name while the first one
     is heard."""
-    if record.register is not None and is_anothers(state.register, record.register):
+    if record.register is not None and is_foreign_register(state.register, record.register):
         return True
     peer = state.peer(record.incarnation.name)
     known = peer.record
-    if known is None or _place(known) == _place(record) or known.agent_restarts:
+    if known is None or _agent_identity(known) == _agent_identity(record) or known.agent_restarts:
         return False
-    if peer.closed or state.now - peer.heard_at > SPEAKS_EVERY:
+    if peer.closed or state.now - peer.heard_at > HEARD_WITHIN:
         return False
     # This may also be the member's next agent. Then the one before is not heard again.
-    peer.namesake = _where(record)
+    peer.duplicate = _describe_agent(record)
     return True
 
 
-def _tell_of_namesake(state: State, peer: Peer, record: Record) -> None:
+def _report_duplicate(state: State, peer: Peer, record: Record) -> None:
     """Report that two agents use one name, if another one was heard since this one's last
     record."""
-    same = peer.record is not None and _place(peer.record) == _place(record)
+    same = peer.record is not None and _agent_identity(peer.record) == _agent_identity(record)
     # The DCS may have shown meanwhile that the supposed second agent is the member's next one.
-    another = peer.namesake not in ("", _where(record))
-    if another and same and peer.namesake != peer.namesake_told:
-        peer.namesake_told = peer.namesake
+    another = peer.duplicate not in ("", _describe_agent(record))
+    if another and same and peer.duplicate != peer.duplicate_reported:
+        peer.duplicate_reported = peer.duplicate
         state.announce(
             "refused",
-            f"there are two agents named {record.incarnation.name}, at {_where(record)} and at "
-            f"{peer.namesake}; the second is ignored: stop it, and give it its own name and "
-            "data_dir",
+            f"there are two agents named {record.incarnation.name}, at {_describe_agent(record)} "
+            f"and at {peer.duplicate}; the second is ignored: stop it, and give it its own name "
+            "and data_dir",
         )
-    peer.namesake = ""
+    peer.duplicate = ""
 
 
-def _where(record: Record) -> str:
+def _describe_agent(record: Record) -> str:
     return f"{record.api_url} (process {record.agent_pid})"
 
 
-def _place(record: Record) -> tuple[str, int, str, int]:
+def _agent_identity(record: Record) -> tuple[str, int, str, int]:
     return record.host, record.port, record.api_url, record.agent_pid
 
 
-def _member_read(state: State, record: Record) -> None:
+def _handle_dcs_record(state: State, record: Record) -> None:
     if record.incarnation.name == state.me.name:
-        note_proved(state, record)
+        note_high_water(state, record)
         return
     peer = state.peer(record.incarnation.name)
     is_news = peer.record is None or record.beat > peer.record.beat
-    if is_news and _is_somebody_else(state, record):
+    if is_news and _is_duplicate_or_foreign(state, record):
         return
     # A WAL high-water mark stays valid, even if an earlier agent of the member reported it.
-    note_proved(state, record)
-    note_told(state, record)
+    note_high_water(state, record)
+    note_reported_wal_ends(state, record)
     if record.beat != peer.beat_seen:
         peer.beat_seen, peer.beat_changed_at = record.beat, state.now
     if is_news:
-        peer.keep(record, state.now)
+        peer.update(record, state.now)
         # The DCS may show that the next agent is back before there is a channel to it. Until there
         # is, the restart counts as under way.
         peer.agent_restarts = record.agent_restarts or peer.agent_restarts
 
 
-def cas_answered(state: State, answer: CasAnswer) -> None:
+def handle_cas_result(state: State, answer: CasAnswer) -> None:
     """Note that a CAS was stored, that it was not, or that its outcome is unknown."""
     if state.cas != answer.effect:
         return
     state.cas = None
     if answer.done:
-        _restored(state, answer.effect.register)
-        see(state, answer.effect.register)
+        _note_register_restored(state, answer.effect.register)
+        accept_register(state, answer.effect.register)
         state.server.written_seq = answer.effect.register.seq
         if state.register is not None and state.register.is_copy_of(answer.effect.register):
             state.read_at = max(state.read_at, answer.asked_at)
@@ -209,15 +209,15 @@ def cas_answered(state: State, answer: CasAnswer) -> None:
         # The DCS may have changed, and others may have acted on that: only newer answers count.
         state.lost_beat = state.beat + 1
         if answer.done is None:
-            state.dcs_why = f"the outcome of a write to the DCS is unknown: {answer.reason}"
+            state.dcs_error = f"the outcome of a write to the DCS is unknown: {answer.reason}"
 
 
-def peer_heard(state: State, record: Record) -> None:
+def handle_peer_record(state: State, record: Record) -> None:
     """Apply a peer's record that arrived over the channel."""
-    if _is_somebody_else(state, record):
+    if _is_duplicate_or_foreign(state, record):
         return
     peer = state.peer(record.incarnation.name)
-    _tell_of_namesake(state, peer, record)
+    _report_duplicate(state, peer, record)
     if peer.record is not None and peer.record.incarnation != record.incarnation:
         peer.granted_at, peer.granted_term = float("-inf"), 0
         peer.awaited_at = float("-inf")
@@ -225,13 +225,13 @@ def peer_heard(state: State, record: Record) -> None:
         record.replay_lsn > last.replay_lsn or record.promotion_steps > last.promotion_steps
     ):
         peer.not_primary_since = state.now
-    peer.keep(record, state.now)
+    peer.update(record, state.now)
     peer.heard_at, peer.closed = state.now, False
     peer.agent_restarts = record.agent_restarts
     if record.register is not None:
-        see(state, record.register)
-    note_proved(state, record)
-    note_told(state, record)
+        accept_register(state, record.register)
+    note_high_water(state, record)
+    note_reported_wal_ends(state, record)
     running = record.state is PgState.PRIMARY
     peer.not_primary_since = float("inf") if running else min(peer.not_primary_since, state.now)
     register = state.register
@@ -246,11 +246,11 @@ def peer_heard(state: State, record: Record) -> None:
         peer.granted_at, peer.granted_term = max(peer.granted_at, sent), record.grant
 
 
-def _wal_comes(state: State) -> bool:
+def _receives_wal(state: State) -> bool:
     return state.register is not None and streams_from_primary(state, state.register)
 
 
-def peer_evidence(state: State, event: PeerClosed | Probed) -> None:
+def handle_peer_evidence(state: State, event: PeerClosed | Probed) -> None:
     peer = state.peer(event.name)
     match event:
         case PeerClosed(_, positive):
@@ -261,7 +261,7 @@ def peer_evidence(state: State, event: PeerClosed | Probed) -> None:
             if answered:
                 peer.probed_ok_at = asked_at
                 _note_serving_without_agent(state, peer, asked_at)
-            elif refused or not (_wal_comes(state) or awaited_term(state)):
+            elif refused or not (_receives_wal(state) or awaited_term(state)):
                 # Mere slowness is no evidence against a server that WAL still comes from.
                 peer.probed_bad_at = asked_at
 

@@ -21,10 +21,10 @@ from pgregent.core.restored_backup import is_restored, others_have_no_data, serv
 from pgregent.core.state import State
 from pgregent.core.types import NOBODY, Incarnation, Postgres, Register, Term
 
-JUMP = 10
+SEQ_JUMP = 10
 """A restored register's seq and round grow by at least this much, or to the time in milliseconds if
 that is more. No earlier election may have had the same round: its votes would count."""
-BURNED_TERMS = 16
+RESTORE_SKIPPED_TERMS = 16
 """Terms that are skipped if the operator restores a copy: an unknown primary may have used them."""
 
 
@@ -36,17 +36,17 @@ def plan_restore(state: State) -> None:
     if state.postgres == Postgres() and state.now - state.started_at < state.settings.startup_grace:
         return  # Its data directory has not been checked yet, and may hold a restored backup.
     if is_restored(state, register):
-        state.lost_why = "waiting until all other members report empty data directories"
+        state.restore_blocker = "waiting until all other members report empty data directories"
         if state.postgres.disk_timeline > register.term and others_have_no_data(state, register):
             begun = serving_backup(state, register)
             _write(state, begun, begun.why)
         return
-    state.lost_why = _why_not(state, register)
-    if not state.lost_why and register.term == 0:
+    state.restore_blocker = _restore_blocker(state, register)
+    if not state.restore_blocker and register.term == 0:
         # The cluster was not created yet. A member that knows more has a newer copy.
         state.cas = WriteRegister(state.lost_seq, register)
         state.out.append(state.cas)
-    elif not state.lost_why:
+    elif not state.restore_blocker:
         _write(
             state, register, "the DCS lost data; the register was restored from the members' copies"
         )
@@ -61,23 +61,23 @@ def restore_by_operator(state: State, seq: int) -> None:
     why = "the DCS lost data; the register was restored by `pgregent dcs restore`"
     newest = max([register.term, *(t.term for t in register.terms)])
     # A primary that is missing may have acknowledged commits alone: its WAL must not be rewound.
-    primary, end = state.heard_lately(register.primary.name), state.postgres.position
+    primary, end = state.recent_record(register.primary.name), state.postgres.position
     is_there = state.is_primary or (primary is not None and primary.incarnation == register.primary)
     lost_from = 0 if is_there else end.lsn if end is not None else 1
-    burned = Term(newest + BURNED_TERMS, NOBODY, 0, lost_from, why, state.epoch)
-    _write(state, replace(register, terms=(*register.terms, burned)), why)
+    skipped = Term(newest + RESTORE_SKIPPED_TERMS, NOBODY, 0, lost_from, why, state.epoch)
+    _write(state, replace(register, terms=(*register.terms, skipped)), why)
 
 
 def _write(state: State, register: Register, why: str) -> None:
     known = max(register.seq, register.round, state.durable.rewritten)
-    fresh = max(known + JUMP, int(state.epoch * 1000))
+    fresh = max(known + SEQ_JUMP, int(state.epoch * 1000))
     state.durable = replace(state.durable, rewritten=fresh)
     again = replace(register, seq=fresh, round=fresh, electing=False, why=why)
     state.cas = WriteRegister(state.lost_seq, again)
     state.out.append(state.cas)
 
 
-def _why_not(state: State, register: Register) -> str:
+def _restore_blocker(state: State, register: Register) -> str:
     """Why this member may not restore the register; empty if it may."""
     primary = register.primary
     if register.term == 0:
@@ -88,18 +88,18 @@ def _why_not(state: State, register: Register) -> str:
         return "a switchover was in progress, and its result is unknown: run `pgregent dcs restore`"
     if primary != state.me:
         return f"waiting for the primary {primary.name} to restore the register"
-    absent = register.named - _agreeing(state, register)
-    if not register.rule.lets_elect(absent):
+    absent = register.named - _members_confirming_loss(state, register)
+    if not register.sync_set.can_elect(absent):
         return ""
     names = " or ".join(sorted(m.name for m in absent))
     return f"waiting for {names}, which could have elected another primary in the meantime"
 
 
-def _agreeing(state: State, register: Register) -> set[Incarnation]:
+def _members_confirming_loss(state: State, register: Register) -> set[Incarnation]:
     """The members that confirmed the loss after this member had seen it, and hold the same copy."""
     found = {state.me}
     for name in state.peers:
-        record = state.heard_lately(name)
+        record = state.recent_record(name)
         if record is None or not record.dcs_lost or record.register is None:
             continue
         if not record.register.is_copy_of(register):

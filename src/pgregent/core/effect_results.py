@@ -3,22 +3,22 @@
 import re
 from dataclasses import replace
 
-from pgregent.core.cascading import examine
-from pgregent.core.clone import copy_answered
+from pgregent.core.cascading import verify_timeline
+from pgregent.core.clone import handle_clone_result
 from pgregent.core.effects import (
-    Admit,
-    ApplyRule,
+    AdmitClients,
+    ApplySyncSet,
     Barrier,
     CatchUp,
     Checkpoint,
     Clone,
-    CompleteLog,
-    Copy,
+    CompleteWal,
     Follow,
     Initdb,
     PostgresEffect,
+    PrepareClone,
     Promote,
-    ReadLog,
+    ReadWalEnd,
     Rewind,
     Seal,
     Start,
@@ -27,15 +27,15 @@ from pgregent.core.effects import (
 from pgregent.core.events import Created, Done, Failed, Promoted, Sealed
 from pgregent.core.failover.election import vote_is_eligible
 from pgregent.core.operations.restart import end_restart
-from pgregent.core.state import ServerLife, State
+from pgregent.core.state import ServerRun, State
 from pgregent.core.synchronous_standbys import synchronous_standby_names
-from pgregent.core.types import PgState, Position, Postgres, Rule, Stage, Vote
+from pgregent.core.types import PgState, Position, Postgres, Stage, SyncSet, Vote
 
 DIED_SOON = 10.0
 """Seconds: a server that dies this soon after its start counts as one that did not start."""
 
 
-def server_exited(state: State, why: str, *, data_at_fault: bool = True) -> None:
+def handle_server_exit(state: State, why: str, *, data_at_fault: bool = True) -> None:
     """Handle the end of the server, which the guard reported or an observation showed."""
     if isinstance(state.pg, Stop):
         return
@@ -44,42 +44,42 @@ def server_exited(state: State, why: str, *, data_at_fault: bool = True) -> None
         end_restart(state, why)
     nothing_ran = state.postgres.state in (PgState.STOPPED, PgState.ABSENT)
     if not nothing_ran or isinstance(state.pg, Start):
-        state.let_start(False)
+        state.allow_start(False)
     state.exited_at = state.now
     if isinstance(state.pg, Promote):
-        _promotion_failed(state)
+        _note_failed_promotion(state)
     if isinstance(state.pg, Start) or state.now - state.server_started_at < DIED_SOON:
         state.start_failures += data_at_fault
         state.pg_failed_at = state.now
-        state.start_complaint = why if isinstance(state.pg, Start) or not data_at_fault else ""
+        state.start_error = why if isinstance(state.pg, Start) or not data_at_fault else ""
     if not isinstance(state.pg, Initdb | Rewind | Clone):
         state.pg = None
     state.postgres = Postgres(PgState.STOPPED, system_id=state.postgres.system_id)
     _forget_server(state)
 
 
-def _promotion_failed(state: State) -> None:
+def _note_failed_promotion(state: State) -> None:
     state.promotions_failed += 1
     state.promotion_failed_at = state.now
 
 
 def _forget_server(state: State) -> None:
     state.effects_done += 1
-    state.server = ServerLife()
+    state.server = ServerRun()
     state.durable = replace(state.durable, promoting=0)
 
 
-def effect_done(state: State, answer: Done) -> None:
+def handle_done(state: State, answer: Done) -> None:
     """Handle a successful effect, unless another one has replaced it."""
     effect = answer.effect
     if isinstance(effect, Barrier):
         if state.server.barrier == effect:
             state.server.barrier = None
-            if state.server.applied == effect.rule:
-                state.server.barriered, state.reclaim_armed = effect.rule, True
+            if state.server.applied == effect.sync_set:
+                state.server.confirmed, state.reclaim_armed = effect.sync_set, True
         return
-    if isinstance(effect, Copy):
-        copy_answered(state, answer)
+    if isinstance(effect, PrepareClone):
+        handle_clone_result(state, answer)
         return
     if state.pg != effect:
         return
@@ -87,22 +87,25 @@ def effect_done(state: State, answer: Done) -> None:
     state.effects_done += 1
     if answer.postgres is not None:
         state.postgres = answer.postgres
-    _conclude(state, effect, answer.result)
+    _apply_result(state, effect, answer.result)
 
 
-def _conclude(
+def _apply_result(
     state: State, effect: PostgresEffect, result: Sealed | Promoted | Created | None
 ) -> None:
     match effect:
         case Stop():
-            _stopped(state)
-        case Start(term, rule, upstream, deadline):
-            state.server.deadline_kept, state.server.closed = deadline, rule is not None
-            state.began, state.server_started_at = True, state.now
-            state.restarting, state.start_complaint = None, ""
+            _note_stopped(state)
+        case Start(term, sync_set, upstream, deadline):
+            state.server.confirmed_deadline, state.server.closed_to_clients = (
+                deadline,
+                sync_set is not None,
+            )
+            state.started_server, state.server_started_at = True, state.now
+            state.restarting, state.start_error = None, ""
             # The guard ignored any deadline while nothing ran: send it again.
-            state.deadline_told_at = float("-inf")
-            _apply(state, rule)
+            state.deadline_sent_at = float("-inf")
+            _note_applied(state, sync_set)
             if upstream is not None:
                 why = f"following {upstream.name} in term {term}"
                 state.announce("follow", why, how="follow")
@@ -110,39 +113,39 @@ def _conclude(
         case Follow(upstream, term):
             state.server.upstream, state.server.upstream_term = upstream, term
             state.announce("follow", f"following {upstream.name} in term {term}", how="follow")
-        case Seal() | CatchUp() | CompleteLog() | ReadLog():
+        case Seal() | CatchUp() | CompleteWal() | ReadWalEnd():
             state.server.archive_read = isinstance(effect, Seal) and effect.read_archive
-            _sealed(state, result)
-        case Admit():
-            state.server.closed = False
+            _note_sealed(state, result)
+        case AdmitClients():
+            state.server.closed_to_clients = False
         case Promote():
             # A standby lets clients in.
-            state.server.closed = False
+            state.server.closed_to_clients = False
             if isinstance(result, Promoted):
-                _promoted(state, effect, result)
-        case ApplyRule(rule):
-            _apply(state, rule)
+                _note_promoted(state, effect, result)
+        case ApplySyncSet(sync_set):
+            _note_applied(state, sync_set)
         case Rewind(term=term):
             state.durable = replace(state.durable, stage=Stage.REWOUND, rewound=term)
             state.needs_rewind = state.start_failures = 0
         case Clone(backup_of=backup_of):
             state.durable = replace(state.durable, stage=Stage.NONE, promoted=0)
-            state.needs_rewind, state.clone_unproven, state.copied = 0, not backup_of, None
-            state.copies_primary = False
+            state.needs_rewind, state.clone_unproven, state.clone_ready = 0, not backup_of, None
+            state.clone_from_primary = False
         case Checkpoint():
             _note_checkpoint(state)
         case Initdb():
-            _created(state, result)
+            _note_created(state, result)
 
 
-def _sealed(state: State, result: Sealed | Promoted | Created | None) -> None:
+def _note_sealed(state: State, result: Sealed | Promoted | Created | None) -> None:
     state.server.upstream, state.server.upstream_term = None, 0
     if isinstance(result, Sealed):
         # The end that was seen before may be too low, and lie before a fork that the WAL has passed
         # since.
         state.postgres = replace(state.postgres, position=result.position)
-        state.server.reached = max(result.position.timeline, result.newest_history)
-        if examine(state, state.server.reached):
+        state.server.sealed_timeline = max(result.position.timeline, result.newest_history)
+        if verify_timeline(state, state.server.sealed_timeline):
             _vote(state, result)
 
 
@@ -151,15 +154,15 @@ def _note_checkpoint(state: State) -> None:
         operation.checkpointed = True
 
 
-def _stopped(state: State) -> None:
+def _note_stopped(state: State) -> None:
     state.exited_at = state.now
-    state.let_start(True)
+    state.allow_start(True)
     if state.restarting is not None:
         state.restarting.stopped, state.restarting.holding = True, False
     _forget_server(state)
 
 
-def _created(state: State, created: Sealed | Promoted | Created | None) -> None:
+def _note_created(state: State, created: Sealed | Promoted | Created | None) -> None:
     if not isinstance(created, Created):
         return
     state.postgres = replace(state.postgres, system_id=created.system_id)
@@ -169,14 +172,14 @@ def _created(state: State, created: Sealed | Promoted | Created | None) -> None:
         state.durable = replace(state.durable, stage=Stage.CLONE)
 
 
-def _apply(state: State, rule: Rule | None) -> None:
-    state.server.applied, state.server.barriered = rule, None
-    state.names_were_empty = rule is not None and not synchronous_standby_names(rule)
+def _note_applied(state: State, sync_set: SyncSet | None) -> None:
+    state.server.applied, state.server.confirmed = sync_set, None
+    state.names_were_empty = sync_set is not None and not synchronous_standby_names(sync_set)
 
 
 def _vote(state: State, sealed: Sealed) -> None:
     eligible, reason = vote_is_eligible(state)
-    state.voted_at, state.server.catches_up = state.now, False
+    state.voted_at, state.server.catching_up = state.now, False
     own = state.postgres.system_id
     history = sealed.newest_history
     state.server.vote = Vote(
@@ -184,7 +187,7 @@ def _vote(state: State, sealed: Sealed) -> None:
     )
 
 
-def _promoted(state: State, effect: Promote, promoted: Promoted) -> None:
+def _note_promoted(state: State, effect: Promote, promoted: Promoted) -> None:
     if promoted.timeline != effect.term:
         state.announce(
             "fenced",
@@ -193,24 +196,24 @@ def _promoted(state: State, effect: Promote, promoted: Promoted) -> None:
         )
         return
     state.durable = replace(state.durable, promoted=effect.term, promoting=0)
-    _apply(state, None)
+    _note_applied(state, None)
     position = Position(promoted.timeline, promoted.start)
     state.postgres = replace(state.postgres, state=PgState.PRIMARY, position=position)
-    state.began, state.restarted, state.fenced_on = True, False, -1
+    state.started_server, state.restarted, state.fenced_on = True, False, -1
     state.promotion, state.promotions_failed = promoted, 0
     # As a standby this server had to drop the others' slots. Now they need slots to stream from it.
     state.slots_at = float("-inf")
 
 
-def effect_failed(state: State, answer: Failed) -> None:
+def handle_failed(state: State, answer: Failed) -> None:
     """Handle an effect that failed, or whose outcome is unknown."""
     if isinstance(answer.effect, Barrier):
         if state.server.barrier == answer.effect:
             # Perhaps other names are in force: apply the sync set again before the next barrier.
             state.server.barrier = state.server.applied = None
         return
-    if isinstance(answer.effect, Copy):
-        copy_answered(state, answer)
+    if isinstance(answer.effect, PrepareClone):
+        handle_clone_result(state, answer)
         return
     if state.pg != answer.effect:
         return
@@ -224,15 +227,15 @@ def effect_failed(state: State, answer: Failed) -> None:
     action = re.sub("(?<=.)(?=[A-Z])", " ", type(answer.effect).__name__).lower()
     state.announce("failed", f"{action}: {answer.reason}")
     if isinstance(answer.effect, Promote):
-        _promotion_failed(state)
-    if isinstance(answer.effect, ReadLog):
-        state.server.unread = True
-    if isinstance(answer.effect, CatchUp | CompleteLog):
+        _note_failed_promotion(state)
+    if isinstance(answer.effect, ReadWalEnd):
+        state.server.wal_end_unreadable = True
+    if isinstance(answer.effect, CatchUp | CompleteWal):
         # Its WAL may have become longer than its vote says: it has to vote again.
         state.server.vote = None
     if isinstance(answer.effect, Clone):
         # If the old directory is usable, a start shows again what it needs.
-        state.copies_primary, state.copied, state.needs_rewind = True, None, 0
+        state.clone_from_primary, state.clone_ready, state.needs_rewind = True, None, 0
         state.clone_failure = answer.reason if state.durable.stage is Stage.NONE else ""
     if isinstance(answer.effect, Rewind):
         # A rewind that failed leaves a directory that cannot be used.
@@ -240,10 +243,10 @@ def effect_failed(state: State, answer: Failed) -> None:
         state.needs_rewind = 0
     if isinstance(answer.effect, Stop) and state.postgres.state is PgState.STOPPED:
         # Its guard died meanwhile, and the next one ended what ran.
-        _stopped(state)
+        _note_stopped(state)
     if isinstance(answer.effect, Start):
         end_restart(state, answer.reason)
-        told_in = state.server.told_in
+        told_in = state.server.requested_term
         _forget_server(state)
         # Its recovery may only take longer than the agent waits.
-        state.server.told_in = told_in
+        state.server.requested_term = told_in

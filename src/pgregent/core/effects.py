@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from pgregent.core.types import Incarnation, Record, Register, Rule
+from pgregent.core.types import Incarnation, Record, Register, SyncSet
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,15 +20,15 @@ class Start:
     starts."""
 
     term: int
-    rule: Rule | None
+    sync_set: SyncSet | None
     upstream: Incarnation | None
     deadline: float | None = None
-    called: str = field(default="", compare=False)
+    application_name: str = field(default="", compare=False)
     """The standby's application_name."""
 
 
 @dataclass(frozen=True, slots=True)
-class Admit:
+class AdmitClients:
     """Open a server that was started as a primary to clients. Until then only the agent and the
     standbys can connect, since the server may show commits that were never acknowledged."""
 
@@ -47,7 +47,7 @@ class Follow:
 
     upstream: Incarnation
     term: int
-    called: str = field(default="", compare=False)
+    application_name: str = field(default="", compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,14 +73,14 @@ class CatchUp:
 
 
 @dataclass(frozen=True, slots=True)
-class ReadLog:
+class ReadWalEnd:
     """Find the end of this stopped server's WAL, without starting it. Answer: Sealed."""
 
     round: int
 
 
 @dataclass(frozen=True, slots=True)
-class CompleteLog:
+class CompleteWal:
     """Take the WAL that this standby lacks from the disk of `source`, a voter whose server is
     stopped, until the WAL comes to `until`, and seal again. Answer: Sealed."""
 
@@ -98,7 +98,7 @@ class Promote:
 
     term: int
     standbys: tuple[str, ...]
-    sent: int = field(default=0, compare=False)
+    sent_lsn: int = field(default=0, compare=False)
     """The furthest LSN that an earlier primary has reported. Logical consumers may have received
     WAL up to there."""
     accepts_loss: bool = field(default=False, compare=False)
@@ -106,12 +106,12 @@ class Promote:
 
 
 @dataclass(frozen=True, slots=True)
-class ApplyRule:
+class ApplySyncSet:
     """Set synchronous_standby_names, and confirm that on a new connection. `all_walsenders`:
     terminate each walsender that does not show the new names, since it could release commits under
     an older k."""
 
-    rule: Rule
+    sync_set: SyncSet
     checkpoint: bool
     all_walsenders: bool = False
 
@@ -121,7 +121,7 @@ class Barrier:
     """Commit on a new connection, and wait until that is acknowledged without a warning. `number`
     distinguishes it from an earlier barrier under the same sync set."""
 
-    rule: Rule
+    sync_set: SyncSet
     term: int
     number: int
 
@@ -147,7 +147,7 @@ class Rewind:
 
 
 @dataclass(frozen=True, slots=True)
-class Copy:
+class PrepareClone:
     """Take a base backup that can follow `source`, next to the data directory. The member's server
     may run meanwhile, and other effects continue; only another PrepareClone replaces this one.
     Answer: Done or Failed, without an observation. A complete base backup survives a restart of the
@@ -155,7 +155,7 @@ class Copy:
 
     source: Incarnation
     term: int
-    of: Incarnation | None = field(default=None, compare=False)
+    donor: Incarnation | None = field(default=None, compare=False)
     """The member that the base backup is taken from; None: `source`."""
     basebackup: bool = False
     """Whether to use pg_basebackup even if create_replica_methods names other methods."""
@@ -168,7 +168,7 @@ class Clone:
 
     source: Incarnation
     term: int
-    of: Incarnation | None = field(default=None, compare=False)
+    donor: Incarnation | None = field(default=None, compare=False)
     basebackup: bool = False
     """See PrepareClone."""
     backup_of: str = ""
@@ -181,9 +181,9 @@ class Slots:
     those of `downstreams`, and drop the slots left from its time as a primary."""
 
     members: tuple[str, ...]
-    fed: tuple[str, ...] = ()
+    downstreams: tuple[str, ...] = ()
     """The members that stream from this standby."""
-    relayed: tuple[tuple[str, int], ...] = ()
+    cascading: tuple[tuple[str, int], ...] = ()
     """The members that may stream from a cascading upstream, with their replay LSNs: their idle
     slots keep the WAL from there on."""
 
@@ -251,15 +251,15 @@ class Detach:
 
 PostgresEffect = (
     Start
-    | Admit
+    | AdmitClients
     | Stop
     | Follow
     | Seal
     | CatchUp
-    | ReadLog
-    | CompleteLog
+    | ReadWalEnd
+    | CompleteWal
     | Promote
-    | ApplyRule
+    | ApplySyncSet
     | Checkpoint
     | Initdb
     | Rewind
@@ -268,7 +268,7 @@ PostgresEffect = (
 Effect = (
     WriteRegister
     | PostgresEffect
-    | Copy
+    | PrepareClone
     | Barrier
     | Slots
     | Probe

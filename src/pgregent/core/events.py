@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from pgregent.core.effects import Barrier, Copy, PostgresEffect, WriteRegister
+from pgregent.core.effects import Barrier, PostgresEffect, PrepareClone, WriteRegister
 from pgregent.core.types import Position, Postgres, Record, Register
 
 
@@ -72,7 +72,7 @@ class Probed:
 
 
 @dataclass(frozen=True, slots=True)
-class DeadlineKept:
+class DeadlineConfirmed:
     """The guard confirms that it stops the server at `at` (None: never); sent at `asked_at`."""
 
     at: float | None
@@ -127,7 +127,7 @@ class Created:
 class Done:
     """A PostgreSQL effect was done; `result` where it has one, and a fresh observation."""
 
-    effect: PostgresEffect | Copy | Barrier
+    effect: PostgresEffect | PrepareClone | Barrier
     result: Sealed | Promoted | Created | None = None
     postgres: Postgres | None = None
 
@@ -136,7 +136,7 @@ class Done:
 class Failed:
     """An effect failed, or its outcome is unknown; `postgres` is a fresh observation, if any."""
 
-    effect: PostgresEffect | Copy | Barrier
+    effect: PostgresEffect | PrepareClone | Barrier
     reason: str
     postgres: Postgres | None = None
 
@@ -213,7 +213,7 @@ Event = (
     | PeerHeard
     | PeerClosed
     | Probed
-    | DeadlineKept
+    | DeadlineConfirmed
     | Observed
     | PostgresExited
     | Done

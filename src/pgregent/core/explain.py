@@ -21,13 +21,13 @@ def all_records(state: State, own: Record) -> dict[str, Record]:
 
 
 def _alive(state: State, own: Record) -> dict[Incarnation, Record]:
-    names = [n for n in state.peers if state.heard_lately(n, within=2.0) is not None]
+    names = [n for n in state.peers if state.recent_record(n, within=2.0) is not None]
     records = [own, *(r for n in names if (r := state.peers[n].record) is not None)]
     running = (PgState.STANDBY, PgState.PRIMARY)
     return {r.incarnation: r for r in records if r.state in running and not r.leaving}
 
 
-def successors(state: State, own: Record, without: frozenset[str]) -> list[str]:
+def failover_candidates(state: State, own: Record, without: frozenset[str]) -> list[str]:
     """Who could take over if the primary and `without` died now."""
     register = state.register
     if register is None or register.term == 0 or not state.dcs_ok or state.settings.paused:
@@ -52,12 +52,12 @@ def _is_durability_reduced(state: State, own: Record) -> bool:
     return any(p.kind == DURABILITY_REDUCED for record in records for p in record.problems)
 
 
-def succession(state: State, own: Record) -> str:
+def explain_failover(state: State, own: Record) -> str:
     """Who could take over from the primary now, or why nobody could."""
     register = state.register
     if register is None or register.term == 0:
         return _without_primary(register)
-    able = successors(state, own, frozenset())
+    able = failover_candidates(state, own, frozenset())
     if able:
         why = f"if {register.primary.name} failed now, {' or '.join(able)} would take over"
         least = min(backlog(all_records(state, own)[name]) for name in able)
@@ -71,13 +71,13 @@ def succession(state: State, own: Record) -> str:
             f"no standby would take over from {register.primary.name}: all lag by more than "
             "maximum_lag_on_failover"
         )
-    if register.rule.k == 0 and not register.rule.asynchronous:
+    if register.sync_set.k == 0 and not register.sync_set.asynchronous:
         return (
             f"no standby could take over from {register.primary.name}: none is known to have all "
             "commits"
         )
-    need = f"{register.rule.electors} of "
-    need += ", ".join(m.name for m in register.rule.members)
+    need = f"{register.sync_set.electors} of "
+    need += ", ".join(m.name for m in register.sync_set.members)
     return (
         f"no standby could take over from {register.primary.name}: a failover needs {need} to be "
         "running, eligible and connected to the DCS"
@@ -90,7 +90,7 @@ def _without_primary(register: Register | None) -> str:
     return "there is no primary yet"
 
 
-def missing(state: State, name: str) -> str:
+def explain_silence(state: State, name: str) -> str:
     """A sentence that says how long a member has been silent, and what depends on it."""
     peer, register = state.peer(name), state.register
     ago = state.now - max(peer.heard_at, peer.beat_changed_at, state.started_at)
@@ -106,7 +106,7 @@ def missing(state: State, name: str) -> str:
     return f"{why}; commits or a failover may need this member" if named else why
 
 
-def if_dies(state: State, own: Record) -> dict[str, str]:
+def explain_failures(state: State, own: Record) -> dict[str, str]:
     """For each member, what would happen if its node died now."""
     register = state.register
     found: dict[str, str] = {}
@@ -114,22 +114,22 @@ def if_dies(state: State, own: Record) -> dict[str, str]:
         if register is None or register.term == 0:
             found[name] = _without_primary(register)
         elif name == register.primary.name:
-            able = successors(state, own, frozenset())
+            able = failover_candidates(state, own, frozenset())
             lost = "without losing an acknowledged commit"
             if _is_durability_reduced(state, own):
                 lost = "but a setting allows commits to be lost: see the warnings"
-            if register.rule.asynchronous:
-                lost = f"after {register.rule.lease:.0f} s, and the last commits could be lost"
+            if register.sync_set.asynchronous:
+                lost = f"after {register.sync_set.lease:.0f} s, and the last commits could be lost"
             found[name] = (
                 f"{' or '.join(able)} would take over, {lost}"
                 if able
-                else "writes would stop until this member is back: " + succession(state, own)
+                else "writes would stop until this member is back: " + explain_failover(state, own)
             )
-        elif register.rule.k and any(m.name == name for m in register.rule.members):
-            left = len(register.rule.members) - 1
+        elif register.sync_set.k and any(m.name == name for m in register.sync_set.members):
+            left = len(register.sync_set.members) - 1
             found[name] = (
                 "writes would continue without a pause"
-                if left >= register.rule.k
+                if left >= register.sync_set.k
                 else (
                     "writes would pause briefly, until this member is removed from the "
                     "synchronous standbys"
@@ -142,7 +142,7 @@ def if_dies(state: State, own: Record) -> dict[str, str]:
     return found
 
 
-def cluster_why(state: State, own: Record) -> str:
+def explain_cluster(state: State, own: Record) -> str:
     """One sentence on the cluster as a whole."""
     register = state.register
     if register is not None and register.follows:
@@ -153,7 +153,8 @@ def cluster_why(state: State, own: Record) -> str:
         return f"an election is in progress (round {register.round}): {register.why}"
     record = all_records(state, own).get(register.primary.name)
     if record is not None and record.serving:
-        return f"{register.primary.name} is primary of term {register.term}; {register.rule.effect}"
+        effect = register.sync_set.effect
+        return f"{register.primary.name} is primary of term {register.term}; {effect}"
     said = record.why if record is not None else "no heartbeat received"
     return (
         f"{register.primary.name} is primary of term {register.term} but does not accept writes: "

@@ -12,7 +12,7 @@ STALL = 0.3
 """Seconds after which a fault is reported to the other members."""
 FAULT_LIMIT = 4.0
 """Seconds, at least, for which a fault has to last before the server is given up."""
-WELL_FOR = 2.0
+HEALTHY_FOR = 2.0
 """Seconds for which a candidate must have had no fault: it may see the end of a shared fault
 shortly before the primary does."""
 RESTART_EVERY = 60.0
@@ -42,21 +42,21 @@ def is_eligible(state: State) -> bool:
     return not (state.settings.nofailover or state.postgres.replay_paused or why_unfit(state))
 
 
-def standby_can_do_better(state: State, register: Register, fault: Fault) -> bool:
+def has_healthy_candidate(state: State, register: Register, fault: Fault) -> bool:
     """Whether the standbys without a fault could elect one of them. One of an earlier release does
     not tell of its disk, which may be the same."""
-    well = [
+    healthy = [
         record
         for name, peer in state.peers.items()
-        if (record := state.heard_lately(name)) is not None
+        if (record := state.recent_record(name)) is not None
         and record.state is PgState.STANDBY
         and not record.leaving
         and not (fault.of_disk and record.stalled is None)
-        and state.now - peer.stalled_at >= WELL_FOR
+        and state.now - peer.stalled_at >= HEALTHY_FOR
     ]
-    voters = frozenset(record.incarnation for record in well)
-    can_elect = all(rule.lets_elect(voters) for rule in register.rules)
-    return can_elect and any(record.eligible and record.dcs_ok for record in well)
+    voters = frozenset(record.incarnation for record in healthy)
+    can_elect = all(sync_set.can_elect(voters) for sync_set in register.rules)
+    return can_elect and any(record.eligible and record.dcs_ok for record in healthy)
 
 
 def needs_restart(state: State) -> bool:

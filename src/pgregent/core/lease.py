@@ -20,7 +20,7 @@ def grant_for(state: State) -> int:
     return 0 if register is None or register.electing else register.term
 
 
-def authority_until(state: State) -> float | None:
+def lease_end(state: State) -> float | None:
     """When this primary's lease ends. None: never, since no other member can be elected without
     this primary.
 
@@ -31,44 +31,44 @@ def authority_until(state: State) -> float | None:
     """
     register = state.register
     assert register is not None
-    if register.rule.k == 0 and not register.rule.asynchronous:
+    if register.sync_set.k == 0 and not register.sync_set.asynchronous:
         return None
     # Who began an election counts from then on: reading of it is no proof where others rely on it.
-    relied_on = any(rule.asynchronous for rule in register.rules)
+    relied_on = any(sync_set.asynchronous for sync_set in register.rules)
     read_at = state.confirmed_at if relied_on else state.read_at
-    return max(read_at, _granted_at(state, register)) + _lease(state, register)
+    return max(read_at, _granted_at(state, register)) + _lease_duration(state, register)
 
 
-def _lease(state: State, register: Register) -> float:
+def _lease_duration(state: State, register: Register) -> float:
     """How long a renewal lasts. In asynchronous mode the sync sets state that, since others rely on
     it. The shortest counts, because any of the sets may have been dropped."""
-    leases = [rule.lease for rule in register.rules if rule.lease]
-    if not register.rule.lease:
+    leases = [sync_set.lease for sync_set in register.rules if sync_set.lease]
+    if not register.sync_set.lease:
         leases.append(state.settings.lease)
     return min(leases)
 
 
-def stopped_at(state: State) -> float | None:
+def guard_deadline(state: State) -> float | None:
     """When the guard has to stop this primary: when its lease ends, or later while its agent is
     being restarted. The longer time counts from the announcement that k members of the last sync
     set have answered; members of the early 0.1.0 builds never answer one. In asynchronous mode, the
     sync set gets a longer lease instead."""
-    until, register = authority_until(state), state.register
+    until, register = lease_end(state), state.register
     if until is None or register is None or state.now < state.agent_restart_since:
         return until
-    if register.rule.asynchronous:
+    if register.sync_set.asynchronous:
         return until
     awaited = _granted_at(state, register, awaited=True)
     return max(until, awaited + AGENT_RESTART_LIMIT)
 
 
 def _granted_at(state: State, register: Register, *, awaited: bool = False) -> float:
-    rule = register.rule
-    needed = len(rule.members) if rule.asynchronous else rule.k
-    if needed == 0 or rule.writer != state.me:
+    sync_set = register.sync_set
+    needed = len(sync_set.members) if sync_set.asynchronous else sync_set.k
+    if needed == 0 or sync_set.writer != state.me:
         return float("-inf")
     granted: list[float] = []
-    for member in rule.members:
+    for member in sync_set.members:
         peer = state.peers.get(member.name)
         if peer is None or peer.record is None or peer.record.incarnation != member:
             continue
@@ -78,9 +78,9 @@ def _granted_at(state: State, register: Register, *, awaited: bool = False) -> f
     return granted[needed - 1] if len(granted) >= needed else float("-inf")
 
 
-def has_authority(state: State) -> bool:
+def has_lease(state: State) -> bool:
     """Whether this primary may serve right now."""
-    until = authority_until(state)
+    until = lease_end(state)
     return until is None or state.now < until
 
 
@@ -91,28 +91,28 @@ def set_deadline(state: State) -> None:
     if register is None or register.term == 0:
         return
     promoting = isinstance(state.pg, Promote) or state.durable.promoting == register.term
-    starting = isinstance(state.pg, Start) and state.pg.rule is not None
+    starting = isinstance(state.pg, Start) and state.pg.sync_set is not None
     if running is PgState.STARTING and state.durable.promoted == register.term:
         starting = True
     # While the cluster is paused, a server that does not answer gets new deadlines, too: its last
     # one would stop it.
     left_alone = running is PgState.UNKNOWN and state.settings.paused and state.server.opened
     # A server that refuses its agent (a new password, pg_hba) lives and serves clients.
-    refuses = running is PgState.UNKNOWN and bool(state.postgres.refusal)
+    refuses = running is PgState.UNKNOWN and bool(state.postgres.login_error)
     refuses = refuses and state.durable.promoted == register.term
     serves = running is PgState.PRIMARY or left_alone or refuses
     if not state.is_primary or not (serves or promoting or starting):
         return
-    at = stopped_at(state)
+    at = guard_deadline(state)
     if at is not None and at <= state.now:
-        none_told = state.deadline is None and state.deadline_told_at > float("-inf")
-        if not none_told:
+        none_sent = state.deadline is None and state.deadline_sent_at > float("-inf")
+        if not none_sent:
             return
         at = state.now
-    told = state.now - state.deadline_told_at < DEADLINE_EVERY
+    sent = state.now - state.deadline_sent_at < DEADLINE_EVERY
     moved = at != state.deadline and (
         at is None or state.deadline is None or abs(at - state.deadline) >= DEADLINE_STEP
     )
-    if moved or not told:
-        state.deadline, state.deadline_told_at = at, state.now
+    if moved or not sent:
+        state.deadline, state.deadline_sent_at = at, state.now
         state.out.append(Deadline(at))

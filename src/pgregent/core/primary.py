@@ -2,39 +2,57 @@
 
 from dataclasses import replace
 
-from pgregent.core.cascading import is_proven
-from pgregent.core.effects import Admit, ApplyRule, Checkpoint, Promote, ReadLog, Start, Stop
+from pgregent.core.cascading import ensure_timeline_verified
+from pgregent.core.effects import (
+    AdmitClients,
+    ApplySyncSet,
+    Checkpoint,
+    Promote,
+    ReadWalEnd,
+    Start,
+    Stop,
+)
 from pgregent.core.failover.asynchronous import votes_from_disk
-from pgregent.core.failover.election import cancel, cannot_be_promoted, elect, vote_is_eligible
+from pgregent.core.failover.election import (
+    cannot_be_promoted,
+    vote_is_eligible,
+    with_election,
+    with_election_cancelled,
+)
 from pgregent.core.failover.slot_preference import sent_by_earlier_primaries
-from pgregent.core.failover.voting import WORD_PATIENCE, end_catching_up, seal_and_vote, try_appoint
-from pgregent.core.health import lasting_fault, standby_can_do_better
-from pgregent.core.lease import authority_until, has_authority
+from pgregent.core.failover.voting import (
+    DCS_VOTE_WAIT,
+    end_catching_up,
+    seal_and_vote,
+    try_elect_winner,
+)
+from pgregent.core.health import has_healthy_candidate, lasting_fault
+from pgregent.core.lease import has_lease, lease_end
 from pgregent.core.rejoin import loss_accepted_after
 from pgregent.core.requests import (
     commit_barrier,
-    do,
+    new_incarnation,
     probe,
-    remake,
+    request,
     restart_if_sessions_fail,
-    write,
+    write_register,
 )
 from pgregent.core.restored_backup import is_restored, why_not_served
-from pgregent.core.slots import look_after_slots
+from pgregent.core.slots import maintain_slots
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import (
-    appended,
     can_elect,
-    desired_rule,
-    dropped,
+    desired_sync_set,
     satisfies_all,
     streaming_members,
     synchronous_standby_names,
+    with_old_sets_dropped,
+    with_set_appended,
 )
-from pgregent.core.types import Incarnation, PgState, Position, Register, Rule, Stage
-from pgregent.core.wal_high_water import disown_if_short
+from pgregent.core.types import Incarnation, PgState, Position, Register, Stage, SyncSet
+from pgregent.core.wal_high_water import reset_if_wal_lost
 
-SUCCESSION_WAIT = 3.0
+FAILOVER_WAIT = 3.0
 """Seconds that the standbys have to take over from a dead primary before it starts again."""
 UNANSWERED_LIMIT = 5.0
 """Seconds without an answer to a new connection after which a primary gives up its server."""
@@ -58,10 +76,10 @@ def plan_primary(state: State) -> None:
         state.down, state.why = True, why_not_served(state, register)
         if register.electing:
             # The standbys go on with the cluster, and must not take this WAL for the primary's.
-            state.durable = remake(state.durable, Stage.CLONE)
+            state.durable = new_incarnation(state.durable, Stage.CLONE)
         return
     if register.electing:
-        _in_election(state, register)
+        _plan_during_election(state, register)
         return
     state.server.vote = None
     postgres = state.postgres
@@ -72,52 +90,52 @@ def plan_primary(state: State) -> None:
                 f"PostgreSQL runs on timeline {timeline} instead of {register.term}; stopping it"
             )
             state.announce("fenced", state.why)
-            do(state, Stop(immediate=True))
-        case PgState.PRIMARY if _gives_up(state, register):
+            request(state, Stop(immediate=True))
+        case PgState.PRIMARY if _handle_fault(state, register):
             pass
         case PgState.PRIMARY:
-            _in_office(state, register)
+            _run_primary(state, register)
         case PgState.STANDBY:
-            _take_office(state, register)
+            _promote(state, register)
         case PgState.STOPPED:
             _restart(state, register)
         case PgState.ABSENT:
             state.why = "the data directory is missing: another member must take over"
-            _ask_succession(state, register)
-        case PgState.STARTING if (end := _unopened_end(state, register)) is not None:
-            _restart_unopened(state, end)
+            _request_failover(state, register)
+        case PgState.STARTING if (end := _wal_end_while_starting(state, register)) is not None:
+            _restart_if_wal_complete(state, end)
         case PgState.STARTING:
             state.why = "waiting for PostgreSQL to finish recovery"
         case PgState.UNKNOWN:
-            _unanswered(state)
+            _stop_if_unresponsive(state)
 
 
-def _unanswered(state: State) -> None:
-    silent = state.now - max(state.postgres.answered_at, state.attentive_since)
+def _stop_if_unresponsive(state: State) -> None:
+    silent = state.now - max(state.postgres.answered_at, state.observing_since)
     state.why = "waiting for PostgreSQL to respond"
     limit = UNANSWERED_LIMIT if state.server.opened else state.settings.primary_start_timeout
     if silent > limit and state.pg is None and not state.settings.paused:
         state.why = (
             f"PostgreSQL has not responded to a new connection for {silent:.0f} s; stopping it"
         )
-        do(state, Stop(immediate=True), preempt=True)
+        request(state, Stop(immediate=True), preempt=True)
 
 
-def _gives_up(state: State, register: Register) -> bool:
+def _handle_fault(state: State, register: Register) -> bool:
     """Ask for a failover, or restart, if the server has a lasting fault; returns whether it did.
     Nothing is announced or saved for a hanging disk, which would block the agent too."""
     fault = lasting_fault(state)
     if fault is None or state.settings.paused:
         return False
-    if standby_can_do_better(state, register, fault):
+    if has_healthy_candidate(state, register, fault):
         state.down, state.why = True, fault.text
         return True
     return state.dcs_ok and restart_if_sessions_fail(state)
 
 
-def _in_office(state: State, register: Register) -> None:
+def _run_primary(state: State, register: Register) -> None:
     state.down = _cannot_open(state, register)
-    rule = register.rule
+    sync_set = register.sync_set
     if state.durable.promoted != register.term or state.durable.stage is not Stage.NONE:
         # The promotion's answer was lost, or somebody promoted it manually just when the register
         # named it: this WAL is the term's.
@@ -125,50 +143,54 @@ def _in_office(state: State, register: Register) -> None:
             state.durable, promoted=register.term, promoting=0, stage=Stage.NONE
         )
         state.promotions_failed = 0
-    if rule.asynchronous and len(register.rules) > 1 and not _deadline_is_kept(state, rule):
+    if (
+        sync_set.asynchronous
+        and len(register.rules) > 1
+        and not _deadline_is_confirmed(state, sync_set)
+    ):
         # From here on, others rely on the guard.
         state.why = "waiting for the guard to confirm the lease"
-    elif state.server.applied != rule:
-        state.why = f"setting synchronous_standby_names, so that {rule.effect}"
+    elif state.server.applied != sync_set:
+        state.why = f"setting synchronous_standby_names, so that {sync_set.effect}"
         _apply(state, register)
-    elif state.server.barriered != rule and rule.strict:
+    elif state.server.confirmed != sync_set and sync_set.strict:
         # A barrier would wait for a standby. None is needed: this primary has all that it
         # acknowledged.
-        state.server.barriered = rule
-    elif state.server.barriered != rule:
-        state.why = f"waiting for a test commit (barrier) to confirm that {rule.effect}"
-        commit_barrier(state, rule, register.term)
-    elif len(register.rules) > 1 and not _deadline_is_kept(state, rule):
+        state.server.confirmed = sync_set
+    elif state.server.confirmed != sync_set:
+        state.why = f"waiting for a test commit (barrier) to confirm that {sync_set.effect}"
+        commit_barrier(state, sync_set, register.term)
+    elif len(register.rules) > 1 and not _deadline_is_confirmed(state, sync_set):
         state.why = "waiting for the guard to confirm the lease"
     elif len(register.rules) > 1:
-        state.why = f"the change of synchronous standbys is complete: {rule.effect}"
-        write(state, _with_start(state, dropped(register, state.why)))
-    elif state.server.closed:
+        state.why = f"the change of synchronous standbys is complete: {sync_set.effect}"
+        write_register(state, _with_fork_point(state, with_old_sets_dropped(register, state.why)))
+    elif state.server.closed_to_clients:
         state.why = "all local commits are replicated: opening PostgreSQL to clients"
-        do(state, Admit())
+        request(state, AdmitClients())
     elif not state.server.opened:
         _open(state, register)
     else:
-        state.why = f"primary of term {register.term}; {rule.effect}"
-        if not has_authority(state):
+        state.why = f"primary of term {register.term}; {sync_set.effect}"
+        if not has_lease(state):
             state.why = (
                 "the lease has expired: this primary reaches neither the DCS nor its standbys, "
                 "and is being stopped"
             )
-    for member in rule.members:
+    for member in sync_set.members:
         if state.peer(member.name).closed:
             probe(state, member.name)
-    _change_rule(state, register)
-    look_after_slots(state)
+    _update_sync_set(state, register)
+    maintain_slots(state)
 
 
-def _deadline_is_kept(state: State, rule: Rule) -> bool:
+def _deadline_is_confirmed(state: State, sync_set: SyncSet) -> bool:
     """Whether the guard stops this primary in time, once only `sync_set` is listed. The members of
     an asynchronous sync set rely on its lease, which may be shorter than the one before."""
-    kept = state.server.deadline_kept
-    if rule.asynchronous:
-        return kept is not None and kept <= state.now + rule.lease
-    return rule.k == 0 or kept is not None
+    kept = state.server.confirmed_deadline
+    if sync_set.asynchronous:
+        return kept is not None and kept <= state.now + sync_set.lease
+    return sync_set.k == 0 or kept is not None
 
 
 def _cannot_open(state: State, register: Register) -> bool:
@@ -178,41 +200,43 @@ def _cannot_open(state: State, register: Register) -> bool:
     late = state.now - since >= state.settings.startup_grace
     if state.server.opened or not late or state.settings.paused or state.dcs_ok:
         return False
-    heard = (state.heard_lately(name) for name in state.peers)
+    heard = (state.recent_record(name) for name in state.peers)
     others = any(r is not None and r.dcs_ok and r.eligible for r in heard)
-    return others and _others_could_succeed(state, register, state.me)
+    return others and _others_could_take_over(state, register, state.me)
 
 
 def _apply(state: State, register: Register) -> None:
-    rule = register.rule
-    empty = not synchronous_standby_names(rule)
+    sync_set = register.sync_set
+    empty = not synchronous_standby_names(sync_set)
     checkpoint = state.names_were_empty and not empty
     # An older sync set of k = 0 may have been dropped while a walsender slept through it all.
-    effect = ApplyRule(rule, checkpoint, all_walsenders=rule.k > 1)
-    do(state, effect, preempt=isinstance(state.pg, ApplyRule | Checkpoint))
+    effect = ApplySyncSet(sync_set, checkpoint, all_walsenders=sync_set.k > 1)
+    request(state, effect, preempt=isinstance(state.pg, ApplySyncSet | Checkpoint))
 
 
-def _with_start(state: State, register: Register) -> Register:
+def _with_fork_point(state: State, register: Register) -> Register:
     """The register with the point recorded where this term's timeline really forked."""
-    told = state.promotion
-    if told is None:
+    promotion = state.promotion
+    if promotion is None:
         return register
     terms = tuple(
-        replace(t, start=told.start, parent=told.parent) if t.term == told.timeline else t
+        replace(t, start=promotion.start, parent=promotion.parent)
+        if t.term == promotion.timeline
+        else t
         for t in register.terms
     )
     return replace(register, terms=terms)
 
 
 def _open(state: State, register: Register) -> None:
-    state.server.opened, state.start_failures, state.whole = True, 0, False
+    state.server.opened, state.start_failures, state.wal_verified = True, 0, False
     state.has_served, state.fenced_on = True, -1
     outage = max(0.0, state.now - state.served_at) if state.served_at > 0 else 0.0
     why = f"accepting writes as the primary of term {register.term}"
     if state.restarted:
         why = "restarted as the primary, because no standby had taken over"
-    state.why = f"primary of term {register.term}; {register.rule.effect}"
-    if state.began:
+    state.why = f"primary of term {register.term}; {register.sync_set.effect}"
+    if state.started_server:
         state.announce("primary", why, outage=outage)
     else:
         state.announce(
@@ -220,71 +244,71 @@ def _open(state: State, register: Register) -> None:
         )
 
 
-def _change_rule(state: State, register: Register) -> None:
+def _update_sync_set(state: State, register: Register) -> None:
     if state.leaving is not None:
         return
-    wanted, why = desired_rule(state)
-    if wanted == register.rule:
-        state.told_rule = None
+    wanted, why = desired_sync_set(state)
+    if wanted == register.sync_set:
+        state.announced_sync_set = None
         return
     streaming = streaming_members(state)
-    met = sum(m in streaming for m in register.rule.members) >= register.rule.k
+    met = sum(m in streaming for m in register.sync_set.members) >= register.sync_set.k
     if len(register.rules) > 1 and met:
         return
     if state.cas is None:
-        write(state, appended(register, wanted, f"{why}; now {wanted.effect}"))
-        if state.cas is not None and state.told_rule != wanted:
-            state.told_rule = wanted
+        write_register(state, with_set_appended(register, wanted, f"{why}; now {wanted.effect}"))
+        if state.cas is not None and state.announced_sync_set != wanted:
+            state.announced_sync_set = wanted
             state.announce("rule", f"{why}; now {wanted.effect}")
 
 
-def _take_office(state: State, register: Register) -> None:
+def _promote(state: State, register: Register) -> None:
     end_catching_up(state, register)
     state.down, postgres = False, state.postgres
     if postgres.position is None:
         state.why = "finding the end of WAL before the promotion"
         return
-    if not is_proven(state, register, state.me):
+    if not ensure_timeline_verified(state, register, state.me):
         return
     durable = state.durable
     if durable.stage is not Stage.NONE:
         state.why = "the data directory is unusable: another member must take over"
-        _ask_succession(state, register)
+        _request_failover(state, register)
         return
     if _may_be_promoted(state, register):
         state.why = "checking whether the interrupted promotion has completed"
         return
-    if disown_if_short(state, postgres.position):
+    if reset_if_wal_lost(state, postgres.position):
         state.why = "this member has lost WAL, so it can no longer be the primary"
         return
     if max(postgres.position.timeline, postgres.newest_history) >= register.term:
         if durable.promoted == register.term:
-            _resume_office(state, register)
+            _resume_as_primary(state, register)
             return
         state.why = (
             f"the promotion to term {register.term} was interrupted: a new election is needed"
         )
-        _ask_succession(state, register)
+        _request_failover(state, register)
         return
     if postgres.replay_paused:
         state.why = "cannot promote while WAL replay is paused: another member must take over"
-        _ask_succession(state, register)
+        _request_failover(state, register)
         return
-    if cannot_be_promoted(state) and _others_could_succeed(state, register, state.me):
+    if cannot_be_promoted(state) and _others_could_take_over(state, register, state.me):
         state.why = "the promotion failed: another member must take over"
-        _ask_succession(state, register)
+        _request_failover(state, register)
         return
-    if not has_authority(state):
+    if not has_lease(state):
         state.why = "elected as the new primary: confirming the election in the DCS"
         return
     if durable.promoting != register.term:
         state.durable = replace(durable, promoting=register.term)
     state.why = f"elected as the primary of term {register.term}: promoting"
-    standbys = tuple(member.name for member in register.rule.members)
+    standbys = tuple(member.name for member in register.sync_set.members)
     timeline = postgres.position.timeline
     sent = sent_by_earlier_primaries(state, timeline)
     effect = Promote(register.term, standbys, sent, loss_accepted_after(register, timeline))
-    do(state, effect, preempt=isinstance(state.pg, Checkpoint))
+    request(state, effect, preempt=isinstance(state.pg, Checkpoint))
 
 
 def _may_be_promoted(state: State, register: Register) -> bool:
@@ -292,51 +316,51 @@ def _may_be_promoted(state: State, register: Register) -> bool:
     answered: a standby that streams from here has replayed WAL of the new timeline."""
     asked = isinstance(state.pg, Promote)
     lately = state.now - state.promotion_failed_at < PROMOTION_SEEN
-    known = state.proved.get(state.me.id)
+    known = state.wal_high_water.get(state.me.id)
     return (asked or lately) and known is not None and known.timeline >= register.term
 
 
-def _resume_office(state: State, register: Register) -> None:
+def _resume_as_primary(state: State, register: Register) -> None:
     """Continue as the primary of this term, whose WAL is complete. That takes another start and
     recovery; if the first recovery was slow, start an election instead."""
-    long = not state.whole and state.now - state.look_began_at > LONG_RECOVERY
+    long = not state.wal_verified and state.now - state.wal_check_started_at > LONG_RECOVERY
     able = vote_is_eligible(state)[0] and satisfies_all(register, frozenset({state.me}))
     if long and able and not state.settings.paused:
         state.why = (
             "local WAL is complete; starting an election, which is faster than a second recovery"
         )
-        write(state, elect(register, state.why))
+        write_register(state, with_election(register, state.why))
         return
-    state.whole = True
+    state.wal_verified = True
     state.why = "local WAL is complete: restarting as the primary"
-    do(state, Stop(immediate=False))
+    request(state, Stop(immediate=False))
 
 
-def _unopened_end(state: State, register: Register) -> Position | None:
+def _wal_end_while_starting(state: State, register: Register) -> Position | None:
     """This primary's end of WAL, if it was started as a standby and accepts no connections."""
     postgres, promoted = state.postgres, state.durable.promoted == register.term
     return postgres.position if postgres.state is PgState.STARTING and promoted else None
 
 
-def _restart_unopened(state: State, end: Position) -> None:
+def _restart_if_wal_complete(state: State, end: Position) -> None:
     """Restart as the primary a server that was started as a standby to check its WAL. As a standby
     it accepts no connections: it waits for the end of transactions that died with the primary."""
-    if not disown_if_short(state, end):
-        state.whole = True
+    if not reset_if_wal_lost(state, end):
+        state.wal_verified = True
         state.why = "local WAL is complete: restarting as the primary"
-        do(state, Stop(immediate=False))
+        request(state, Stop(immediate=False))
 
 
 def _restart(state: State, register: Register) -> None:
     if state.durable.stage is not Stage.NONE:
         state.why = "the data directory is unusable: another member must take over"
-        _ask_succession(state, register)
+        _request_failover(state, register)
         return
-    at_once = state.restart_is_starting or state.settings.paused or state.whole
+    at_once = state.restart_is_starting or state.settings.paused or state.wal_verified
     waited = state.now - state.exited_at
     # In asynchronous mode a standby can take what it lacks from this member's disk.
-    voters = (state.me,) if register.rule.asynchronous else ()
-    if not at_once and waited < SUCCESSION_WAIT and _others_could_succeed(state, register, *voters):
+    voters = (state.me,) if register.sync_set.asynchronous else ()
+    if not at_once and waited < FAILOVER_WAIT and _others_could_take_over(state, register, *voters):
         state.why = "PostgreSQL is down: waiting for a standby to take over"
         state.down = True
         return
@@ -346,56 +370,54 @@ def _restart(state: State, register: Register) -> None:
         return
     if state.durable.promoted != register.term:
         state.why = "starting PostgreSQL as a standby, to promote it"
-        do(state, Start(register.term, None, None))
+        request(state, Start(register.term, None, None))
         return
     if not state.dcs_ok:
         state.why = _READING
         return
-    if not (state.whole or state.has_served) and state.me.id in state.proved:
-        _check_log(state, register)
+    if not (state.wal_verified or state.has_served) and state.me.id in state.wal_high_water:
+        _check_wal_complete(state, register)
         return
     if _awaits_standbys(state, register):
         state.why = _READING
         return
     if state.server.written_seq != register.seq:
-        state.why = (
-            "confirming in the DCS that this member is still the primary before starting PostgreSQL"
-        )
-        write(state, replace(register, seq=register.seq + 1))
+        state.why = "confirming in the DCS that this member is still the primary before it starts"
+        write_register(state, replace(register, seq=register.seq + 1))
         return
     state.why = "no standby has taken over: starting PostgreSQL as the primary again"
     state.restarted = True
-    do(state, Start(register.term, register.rule, None, authority_until(state)))
+    request(state, Start(register.term, register.sync_set, None, lease_end(state)))
 
 
 def _awaits_standbys(state: State, register: Register) -> bool:
     """Whether a new agent still waits to learn how much WAL the standbys have. What they last put
     into the DCS may be older than a snapshot from which this machine was restored."""
-    unheard = any(state.peer(m.name).heard_at < state.started_at for m in register.rule.members)
-    return unheard and not state.has_served and state.now - state.started_at < WORD_PATIENCE
+    unheard = any(state.peer(m.name).heard_at < state.started_at for m in register.sync_set.members)
+    return unheard and not state.has_served and state.now - state.started_at < DCS_VOTE_WAIT
 
 
-def _check_log(state: State, register: Register) -> None:
+def _check_wal_complete(state: State, register: Register) -> None:
     """Compare this stopped primary's WAL with the standbys': the machine may have been restored
     from a snapshot. After a failed start, the end of WAL is read from disk."""
     started = state.server_started_at > float("-inf") or state.start_failures
     if state.postgres.position is not None:
-        state.whole = not disown_if_short(state, state.postgres.position)
-    elif started and not state.server.unread:
+        state.wal_verified = not reset_if_wal_lost(state, state.postgres.position)
+    elif started and not state.server.wal_end_unreadable:
         state.why = "checking that local WAL is complete"
-        do(state, ReadLog(register.round))
+        request(state, ReadWalEnd(register.round))
     else:
         state.why = "starting PostgreSQL as a standby first, to check that local WAL is complete"
-        if do(state, Start(register.term, None, None)):
-            state.look_began_at = state.now
+        if request(state, Start(register.term, None, None)):
+            state.wal_check_started_at = state.now
 
 
-def _others_could_succeed(state: State, register: Register, *voters: Incarnation) -> bool:
+def _others_could_take_over(state: State, register: Register, *voters: Incarnation) -> bool:
     """Whether the votes of the standbys and of `voters` suffice to elect a standby."""
     able = [
         record
         for name in state.peers
-        if (record := state.heard_lately(name)) is not None
+        if (record := state.recent_record(name)) is not None
         and record.state is PgState.STANDBY
         and not record.leaving
     ]
@@ -403,11 +425,11 @@ def _others_could_succeed(state: State, register: Register, *voters: Incarnation
     return any(r.eligible for r in able) and satisfies_all(register, holders)
 
 
-def _ask_succession(state: State, register: Register) -> None:
+def _request_failover(state: State, register: Register) -> None:
     """Ask another member to take over. If this member alone can elect, begin the election."""
     state.down = True
     if can_elect(register, frozenset({state.me})) and state.postgres.state is PgState.STANDBY:
-        write(state, elect(register, state.why))
+        write_register(state, with_election(register, state.why))
 
 
 def _may_reclaim(state: State, register: Register) -> bool:
@@ -420,7 +442,7 @@ def _may_reclaim(state: State, register: Register) -> bool:
     return state.reclaim_armed or state.reclaim_round == register.round
 
 
-def _in_election(state: State, register: Register) -> None:
+def _plan_during_election(state: State, register: Register) -> None:
     """Cancel the election against this primary if its PostgreSQL is alive; else vote."""
     postgres = state.postgres
     waited = state.now - state.register_seen_at
@@ -431,21 +453,21 @@ def _in_election(state: State, register: Register) -> None:
         elif postgres.answered_at > state.register_seen_at:
             # Another barrier re-arms it, and shows that acknowledgements still come.
             state.reclaim_armed, state.reclaim_round = False, register.round
-            state.server.barriered = state.server.barrier = None
-            write(
+            state.server.confirmed = state.server.barrier = None
+            write_register(
                 state,
-                cancel(
+                with_election_cancelled(
                     register,
                     f"election cancelled: {state.me.name} is healthy and remains the primary",
                 ),
             )
         return
-    if (end := _unopened_end(state, register)) is not None:
+    if (end := _wal_end_while_starting(state, register)) is not None:
         # It cannot vote, and perhaps nobody can: all lost their power with the same WAL.
-        short = disown_if_short(state, end)
-        if not short and not _others_could_succeed(state, register):
+        short = reset_if_wal_lost(state, end)
+        if not short and not _others_could_take_over(state, register):
             why = f"election cancelled: {state.me.name} has all its WAL, and restarts"
-            write(state, cancel(register, why))
+            write_register(state, with_election_cancelled(register, why))
         return
     gone = postgres.state in (PgState.PRIMARY, PgState.STOPPED)
     gone = gone and not votes_from_disk(state, register)
@@ -453,4 +475,4 @@ def _in_election(state: State, register: Register) -> None:
         state.why = "election in progress: waiting for the standbys to elect a new primary"
         return
     seal_and_vote(state, register)
-    try_appoint(state, register)
+    try_elect_winner(state, register)

@@ -56,9 +56,9 @@ def _upstream_has_more(state: State, end: int) -> bool:
     upstream, postgres = state.server.upstream, state.postgres
     if upstream is None or postgres.state is not PgState.STANDBY or state.reads_archive:
         return False
-    if state.leads:
-        return state.settings.follows_host and not state.server.streams
-    record = state.heard_lately(upstream.name)
+    if state.is_standby_leader:
+        return state.settings.follows_host and not state.server.streaming_steadily
+    record = state.recent_record(upstream.name)
     if record is None or record.position is None:
         return False
     return (record.position.lsn if record.state is PgState.PRIMARY else record.replay_lsn) > end
@@ -69,8 +69,8 @@ def _all_lag(state: State) -> bool:
     register, postgres = state.register, state.postgres
     if register is None or not state.is_primary or postgres.state is not PgState.PRIMARY:
         return False
-    if postgres.position is None or not register.rules or not register.rule.asynchronous:
+    if postgres.position is None or not register.rules or not register.sync_set.asynchronous:
         return False
-    names = {name.lower() for m in register.rule.members for name in (m.name, m.label)}
+    names = {name.lower() for m in register.sync_set.members for name in (m.name, m.label)}
     flushed = [w.flush_lsn for w in postgres.walsenders if w.application_name.lower() in names]
     return bool(flushed) and postgres.position.lsn - max(flushed) > state.settings.maximum_lag

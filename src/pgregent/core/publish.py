@@ -5,7 +5,7 @@ from dataclasses import replace
 from pgregent.core.agent_restart import awaited_term
 from pgregent.core.effects import Publish, PutMember, Start
 from pgregent.core.health import is_eligible, is_stalled
-from pgregent.core.lease import grant_for, has_authority
+from pgregent.core.lease import grant_for, has_lease
 from pgregent.core.problems import problems
 from pgregent.core.state import State
 from pgregent.core.types import NOBODY, PgState, Position, Record, Register
@@ -24,11 +24,11 @@ that its heartbeat in the DCS has stopped."""
 UNHEARD_AFTER = 0.45
 """The part of `suspect_after` after which a member that has confirmed no heartbeat gets them
 through the DCS."""
-DOUBTED_AFTER = 2.0
+SUSPECTED_AFTER = 2.0
 """Seconds without an answer of its PostgreSQL after which a primary expects to be suspected."""
 PUT_EVERY_SUSPICIOUS = 0.5
 PUT_EVERY_LOST = 1.0
-WORD_PUT_AFTER = 0.1
+VOTE_PUT_AFTER = 0.1
 """Seconds after which a vote or a suspicion is also put into the DCS. Mostly the others have had it
 over the channel by then, and no write is needed."""
 KEEP_BEATS = 128
@@ -44,7 +44,7 @@ def serving(state: State) -> bool:
         and state.server.opened
         and not state.holding
         and state.postgres.state is PgState.PRIMARY
-        and has_authority(state)
+        and has_lease(state)
     )
 
 
@@ -77,7 +77,7 @@ def record_of(state: State) -> Record:
         heard=heard,
         down=state.down,
         serving=serving(state),
-        leaving=state.withdraws,
+        leaving=state.is_withdrawing,
         dcs_ok=state.dcs_ok,
         dcs_lost=state.register_lost,
         eligible=is_eligible(state),
@@ -93,12 +93,12 @@ def record_of(state: State) -> Record:
         agent_pid=settings.agent_pid,
         agent_restarts=_restarts_in(state),
         awaits=awaited_term(state),
-        proved=_proved(state),
-        told=_told(state),
+        proved=_high_water_marks(state),
+        told=_reported_wal_ends(state),
         knows_leases=True,
         upstream=state.server.upstream.name if state.server.upstream and turned else "",
         relayed=state.durable.relayed != NOBODY,
-        relay=settings.relay,
+        relay=settings.replicate_from,
         clone_source=settings.clone_source,
         nostream=settings.nostream,
         plain_names=not settings.synchronous,
@@ -111,18 +111,18 @@ def record_of(state: State) -> Record:
     )
 
 
-def _proved(state: State) -> dict[str, Position]:
+def _high_water_marks(state: State) -> dict[str, Position]:
     """The WAL high-water marks of the members in the register. The receiver is among them: it may
     have lost WAL without knowing."""
     ids = {m.id for m in state.register.named} if state.register is not None else set[str]()
-    return {i: p for i, p in state.proved.items() if i in ids}
+    return {i: p for i, p in state.wal_high_water.items() if i in ids}
 
 
-def _told(state: State) -> dict[str, Position]:
+def _reported_wal_ends(state: State) -> dict[str, Position]:
     """The end of WAL that the asynchronous primaries in the register have reported."""
     rules = state.register.rules if state.register is not None else ()
-    ids = {rule.writer.id for rule in rules if rule.asynchronous}
-    return {i: p for i, p in state.told.items() if i in ids}
+    ids = {sync_set.writer.id for sync_set in rules if sync_set.asynchronous}
+    return {i: p for i, p in state.reported_wal_ends.items() if i in ids}
 
 
 def _starts_after_planned_stop(state: State) -> bool:
@@ -159,17 +159,17 @@ def _put(state: State, record: Record, last: Record | None) -> None:
     """Write this member's key, if that is due. `last` is the record before this one."""
     unheard = _may_be_unheard(state)
     # Members of 0.1.0 go by the heartbeat in the DCS even while they hear the primary.
-    doubted = state.is_primary and (not record.serving or record.answered_ago > DOUBTED_AFTER)
+    doubted = state.is_primary and (not record.serving or record.answered_ago > SUSPECTED_AFTER)
     decisive = _beat_decides(state.register) and (doubted or unheard)
     every = PUT_EVERY_DECISIVE if decisive else PUT_AGAIN_AFTER if state.put_failure else PUT_EVERY
     suspicious = state.suspicion is not None
-    if suspicious and state.now - state.suspected_at >= WORD_PUT_AFTER:
+    if suspicious and state.now - state.suspected_at >= VOTE_PUT_AFTER:
         every = min(every, PUT_EVERY_SUSPICIOUS)
     if record.dcs_lost:
         # Who finds the DCS empty has to learn that the cluster exists.
         every = 0.0 if last is None or not last.dcs_lost else min(every, PUT_EVERY_LOST)
     late_vote = record.vote != state.put_vote and (
-        record.vote is None or state.now - state.voted_at >= WORD_PUT_AFTER
+        record.vote is None or state.now - state.voted_at >= VOTE_PUT_AFTER
     )
     # A standby that starts during the agent's restart learns of the restart from the DCS.
     announces = last is not None and record.agent_restarts != last.agent_restarts
@@ -183,10 +183,12 @@ def _put(state: State, record: Record, last: Record | None) -> None:
     if late_vote or announces or state.now - state.put_at >= every:
         state.put_at, state.put_vote = state.now, record.vote
         needed = late_vote or announces or unheard or every < PUT_EVERY
-        state.out.append(PutMember(record, not needed and _says_the_same(state.stored, record)))
+        state.out.append(
+            PutMember(record, not needed and _is_equivalent(state.own_dcs_record, record))
+        )
 
 
-def _says_the_same(stored: Record | None, record: Record) -> bool:
+def _is_equivalent(stored: Record | None, record: Record) -> bool:
     """Whether the records differ only in what nobody takes from the DCS."""
     if stored is None:
         return False
@@ -228,7 +230,7 @@ def _beat_decides(register: Register | None) -> bool:
     leader."""
     if register is None or not register.rules:
         return register is not None and register.follows
-    return 2 * register.rule.electors <= len(register.rule.members) + 1
+    return 2 * register.sync_set.electors <= len(register.sync_set.members) + 1
 
 
 def _may_be_unheard(state: State) -> bool:
@@ -245,17 +247,17 @@ def _may_be_unheard(state: State) -> bool:
 
 def _has_changed(state: State, last: Record, serves: bool) -> bool:
     """Whether something that others act on has changed since the last record."""
-    register, told = state.register, last.register
+    register, published = state.register, last.register
     return (
         last.serving != serves
         or last.state is not state.postgres.state
-        or (told.seq if told else 0) != (register.seq if register else 0)
+        or (published.seq if published else 0) != (register.seq if register else 0)
         or last.grant != grant_for(state)
         or last.vote != state.server.vote
         or (last.suspicion is None) != (state.suspicion is None)
         or last.incarnation != state.me
         or last.down != state.down
-        or last.leaving != state.withdraws
+        or last.leaving != state.is_withdrawing
         or last.dcs_lost != state.register_lost
         or last.eligible != is_eligible(state)
     )

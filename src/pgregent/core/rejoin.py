@@ -16,7 +16,7 @@ class Rejoin(Enum):
     CLONE = "clone"
 
 
-def fork(register: Register, timeline: int) -> Term | None:
+def fork_from(register: Register, timeline: int) -> Term | None:
     """The term with which the current term's lineage leaves `timeline`, at its `start`; None: the
     lineage never was on it."""
     by_term = {t.term: t for t in register.terms}
@@ -53,7 +53,7 @@ def rejoin(register: Register, position: Position) -> Rejoin:
     primary's, since a timeline has one writer."""
     if position.timeline == register.term:
         return Rejoin.FOLLOW
-    left = fork(register, position.timeline)
+    left = fork_from(register, position.timeline)
     if left is not None and position.lsn <= left.start:
         return Rejoin.FOLLOW
     only_copy = _may_be_only_copy(register, position.timeline)

@@ -3,11 +3,11 @@
 from dataclasses import replace
 
 from pgregent.core.effects import (
-    ApplyRule,
+    ApplySyncSet,
     Barrier,
     CatchUp,
     Clone,
-    CompleteLog,
+    CompleteWal,
     Follow,
     Initdb,
     PostgresEffect,
@@ -22,7 +22,7 @@ from pgregent.core.effects import (
 from pgregent.core.health import needs_restart, why_unfit
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import synchronous_standby_names
-from pgregent.core.types import NOBODY, Durable, Incarnation, PgState, Register, Rule, Stage
+from pgregent.core.types import NOBODY, Durable, Incarnation, PgState, Register, Stage, SyncSet
 
 CAS_RETRY = 0.05
 """Seconds before another CAS after one that was refused or unknown."""
@@ -32,7 +32,7 @@ HEAVY_RETRY = 2.0
 """Seconds before a PostgreSQL effect that failed is tried again."""
 
 
-def write(state: State, register: Register) -> None:
+def write_register(state: State, register: Register) -> None:
     """Ask for a CAS from the newest register seen to `register`."""
     if state.cas is not None or state.register_lost or state.dcs_foreign:
         return
@@ -43,7 +43,7 @@ def write(state: State, register: Register) -> None:
     state.out.append(state.cas)
 
 
-def do(state: State, effect: PostgresEffect, *, preempt: bool = False) -> bool:
+def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> bool:
     """Ask for a PostgreSQL effect if none is in progress; with `preempt`, also in place of that
     one. Returns whether the effect was asked for."""
     if state.pg is not None and (not preempt or state.pg == effect):
@@ -52,30 +52,30 @@ def do(state: State, effect: PostgresEffect, *, preempt: bool = False) -> bool:
     wait = HEAVY_RETRY if heavy else LIGHT_RETRY
     if not isinstance(effect, Stop) and state.now - state.pg_failed_at < wait:
         return False
-    if isinstance(effect, Start | ApplyRule) and effect.rule is not None:
+    if isinstance(effect, Start | ApplySyncSet) and effect.sync_set is not None:
         # From here on the names may be empty, whatever becomes of the effect: only a CHECKPOINT
         # after the next reload makes the sync flag certain again.
         state.names_were_empty = state.names_were_empty or not synchronous_standby_names(
-            effect.rule
+            effect.sync_set
         )
-    if isinstance(effect, ApplyRule):
+    if isinstance(effect, ApplySyncSet):
         # Nothing is known of the sync set in force until it is done, also if it fails.
-        state.server.applied = state.server.barriered = state.server.barrier = None
+        state.server.applied = state.server.confirmed = state.server.barrier = None
     if isinstance(effect, Seal | CatchUp | Follow | Promote):
         state.server.upstream, state.server.upstream_term = None, 0
     if isinstance(effect, Start | Follow):
-        told = state.server.told_in = effect.term if effect.upstream is not None else 0
-        state.server.called = effect.called
+        term = state.server.requested_term = effect.term if effect.upstream is not None else 0
+        state.server.application_name = effect.application_name
         if effect.upstream is not None:
-            state.server.told_at = address(state, effect.upstream)
+            state.server.upstream_address = address(state, effect.upstream)
             _note_source(state, effect.upstream, effect.term)
         if isinstance(effect, Start) or state.postgres.state is PgState.STARTING:
             # Such a server may wait for WAL forever, even after another agent has taken it over.
-            state.durable = replace(state.durable, told=told)
-    if isinstance(effect, Start | Follow | CatchUp | CompleteLog):
-        state.server.reached = 0
-    if isinstance(effect, CatchUp | CompleteLog):
-        state.server.catches_up = True
+            state.durable = replace(state.durable, told=term)
+    if isinstance(effect, Start | Follow | CatchUp | CompleteWal):
+        state.server.sealed_timeline = 0
+    if isinstance(effect, CatchUp | CompleteWal):
+        state.server.catching_up = True
     if isinstance(effect, CatchUp):
         # The WAL grows during this effect, and its end is not checked before the answer.
         state.postgres = replace(state.postgres, position=None)
@@ -98,16 +98,16 @@ def address(state: State, member: Incarnation) -> tuple[str, int]:
     return ("", 0) if record is None else (record.host, record.port)
 
 
-def commit_barrier(state: State, rule: Rule, term: int) -> None:
+def commit_barrier(state: State, sync_set: SyncSet, term: int) -> None:
     """Ask for a barrier under `sync_set`; one under another sync set is abandoned, not
     cancelled."""
     if (
         state.server.barrier is None
-        or state.server.barrier.rule != rule
+        or state.server.barrier.sync_set != sync_set
         or state.server.barrier.term != term
     ):
         state.barriers += 1
-        state.server.barrier = Barrier(rule, term, state.barriers)
+        state.server.barrier = Barrier(sync_set, term, state.barriers)
         state.out.append(state.server.barrier)
 
 
@@ -119,7 +119,7 @@ def probe(state: State, name: str) -> None:
         state.out.append(Probe(name))
 
 
-def remake(durable: Durable, stage: Stage) -> Durable:
+def new_incarnation(durable: Durable, stage: Stage) -> Durable:
     """The durable state for a data directory that is about to be replaced or rewound. It gets a new
     incarnation, since commits that the old one acknowledged may be missing afterwards.
 
@@ -146,7 +146,7 @@ def restart_if_sessions_fail(state: State) -> bool:
     if not needs_restart(state):
         return False
     state.why = f"{why_unfit(state)}; restarting PostgreSQL"
-    if do(state, Stop(immediate=False)):
+    if request(state, Stop(immediate=False)):
         state.restarted_for_fault_at = state.now
         state.announce("restart", state.why)
     return True

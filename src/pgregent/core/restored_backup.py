@@ -9,7 +9,7 @@ given up, and none of them can have become the primary.
 from dataclasses import replace
 
 from pgregent.core.state import State
-from pgregent.core.synchronous_standbys import make_rule
+from pgregent.core.synchronous_standbys import make_sync_set
 from pgregent.core.types import PgState, Register, Stage, Term
 
 
@@ -35,7 +35,7 @@ def why_not_served(state: State, register: Register) -> str:
 def others_have_no_data(state: State, register: Register) -> bool:
     """Whether the DCS is empty, and all other members say so and have empty data directories."""
     names = {member.name for member in register.named} | state.peers.keys()
-    records = (state.heard_lately(name) for name in names - {state.me.name})
+    records = (state.recent_record(name) for name in names - {state.me.name})
     return state.lost_seq == 0 and all(
         record is not None
         and record.state is PgState.ABSENT
@@ -56,7 +56,7 @@ def serving_backup(state: State, register: Register) -> Register:
     return replace(
         register,
         term=term,
-        rules=(make_rule(state, state.me, ()),),
+        rules=(make_sync_set(state, state.me, ()),),
         terms=(Term(term, state.me, 0, 0, why, state.epoch),),
         why=why,
     )

@@ -10,7 +10,7 @@ Address = tuple[str, int]
 
 
 @dataclass(frozen=True, slots=True)
-class Heard:
+class TimedRecord:
     """A member's latest record and when it came."""
 
     record: Record
@@ -32,7 +32,10 @@ class Routes:
 
 
 def route(
-    heard: Iterable[Heard], now: float, stale_after: float, newest_seen: Register | None = None
+    heard: Iterable[TimedRecord],
+    now: float,
+    stale_after: float,
+    newest_seen: Register | None = None,
 ) -> Routes:
     """The route that these records allow. Of a record older than `stale_after` seconds, only the
     register counts; `newest_seen` is the newest register that any record ever showed."""

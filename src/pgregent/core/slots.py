@@ -6,7 +6,7 @@ from pgregent.core.state import State
 SLOTS_EVERY = 5.0
 
 
-def look_after_slots(state: State) -> None:
+def maintain_slots(state: State) -> None:
     """Have the server keep, or drop, the slots of all other members that were heard recently. A
     standby keeps only those of members that stream from it: idle slots, left from its time as a
     primary, would hold back its WAL until the disk is full."""
@@ -15,17 +15,17 @@ def look_after_slots(state: State) -> None:
         for name, peer in sorted(state.peers.items())
         if state.now - max(peer.heard_at, state.started_at) < state.settings.slot_ttl
     }
-    relayed = {n: r for n, r in heard.items() if r is not None and r.relay}
-    names, fed = tuple(heard), tuple[str, ...]()
-    ends = tuple((n, r.replay_lsn) for n, r in relayed.items())
+    cascading = {n: r for n, r in heard.items() if r is not None and r.relay}
+    names, downstreams = tuple(heard), tuple[str, ...]()
+    ends = tuple((n, r.replay_lsn) for n, r in cascading.items())
     streaming = tuple(n for n, r in heard.items() if r is None or not r.nostream)
     if state.is_primary:
         names = streaming
-    elif state.leads:
-        fed = streaming
+    elif state.is_standby_leader:
+        downstreams = streaming
     else:
-        fed = tuple(n for n, r in relayed.items() if r.relay == state.me.name)
-    wanted = (state.is_primary, names, fed)
+        downstreams = tuple(n for n, r in cascading.items() if r.relay == state.me.name)
+    wanted = (state.is_primary, names, downstreams)
     if wanted != state.slots or state.now - state.slots_at > SLOTS_EVERY:
         state.slots, state.slots_at = wanted, state.now
-        state.out.append(Slots(names, fed, ends))
+        state.out.append(Slots(names, downstreams, ends))

@@ -6,8 +6,14 @@ the upstream.
 
 from dataclasses import replace
 
-from pgregent.core.cascading import avoid_relay, called, examine, is_proven, upstream
-from pgregent.core.clone import copied, copy_source
+from pgregent.core.cascading import (
+    application_name,
+    avoid_stuck_cascade,
+    choose_upstream,
+    ensure_timeline_verified,
+    verify_timeline,
+)
+from pgregent.core.clone import clone_donor, ensure_clone
 from pgregent.core.divergence import diverged_at
 from pgregent.core.effects import (
     Checkpoint,
@@ -20,26 +26,26 @@ from pgregent.core.effects import (
 from pgregent.core.failover.detection import watch_primary
 from pgregent.core.failover.voting import (
     end_catching_up,
-    is_outgrown,
     is_silent,
+    needs_parameter_restart,
     seal_and_vote,
     stop_if_silent,
-    try_appoint,
+    try_elect_winner,
 )
-from pgregent.core.rejoin import Rejoin, fork, fork_is_final, rejoin
-from pgregent.core.requests import address, do, remake, restart_if_sessions_fail
-from pgregent.core.slots import look_after_slots
+from pgregent.core.rejoin import Rejoin, fork_from, fork_is_final, rejoin
+from pgregent.core.requests import address, new_incarnation, request, restart_if_sessions_fail
+from pgregent.core.slots import maintain_slots
 from pgregent.core.state import State
 from pgregent.core.types import NEEDS_CLONE, Incarnation, PgState, Register, Stage
 from pgregent.core.upstream import (
-    NOBODY_TO_FOLLOW,
+    NO_UPSTREAM,
     REMOTE,
-    data_origin,
-    has_origin,
-    origin_is_away,
+    clone_upstream,
+    has_upstream,
+    why_upstream_unavailable,
 )
 
-OPENING_PATIENCE = 2.0
+NEW_PRIMARY_WAIT = 2.0
 """Seconds that a stopped member waits for a new primary to open: if they share a machine or its
 disk, recovery here would slow the primary down."""
 START_ATTEMPTS = 5
@@ -50,7 +56,7 @@ STUCK_LIMIT = 60.0
 after which it is recloned."""
 ONLY_COPY = "local WAL may be the only copy of commits whose loss the operator accepted"
 LACKS_WAL = "the upstream has removed WAL that this standby needs"
-EARLIER_LIFE = (
+LOST_STATE = (
     "this member was the primary, but has lost its state directory or WAL: restore them, or "
     "start a synchronous standby"
 )
@@ -60,18 +66,18 @@ def plan_standby(state: State) -> None:
     """Follow the primary of the newest register, or take part in its election."""
     register = state.register
     assert register is not None
-    state.down, state.left_at = False, 0
+    state.down, state.diverged_at = False, 0
     if _source_was_superseded(state, register):
         state.why = "the primary changed during pg_rewind; this member will be recloned"
         state.durable = replace(state.durable, stage=Stage.CLONE)
-        do(state, Stop(immediate=True), preempt=True)
+        request(state, Stop(immediate=True), preempt=True)
         return
-    disown_if_promoted_by_hand(state, register)
-    if _stops_to_be_cloned(state):
+    reclone_if_promoted_manually(state, register)
+    if _stop_for_clone(state):
         return
     if register.electing:
         seal_and_vote(state, register)
-        try_appoint(state, register)
+        try_elect_winner(state, register)
         return
     state.server.vote = None
     watch_primary(state, register)
@@ -80,7 +86,7 @@ def plan_standby(state: State) -> None:
 
 def run_standby(state: State, register: Register) -> None:
     """Keep the server running as a standby of its upstream; rewind or clone it where needed."""
-    if _stops_to_be_cloned(state) or _stops_to_rejoin_other_cluster(state, register):
+    if _stop_for_clone(state) or _stop_if_diverged(state, register):
         return
     match state.postgres.state:
         case PgState.PRIMARY:
@@ -90,13 +96,10 @@ def run_standby(state: State, register: Register) -> None:
             )
             if register.follows:
                 state.why = "a standby cluster has no primary"
-            do(state, Stop(immediate=True), preempt=True)
+            request(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if state.durable.promoting:
-            state.why = (
-                "another member became the primary during this member's promotion; stopping "
-                "PostgreSQL"
-            )
-            do(state, Stop(immediate=True), preempt=True)
+            state.why = "another member became the primary during this promotion; stopping"
+            request(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if restart_if_sessions_fail(state):
             pass
         case PgState.STANDBY:
@@ -104,32 +107,32 @@ def run_standby(state: State, register: Register) -> None:
         case PgState.STARTING if state.postgres.position is not None:
             # It accepts no connections before WAL of a primary comes.
             _follow(state, register)
-        case PgState.STOPPED | PgState.STARTING if _waits_for_an_earlier_origin(state, register):
+        case PgState.STOPPED | PgState.STARTING if _waits_for_former_upstream(state, register):
             state.why = "PostgreSQL is waiting for WAL from a former primary; restarting it"
             if register.follows:
                 state.why = "PostgreSQL is waiting for WAL from a former leader; restarting it"
-            do(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
+            request(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
         case PgState.STOPPED:
             _start(state, register)
-        case PgState.ABSENT if _restores_backup(state, register):
+        case PgState.ABSENT if _try_restore_backup(state, register):
             pass
         case PgState.ABSENT:
-            _make_anew(state, register, Rejoin.CLONE, "the data directory is empty")
+            _rewind_or_clone(state, register, Rejoin.CLONE, "the data directory is empty")
         case PgState.STARTING if register.follows or state.durable.stage is not Stage.REWOUND:
             state.why = "waiting for PostgreSQL to finish recovery"
         case PgState.STARTING | PgState.UNKNOWN:
             stop_if_silent(state, state.settings.primary_start_timeout)
 
 
-def _stops_to_be_cloned(state: State) -> bool:
+def _stop_for_clone(state: State) -> bool:
     if state.durable.stage is not Stage.CLONE or state.postgres.state is not PgState.STANDBY:
         return False
     state.why = "the data directory must be recloned; stopping PostgreSQL"
-    do(state, Stop(immediate=False), preempt=True)
+    request(state, Stop(immediate=False), preempt=True)
     return True
 
 
-def _stops_to_rejoin_other_cluster(state: State, register: Register) -> bool:
+def _stop_if_diverged(state: State, register: Register) -> bool:
     """Stop a standby cluster's server that cannot follow the upstream cluster, once it can be
     rewound or a copy is complete. Until then it serves, and can be promoted."""
     postgres, stage = state.postgres, state.durable.stage
@@ -137,62 +140,62 @@ def _stops_to_rejoin_other_cluster(state: State, register: Register) -> bool:
     if not register.follows or not (starts or postgres.state is PgState.STANDBY):
         return False
     never_opens = starts and is_silent(state, state.settings.primary_start_timeout)
-    left_at = NEEDS_CLONE if never_opens and stage is Stage.REWOUND else diverged_at(postgres)
-    if not left_at and state.server.streams and not state.reinitializing:
-        state.copied = None  # It streams again: a copy that was made for it grows old.
-    if not left_at or state.settings.paused or origin_is_away(state, register):
+    lsn = NEEDS_CLONE if never_opens and stage is Stage.REWOUND else diverged_at(postgres)
+    if not lsn and state.server.streaming_steadily and not state.reinitializing:
+        state.clone_ready = None  # It streams again: a copy that was made for it grows old.
+    if not lsn or state.settings.paused or why_upstream_unavailable(state, register):
         return False
-    if _leader_has_diverged_too(state, register, left_at):
+    if _leader_has_diverged_too(state, register, lsn):
         return False
-    how, because = _way_back(state, left_at)
-    if how is Rejoin.CLONE and stage is Stage.NONE and not copied(state, register):
+    how, because = _rejoin_method(state, lsn)
+    if how is Rejoin.CLONE and stage is Stage.NONE and not ensure_clone(state, register):
         return False
-    state.left_at, state.why = left_at, f"{because}; stopping PostgreSQL"
-    do(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
+    state.diverged_at, state.why = lsn, f"{because}; stopping PostgreSQL"
+    request(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
     return True
 
 
-def _leader_has_diverged_too(state: State, register: Register, left_at: int) -> bool:
+def _leader_has_diverged_too(state: State, register: Register, lsn: int) -> bool:
     """The leader is rewound first. Else this member would get the history files of the abandoned
     timelines from it again, and might need WAL that the leader lacks after its own rewind."""
-    record, own = state.heard_lately(register.primary.name), state.postgres.position
-    if state.leads or left_at == NEEDS_CLONE:
+    record, own = state.recent_record(register.primary.name), state.postgres.position
+    if state.is_standby_leader or lsn == NEEDS_CLONE:
         return False
     if own is None or record is None or record.position is None:
         return True
     # The upstream cluster goes on neither with this member's timeline nor with this site's last
     # one.
     ended = record.position.timeline in (own.timeline, register.last_term)
-    return ended and record.position.lsn > left_at
+    return ended and record.position.lsn > lsn
 
 
-def _way_back(state: State, left_at: int) -> tuple[Rejoin, str]:
+def _rejoin_method(state: State, lsn: int) -> tuple[Rejoin, str]:
     """What a standby cluster's member needs that cannot follow (see `diverged_at`), and why."""
-    if left_at == NEEDS_CLONE:
+    if lsn == NEEDS_CLONE:
         return Rejoin.CLONE, LACKS_WAL
     how = Rejoin.REWIND if state.settings.use_pg_rewind else Rejoin.CLONE
     return how, "local WAL has diverged from the upstream cluster"
 
 
-def _waits_for_an_earlier_origin(state: State, register: Register) -> bool:
+def _waits_for_former_upstream(state: State, register: Register) -> bool:
     """Whether the server, which does not accept connections yet, was configured for an earlier term
     or leader. It may accept connections only once more WAL comes, and until then its agent cannot
     redirect it."""
     starts = isinstance(state.pg, Start) or state.postgres.state is PgState.STARTING
-    earlier = starts and 0 < state.server.told_in < register.term
+    earlier = starts and 0 < state.server.requested_term < register.term
     lately = state.now - state.register_seen_at < STUCK_RESTART
     if register.follows:
         good = (
             ("", 0),
-            address(state, upstream(state, register)),
+            address(state, choose_upstream(state, register)),
             address(state, register.primary),
         )
-        earlier = starts and has_origin(state) and state.server.told_at not in good
+        earlier = starts and has_upstream(state) and state.server.upstream_address not in good
         lately = state.now - state.seq_seen_at < STUCK_RESTART
     return earlier and not lately and not state.settings.paused
 
 
-def disown_if_promoted_by_hand(state: State, register: Register) -> None:
+def reclone_if_promoted_manually(state: State, register: Register) -> None:
     """Have this member cloned if somebody promoted it manually. It must not vote with that WAL: its
     timeline may have the number of another primary's term."""
     postgres, durable = state.postgres, state.durable
@@ -223,7 +226,7 @@ def _source_was_superseded(state: State, register: Register) -> bool:
 
 def primary_serves(state: State, register: Register) -> bool:
     """Whether the register's primary says, and said recently, that it serves in its term."""
-    record = state.heard_lately(register.primary.name)
+    record = state.recent_record(register.primary.name)
     if record is None or record.incarnation != register.primary or not record.serving:
         return False
     return record.register is not None and record.register.term == register.term
@@ -233,24 +236,26 @@ def _follow(state: State, register: Register) -> None:
     end_catching_up(state, register)
     if not register.follows and not _may_follow_primary(state, register):
         return
-    if is_outgrown(state):
+    if needs_parameter_restart(state):
         state.why = (
             "WAL replay has paused because parameters are lower than the primary's; restarting "
             "PostgreSQL"
         )
-        do(state, Stop(immediate=False))
+        request(state, Stop(immediate=False))
         return
-    if not has_origin(state):
-        state.why = NOBODY_TO_FOLLOW
+    if not has_upstream(state):
+        state.why = NO_UPSTREAM
         return
-    source, name = upstream(state, register), called(state, register)
-    if not _was_told(state, source, register.term, name):
-        if is_proven(state, register, source):
+    source, name = choose_upstream(state, register), application_name(state, register)
+    if not _is_configured_for(state, source, register.term, name):
+        if ensure_timeline_verified(state, register, source):
             what = "primary" if source == register.primary else "cascading upstream"
             state.why = f"connecting to {what} {source.name} (term {register.term})"
             if register.follows:
                 state.why = f"connecting to {source.name}"
-            do(state, Follow(source, register.term, name), preempt=isinstance(state.pg, Checkpoint))
+            request(
+                state, Follow(source, register.term, name), preempt=isinstance(state.pg, Checkpoint)
+            )
         return
     state.why = f"streaming from {source.name}"
     if not register.follows:
@@ -264,11 +269,11 @@ def _follow(state: State, register: Register) -> None:
             "; replay paused (manually, or because parameters are lower than the primary's)"
         )
     if state.running:
-        look_after_slots(state)
+        maintain_slots(state)
     if not register.follows:
         _clone_if_stuck(state, register)
-    elif state.copy is not None:
-        state.why += f"; taking a base backup of {state.copy.source.name}"
+    elif state.clone_in_progress is not None:
+        state.why += f"; taking a base backup of {state.clone_in_progress.source.name}"
 
 
 def _may_follow_primary(state: State, register: Register) -> bool:
@@ -279,7 +284,7 @@ def _may_follow_primary(state: State, register: Register) -> bool:
         state.why = "finding the end of WAL"
         return False
     if register.primary.name == state.me.name:
-        state.why = EARLIER_LIFE
+        state.why = LOST_STATE
         return False
     if state.peer(register.primary.name).record is None:
         state.why = f"waiting to learn the address of the primary {register.primary.name}"
@@ -290,20 +295,20 @@ def _may_follow_primary(state: State, register: Register) -> bool:
     state.why = f"local WAL has diverged from term {register.term}: waiting to run pg_rewind"
     if state.settings.paused:
         state.why += ", once the cluster is resumed"
-    elif state.heard_lately(register.primary.name) is None:
+    elif state.recent_record(register.primary.name) is None:
         state.why += f"; the agent of {register.primary.name} is unreachable"
     elif fork_is_final(register) and primary_serves(state, register):
         state.needs_rewind = register.term
         state.needs_clone = ONLY_COPY if needed is Rejoin.CLONE else ""
-        do(state, Stop(immediate=False))
+        request(state, Stop(immediate=False))
     return False
 
 
-def _was_told(state: State, source: Incarnation, term: int, name: str) -> bool:
+def _is_configured_for(state: State, source: Incarnation, term: int, name: str) -> bool:
     """Whether the server was configured to stream from `source` in this term, under this name."""
     server = state.server
-    where = (server.upstream, server.upstream_term, server.told_at)
-    return where == (source, term, address(state, source)) and server.called == name
+    where = (server.upstream, server.upstream_term, server.upstream_address)
+    return where == (source, term, address(state, source)) and server.application_name == name
 
 
 def _clone_if_stuck(state: State, register: Register) -> None:
@@ -312,32 +317,36 @@ def _clone_if_stuck(state: State, register: Register) -> None:
     end = postgres.position.lsn if postgres.position else 0
     lsn = max(postgres.replay_lsn, end)
     # PostgreSQL asks for more only when it has replayed what it has, which may take long.
-    moves = state.server.streams or postgres.replay_lsn < end or lsn != state.server.stuck_lsn
+    moves = (
+        state.server.streaming_steadily
+        or postgres.replay_lsn < end
+        or lsn != state.server.stuck_lsn
+    )
     moves = moves or state.settings.nostream
     if moves or state.settings.paused or not primary_serves(state, register):
         state.server.stuck_lsn, state.stuck_since = lsn, state.now
         return
     if postgres.streaming:
         return  # The next observation shows whether it streams indeed.
-    if avoid_relay(state, register):
+    if avoid_stuck_cascade(state, register):
         return
     waited = state.now - state.stuck_since
     if waited > STUCK_RESTART and state.server_started_at < state.register_seen_at:
         # Its recovery may wait for a timeline of a promotion that came to nothing.
         state.why = f"{state.why}; restarting PostgreSQL"
-        do(state, Stop(immediate=False))
+        request(state, Stop(immediate=False))
     elif waited > STUCK_LIMIT and can_be_spared(state, register):
         state.why = f"no WAL from {register.primary.name} for {STUCK_LIMIT:.0f} s; recloning"
-        if copied(state, register):
+        if ensure_clone(state, register):
             state.needs_rewind, state.needs_clone = register.term, LACKS_WAL
-            do(state, Stop(immediate=False))
+            request(state, Stop(immediate=False))
 
 
 def can_be_spared(state: State, register: Register) -> bool:
     """Whether an election can do without this member's data. Rules that name the member need it,
     unless the primary can change them, for which it and this member must reach the DCS."""
     named = any(state.me == r.writer or state.me in r.members for r in register.rules)
-    record = state.heard_lately(register.primary.name)
+    record = state.recent_record(register.primary.name)
     changes = state.dcs_ok and record is not None and record.dcs_ok
     return fork_is_final(register) and (changes or not named)
 
@@ -347,49 +356,52 @@ def _start(state: State, register: Register) -> None:
     if state.pg is not None or unknown:
         state.why = state.why if state.pg else "checking the data directory (pg_controldata)"
         return
-    if not register.follows and _waits_for_primary(state, register):
+    if not register.follows and _wait_for_primary(state, register):
         return
-    relay, stage = state.durable.relayed.name, state.durable.stage
+    cascade, stage = state.durable.relayed.name, state.durable.stage
     reached = max(state.postgres.disk_timeline, state.postgres.newest_history)
-    if state.left_at and stage is Stage.NONE and origin_is_away(state, register):
-        state.left_at = 0  # It serves with the data that it has, and can lead or be promoted.
-    if stage is Stage.NONE and state.told_lately(register.primary.name) is None:
+    if state.diverged_at and stage is Stage.NONE and why_upstream_unavailable(state, register):
+        state.diverged_at = 0  # It serves with the data that it has, and can lead or be promoted.
+    if stage is Stage.NONE and state.recent_record_or_dcs(register.primary.name) is None:
         state.needs_rewind = 0  # The same without a primary: the operator may accept a loss here.
-    if stage is Stage.NONE and not examine(state, reached):
-        state.why = f"checking the timeline received from the cascading upstream {relay}"
+    if stage is Stage.NONE and not verify_timeline(state, reached):
+        state.why = f"checking the timeline received from the cascading upstream {cascade}"
     elif (needed := _new_data_needed(state, register)) is not None:
-        _make_anew(state, register, *needed)
-    elif not has_origin(state):
-        state.why = NOBODY_TO_FOLLOW
-        do(state, Start(register.term, None, None))
+        _rewind_or_clone(state, register, *needed)
+    elif not has_upstream(state):
+        state.why = NO_UPSTREAM
+        request(state, Start(register.term, None, None))
     elif (
         register.follows or stage is Stage.REWOUND or state.postgres.disk_timeline == register.term
     ):
-        source = upstream(state, register) if register.follows else register.primary
+        source = choose_upstream(state, register) if register.follows else register.primary
         state.why = f"starting as a standby of {source.name}"
         if stage is Stage.REWOUND:
             state.why = f"pg_rewind has finished: starting as a standby of {source.name}"
-        do(state, Start(register.term, None, source, called=called(state, register)))
+        request(
+            state,
+            Start(register.term, None, source, application_name=application_name(state, register)),
+        )
     else:
         state.why = "starting PostgreSQL without an upstream, to find the end of WAL"
-        do(state, Start(register.term, None, None))
+        request(state, Start(register.term, None, None))
 
 
-def _waits_for_primary(state: State, register: Register) -> bool:
+def _wait_for_primary(state: State, register: Register) -> bool:
     """Whether the stopped server cannot be made a standby of the primary yet. If that may last, it
     is started without an upstream: the operator can accept a loss only where PostgreSQL runs."""
     name = register.primary.name
-    opens = state.now - state.register_seen_at < OPENING_PATIENCE
+    opens = state.now - state.register_seen_at < NEW_PRIMARY_WAIT
     if name == state.me.name:
-        state.why = EARLIER_LIFE
+        state.why = LOST_STATE
         if state.durable.stage is Stage.NONE:
-            do(state, Start(register.term, None, None))
+            request(state, Start(register.term, None, None))
     elif opens and not primary_serves(state, register):
         state.why = f"delaying the start of PostgreSQL until the new primary {name} accepts writes"
     elif state.peer(name).record is None:
         state.why = f"waiting to learn the address of the primary {name}"
-        if state.durable.stage is Stage.NONE and state.now - state.started_at >= OPENING_PATIENCE:
-            do(state, Start(register.term, None, None))
+        if state.durable.stage is Stage.NONE and state.now - state.started_at >= NEW_PRIMARY_WAIT:
+            request(state, Start(register.term, None, None))
     else:
         return False
     return True
@@ -403,8 +415,8 @@ def _new_data_needed(state: State, register: Register) -> tuple[Rejoin, str] | N
         return Rejoin.CLONE, "reinitialization was requested"
     if stage in (Stage.CLONE, Stage.REWIND) or (stage is Stage.REWOUND and fails):
         return Rejoin.CLONE, "the data directory is unusable"
-    if state.left_at:
-        return _way_back(state, state.left_at)
+    if state.diverged_at:
+        return _rejoin_method(state, state.diverged_at)
     if stage is Stage.REWOUND:
         return None
     if diverged and state.needs_clone:
@@ -417,30 +429,30 @@ def _new_data_needed(state: State, register: Register) -> tuple[Rejoin, str] | N
     return None
 
 
-def _restores_backup(state: State, register: Register) -> bool:
+def _try_restore_backup(state: State, register: Register) -> bool:
     """Restore a backup if the primary has been away for a while; returns whether that has begun.
     With a primary, a backup is also compared with its history, and gets all WAL."""
-    if not state.settings.restores_alone or register.follows or not register.system_id:
+    if not state.settings.can_restore_without_primary or register.follows or not register.system_id:
         return False
     name = register.primary.name
     waited = state.now - max(state.started_at, state.register_seen_at, state.peer(name).heard_at)
-    away = state.told_lately(name) is None and not state.register_lost
+    away = state.recent_record_or_dcs(name) is None and not state.register_lost
     if not away or waited < state.settings.startup_grace or not can_be_spared(state, register):
         return False
     effect = Clone(register.primary, register.term, backup_of=register.system_id)
-    if state.leaving is None and do(state, effect):
+    if state.leaving is None and request(state, effect):
         # The stage stays: if this fails, the operator may put a data directory there manually.
-        state.durable, state.clone_failure = remake(state.durable, state.durable.stage), ""
+        state.durable, state.clone_failure = new_incarnation(state.durable, state.durable.stage), ""
         state.why = "the data directory is empty, and there is no primary: restoring a backup"
         state.announce("rejoin", state.why, how=Rejoin.CLONE.value)
     return state.pg == effect
 
 
-def _make_anew(state: State, register: Register, how: Rejoin, because: str) -> None:
+def _rewind_or_clone(state: State, register: Register, how: Rejoin, because: str) -> None:
     """Rewind or clone, once that cannot destroy WAL that an older sync set relies on."""
-    source, term = data_origin(state, register), register.term
+    source, term = clone_upstream(state, register), register.term
     if register.follows:
-        away = origin_is_away(state, register)
+        away = why_upstream_unavailable(state, register)
         state.why, ready = away or because, not away
     else:
         state.why = f"{because}; will {how.value} once {source.name} accepts writes in term {term}"
@@ -449,25 +461,25 @@ def _make_anew(state: State, register: Register, how: Rejoin, because: str) -> N
         return
     before = state.durable
     keeps = before.stage is Stage.NONE and state.postgres.state is not PgState.ABSENT
-    if how is Rejoin.CLONE and keeps and not copied(state, register):
+    if how is Rejoin.CLONE and keeps and not ensure_clone(state, register):
         state.why = f"{because}; taking a base backup of {source.name}"
         return
     if how is Rejoin.REWIND:
         effect = _rewind(state, register)
-        stage, of = Stage.REWIND, effect.source
+        stage, donor = Stage.REWIND, effect.source
     else:
-        stage, of = Stage.CLONE, copy_source(state, register)
-        effect = Clone(source, term, of, state.copies_leader)
-    state.durable = remake(before, stage)
+        stage, donor = Stage.CLONE, clone_donor(state, register)
+        effect = Clone(source, term, donor, state.reinit_from_leader)
+    state.durable = new_incarnation(before, stage)
     if how is Rejoin.CLONE and keeps:
         # One rename puts a complete copy in the place of a usable directory. Whichever of the two
         # is there after a failure can be started, and may be all that is left of the cluster.
         state.durable = replace(state.durable, stage=Stage.NONE, promoted=before.promoted)
-    if not do(state, effect):
+    if not request(state, effect):
         state.durable = before
         return
-    state.reinitializing, state.left_at, state.clone_failure = None, 0, ""
-    state.why = f"{because}; running {how.value} from {of.name}"
+    state.reinitializing, state.diverged_at, state.clone_failure = None, 0, ""
+    state.why = f"{because}; running {how.value} from {donor.name}"
     state.announce("rejoin", state.why, how=how.value)
 
 
@@ -475,7 +487,7 @@ def _rewind(state: State, register: Register) -> Rewind:
     """The rewind, which needs a primary as its source. It keeps the WAL that may be the only copy
     of acknowledged commits."""
     if register.follows:
-        return Rewind(REMOTE, 0, state.left_at)
-    left = fork(register, state.postgres.disk_timeline)
+        return Rewind(REMOTE, 0, state.diverged_at)
+    left = fork_from(register, state.postgres.disk_timeline)
     lost_from = left.start if left is not None and left.lossy else 0
     return Rewind(register.primary, register.term, lost_from)

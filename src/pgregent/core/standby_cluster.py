@@ -13,25 +13,29 @@ cleanly, and leads from then on.
 
 from dataclasses import replace
 
-from pgregent.core.dcs_restore import BURNED_TERMS
+from pgregent.core.dcs_restore import RESTORE_SKIPPED_TERMS
 from pgregent.core.effects import Checkpoint, Seal, Stop
-from pgregent.core.failover.standby_leader import following, logs_of, replace_leader
+from pgregent.core.failover.standby_leader import (
+    as_standby_cluster,
+    leader_candidates,
+    replace_leader,
+)
 from pgregent.core.operations.reinitialize import plan_reinitialize
 from pgregent.core.operations.restart import plan_restart
 from pgregent.core.operations.switchover import (
     HANDOVER_LIMIT,
-    dcs_is_away,
     end_switchover,
     stop_to_hand_over,
+    why_dcs_unavailable,
 )
-from pgregent.core.requests import do, write
+from pgregent.core.requests import request, write_register
 from pgregent.core.running import Shutdown
-from pgregent.core.standby import disown_if_promoted_by_hand, run_standby
+from pgregent.core.standby import reclone_if_promoted_manually, run_standby
 from pgregent.core.state import State
-from pgregent.core.synchronous_standbys import make_rule
+from pgregent.core.synchronous_standbys import make_sync_set
 from pgregent.core.types import NOBODY, PgState, Register, Stage, Term, Vote
 
-SKIPPED_TERMS = BURNED_TERMS + 8
+SKIPPED_TERMS = RESTORE_SKIPPED_TERMS + 8
 """Terms that a promoted site leaves to the other one, whose operator may restore its DCS."""
 SETTINGS_KNOWN = 3.0
 """Seconds after its start, or after the last change of the register, in which a leader waits for
@@ -45,22 +49,22 @@ def plan_standby_cluster(state: State, register: Register) -> None:
     if (state.durable.relayed, state.durable.relayed_in) != (NOBODY, 0):
         # The comparison with the upstream cluster verifies WAL from a cascading upstream.
         state.durable = replace(state.durable, relayed=NOBODY, relayed_in=0)
-    disown_if_promoted_by_hand(state, register)
+    reclone_if_promoted_manually(state, register)
     if state.switchover is not None:
-        _pass_lead(state, register, state.switchover.request.candidate)
-    if not state.leads:
+        _switch_leader(state, register, state.switchover.request.candidate)
+    if not state.is_standby_leader:
         replace_leader(state, register)
     elif state.settings.promotes and state.leaving is None:
-        if _promotes(state, register):
+        if _try_promote(state, register):
             return
     elif register.primary != state.me or not register.system_id:
-        _sign(state, register)
+        _update_leader_identity(state, register)
     state.server.vote = None
     if state.restarting is not None and plan_restart(state, register, state.restarting):
         return
     if plan_reinitialize(state, register):
         return
-    if state.hands_off and state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
+    if state.stays_stopped and state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
         state.why = (
             "the cluster is paused: PostgreSQL stays stopped until `pgregent restart` or "
             "`pgregent resume`"
@@ -69,35 +73,37 @@ def plan_standby_cluster(state: State, register: Register) -> None:
     run_standby(state, register)
 
 
-def _pass_lead(state: State, register: Register, candidate: str) -> None:
+def _switch_leader(state: State, register: Register, candidate: str) -> None:
     """Switch the leader to `candidate`, or else to the member with the most WAL."""
-    logs = logs_of(state)
-    logs.pop(state.me.name, None)
-    heir = candidate or max(sorted(logs), key=lambda n: logs[n], default="")
-    record = state.told_lately(heir) if heir in logs else None
-    if not state.leads:
+    ends = leader_candidates(state)
+    ends.pop(state.me.name, None)
+    target = candidate or max(sorted(ends), key=lambda n: ends[n], default="")
+    record = state.recent_record_or_dcs(target) if target in ends else None
+    if not state.is_standby_leader:
         end_switchover(state, "")
-    elif why := dcs_is_away(state):
+    elif why := why_dcs_unavailable(state):
         end_switchover(state, why)
     elif record is None:
         end_switchover(state, "the candidate can no longer take over")
     else:
-        why = f"switchover from {state.me.name} to {heir}"
-        write(state, replace(register, seq=register.seq + 1, primary=record.incarnation, why=why))
+        why = f"switchover from {state.me.name} to {target}"
+        write_register(
+            state, replace(register, seq=register.seq + 1, primary=record.incarnation, why=why)
+        )
 
 
-def _sign(state: State, register: Register) -> None:
+def _update_leader_identity(state: State, register: Register) -> None:
     """Write this leader's new incarnation and system identifier into the register."""
     system_id = register.system_id or state.postgres.system_id
     signed = replace(register, primary=state.me, system_id=system_id)
     if signed != register:
-        write(state, replace(signed, seq=register.seq + 1))
+        write_register(state, replace(signed, seq=register.seq + 1))
 
 
 # --- promotion and demotion of the whole cluster -------------------------------------------------
 
 
-def _promotes(state: State, register: Register) -> bool:
+def _try_promote(state: State, register: Register) -> bool:
     """Make this leader the primary of a new term; False while it first has to follow on."""
     if state.postgres.state is not PgState.STANDBY or state.durable.stage is not Stage.NONE:
         return False
@@ -106,29 +112,31 @@ def _promotes(state: State, register: Register) -> bool:
     state.why = "finding the end of WAL before the promotion"
     vote = state.server.vote
     if vote is None or vote.round != register.round or not state.server.archive_read:
-        do(state, Seal(register.round, read_archive=True))
+        request(state, Seal(register.round, read_archive=True))
         return True
     # Among members with the same end of WAL, prefer one that has the logical slots.
-    logs = {name: (*log[:2], log[2] > 0) for name, log in logs_of(state).items()}
+    ends = {name: (*log[:2], log[2] > 0) for name, log in leader_candidates(state).items()}
     end = (vote.position.timeline, vote.position.lsn, state.priority > 0)
-    furthest = max(sorted(logs), key=lambda n: logs[n], default=state.me.name)
+    furthest = max(sorted(ends), key=lambda n: ends[n], default=state.me.name)
     record = state.peer(furthest).record if furthest != state.me.name else None
-    if record is not None and (state.me.name not in logs or logs[furthest] > end):
+    if record is not None and (state.me.name not in ends or ends[furthest] > end):
         why = (
             f"{furthest} has more WAL or logical slots, and becomes the leader of the standby "
             "cluster"
         )
-        heir = record.incarnation
-        write(state, replace(register, seq=register.seq + 1, primary=heir, why=why))
+        target = record.incarnation
+        write_register(state, replace(register, seq=register.seq + 1, primary=target, why=why))
     else:
-        write(
+        write_register(
             state,
-            _promoted(state, register, vote, max((log[0] for log in logs.values()), default=0)),
+            _with_promotion(
+                state, register, vote, max((log[0] for log in ends.values()), default=0)
+            ),
         )
     return True
 
 
-def _promoted(state: State, register: Register, vote: Vote, newest: int) -> Register:
+def _with_promotion(state: State, register: Register, vote: Vote, newest: int) -> Register:
     """The register with this leader as the primary of a term that the upstream cluster never
     had."""
     why = f"the standby cluster was promoted, with its leader {state.me.name} as the primary"
@@ -145,7 +153,7 @@ def _promoted(state: State, register: Register, vote: Vote, newest: int) -> Regi
         round=register.round + 1,
         term=term,
         primary=state.me,
-        rules=(make_rule(state, state.me, ()),),
+        rules=(make_sync_set(state, state.me, ()),),
         electing=False,
         system_id=register.system_id,
         terms=(entry,),
@@ -164,13 +172,13 @@ def plan_demotion(state: State, register: Register) -> bool:
             f"the cluster was demoted to a standby cluster; {state.me.name} stays read-only and "
             "is its leader"
         )
-        write(state, following(state, register, why))
+        write_register(state, as_standby_cluster(state, register, why))
         return True
     if not wanted or register.electing or state.durable.promoted != register.term:
         state.demoting = None
         return False
     match postgres.state:
-        case PgState.PRIMARY if not dcs_is_away(state):
+        case PgState.PRIMARY if not why_dcs_unavailable(state):
             state.demoting = state.demoting or Shutdown(state.now)
             stop_to_hand_over(state, state.demoting, "demoting to a standby cluster")
             return True
@@ -183,7 +191,7 @@ def plan_demotion(state: State, register: Register) -> bool:
                     f"the cluster was demoted to a standby cluster; its leader {state.me.name} "
                     f"was shut down at {end}"
                 )
-                write(state, following(state, register, why))
+                write_register(state, as_standby_cluster(state, register, why))
             return not postgres.disk_timeline or postgres.clean
         case _:
             state.demoting = None
@@ -198,4 +206,4 @@ def _has_not_served(state: State) -> bool:
         return False
     idle = postgres.state is PgState.STOPPED and state.pg is None and not state.demoting
     known = postgres.disk_timeline > 0 and state.durable.stage is Stage.NONE
-    return idle and known and not dcs_is_away(state)
+    return idle and known and not why_dcs_unavailable(state)

@@ -2,7 +2,14 @@
 
 from dataclasses import dataclass, field, replace
 
-from pgregent.core.effects import Announce, Barrier, Copy, Effect, PostgresEffect, WriteRegister
+from pgregent.core.effects import (
+    Announce,
+    Barrier,
+    Effect,
+    PostgresEffect,
+    PrepareClone,
+    WriteRegister,
+)
 from pgregent.core.events import Promoted
 from pgregent.core.running import (
     AcceptingLoss,
@@ -21,15 +28,15 @@ from pgregent.core.types import (
     Problem,
     Record,
     Register,
-    Rule,
     Settings,
     Stage,
     Suspicion,
+    SyncSet,
     Vote,
 )
 
-BEATS_PER_LIFE = 1 << 32
-TOLD_BY_DCS = 1.5
+BEATS_PER_RUN = 1 << 32
+DCS_RECORD_TTL = 1.5
 """Seconds for which a member's record from the DCS counts as current."""
 
 
@@ -58,19 +65,19 @@ class Peer:
     awaited_at: float = float("-inf")
     """When this member sent the newest announcement of its own agent's restart that the peer has
     answered."""
-    namesake: str = ""
+    duplicate: str = ""
     """The address of a second agent that uses the peer's name; else empty."""
-    namesake_told: str = ""
+    duplicate_reported: str = ""
     """The duplicate that was reported last."""
     beat_seen: int = -1
     beat_changed_at: float = float("-inf")
     """When its heartbeat in the DCS was last seen to change."""
     stalled_at: float = float("-inf")
     """When it last reported a fault of its server."""
-    wrote: Position | None = None
+    primary_wal_end: Position | None = None
     """The end of WAL that it reported in its last term as the primary."""
 
-    def keep(self, record: Record, now: float) -> None:
+    def update(self, record: Record, now: float) -> None:
         """Store `record` as the peer's newest one."""
         before = self.record.vote if self.record is not None else None
         if record.vote is not None and (before is None or before.round != record.vote.round):
@@ -79,58 +86,58 @@ class Peer:
         if record.stalled:
             self.stalled_at = now
         term = record.register.term if record.register is not None else 0
-        end, wrote = record.position, self.wrote
+        end, wrote = record.position, self.primary_wal_end
         if record.state is PgState.PRIMARY and end is not None and end.timeline == term:
-            self.wrote = end
+            self.primary_wal_end = end
         elif wrote and record.vote and record.vote.position.timeline == wrote.timeline:
-            self.wrote = max(wrote, record.vote.position)
+            self.primary_wal_end = max(wrote, record.vote.position)
 
     @property
-    def answers_nothing(self) -> bool:
+    def is_down(self) -> bool:
         """Whether there is positive evidence of a failure: its kernel closed the channel, and a
         later connection to its PostgreSQL failed."""
         return self.closed and self.probed_bad_at >= max(self.closed_at, self.probed_ok_at)
 
 
 @dataclass(slots=True)
-class ServerLife:
+class ServerRun:
     """State that is valid for one run of PostgreSQL; the next run begins with these defaults."""
 
     upstream: Incarnation | None = None
     upstream_term: int = 0
     """The member that this standby was last configured to stream from, and in which term."""
-    told_at: tuple[str, int] = ("", 0)
+    upstream_address: tuple[str, int] = ("", 0)
     """The host and port in the last requested primary_conninfo."""
-    called: str = ""
+    application_name: str = ""
     """The application_name in the last requested primary_conninfo."""
-    reached: int = 0
+    sealed_timeline: int = 0
     """The newest timeline that this sealed server has; 0 if it may still take WAL."""
-    told_in: int = 0
+    requested_term: int = 0
     """The term of the last request to stream from a member, finished or not; 0: none."""
-    applied: Rule | None = None
+    applied: SyncSet | None = None
     """The sync set in PostgreSQL's synchronous_standby_names; None: unknown."""
     barrier: Barrier | None = None
     """The barrier in progress."""
-    barriered: Rule | None = None
+    confirmed: SyncSet | None = None
     """The applied sync set, once a barrier was acknowledged under it."""
     opened: bool = False
     """Whether this primary has begun to accept writes."""
-    closed: bool = True
+    closed_to_clients: bool = True
     """Whether clients may still be locked out: the server was started as a primary, or it is
     unknown how it was started."""
     written_seq: int = -1
     """The newest seq that a CAS of this agent produced during this run."""
-    deadline_kept: float | None = None
+    confirmed_deadline: float | None = None
     """The last deadline that the guard has confirmed."""
     vote: Vote | None = None
     archive_read: bool = False
     """Whether the Seal behind the vote first took all WAL from the upstream cluster's archive."""
-    catches_up: bool = False
+    catching_up: bool = False
     """Whether this voter has fetched WAL from another one since it voted, so that it may have more
     WAL than its vote says."""
-    unread: bool = False
+    wal_end_unreadable: bool = False
     """Whether the end of this stopped server's WAL could not be read from disk."""
-    streams: bool = False
+    streaming_steadily: bool = False
     """Whether the last two observations showed this standby streaming. One can mislead: PostgreSQL
     shows "streaming" briefly at each attempt, even if the primary has removed the WAL."""
     stuck_lsn: int = -1
@@ -168,9 +175,9 @@ class State:
     """Whether the last read of the DCS, and the last write of this member's key, succeeded."""
     dcs_reads: bool = False
     put_failure: str = ""
-    stored: Record | None = None
+    own_dcs_record: Record | None = None
     """This member's key, as last read from the DCS."""
-    dcs_why: str = "not read yet"
+    dcs_error: str = "not read yet"
     dcs_foreign: bool = False
     """The DCS shows another cluster's register, which may have the same seq."""
     register_absent: bool = False
@@ -184,7 +191,7 @@ class State:
     lost_beat: int = 0
     """The first heartbeat that this member sent after it saw the loss: a peer's record that
     mentions this heartbeat is newer than the loss."""
-    lost_why: str = ""
+    restore_blocker: str = ""
     """Why this member does not restore the lost register."""
     register_seen_at: float = float("-inf")
     """When the register's term, round or election was last seen to change."""
@@ -197,14 +204,14 @@ class State:
     pg_failed_at: float = float("-inf")
     cas_failed_at: float = float("-inf")
 
-    server: ServerLife = field(default_factory=ServerLife)
+    server: ServerRun = field(default_factory=ServerRun)
     exited_at: float = float("-inf")
     """When the server was last seen to die under this agent."""
     down: bool = False
     """This primary asks another member to take over."""
-    began: bool = False
+    started_server: bool = False
     """This agent itself started or promoted the server that runs."""
-    told_rule: Rule | None = None
+    announced_sync_set: SyncSet | None = None
     """The sync set whose change was announced last, until the register has it. If the DCS fails to
     store the change, it is retried without another announcement."""
     names_differ: int = 0
@@ -218,16 +225,16 @@ class State:
     reclaim_armed: bool = True
     """A barrier was acknowledged since this primary last cancelled an election."""
     reclaim_round: int = -1
-    copy: Copy | None = None
+    clone_in_progress: PrepareClone | None = None
     """The base backup that is being taken next to this member's data directory."""
-    copied: Copy | None = None
+    clone_ready: PrepareClone | None = None
     """The base backup that is complete, and has not replaced the data directory yet."""
-    copy_failed_at: float = float("-inf")
-    copies_primary: bool = False
+    clone_failed_at: float = float("-inf")
+    clone_from_primary: bool = False
     """A base backup of a standby has failed: take the next one from the primary."""
     needs_rewind: int = 0
     """The term whose primary this member was seen to be unable to follow; 0: none."""
-    left_at: int = 0
+    diverged_at: int = 0
     """The last result of `diverged_at`, kept while the server is stopped."""
     leader_ran_at: float = float("-inf")
     """When the PostgreSQL of a standby cluster's leader was last known to run."""
@@ -237,7 +244,7 @@ class State:
     """Why the last clone failed and left the old data directory in use; empty if it did not."""
     start_failures: int = 0
     """Starts that failed, or whose server died soon, since it last streamed or served."""
-    start_complaint: str = ""
+    start_error: str = ""
     """Why the server's last start failed; empty if it did not."""
     server_started_at: float = float("-inf")
     restarted_for_fault_at: float = float("-inf")
@@ -249,9 +256,9 @@ class State:
     promotion: Promoted | None = None
     """The result of this server's promotion; its timeline is the term."""
     stuck_since: float = float("inf")
-    relay_seen_at: float = float("-inf")
+    cascade_seen_at: float = float("-inf")
     """When the cascading upstream was last known to be streaming itself."""
-    relay_avoided_until: float = float("-inf")
+    cascade_avoided_until: float = float("-inf")
     """Until when this standby streams from the primary, because its cascading upstream sent no
     WAL."""
     slots_at: float = float("-inf")
@@ -261,13 +268,13 @@ class State:
 
     has_served: bool = False
     """This agent has seen its server serve as the primary: the machine was not restored since."""
-    look_began_at: float = float("inf")
+    wal_check_started_at: float = float("inf")
     """When this primary's server was last started as a standby, to check its WAL."""
-    whole: bool = False
+    wal_verified: bool = False
     """Whether this primary has verified that it lost no WAL. Then it may start as a primary."""
-    proved: dict[str, Position] = field(default_factory=dict[str, Position])
+    wal_high_water: dict[str, Position] = field(default_factory=dict[str, Position])
     """The WAL position that each member has certainly reached, by incarnation id."""
-    told: dict[str, Position] = field(default_factory=dict[str, Position])
+    reported_wal_ends: dict[str, Position] = field(default_factory=dict[str, Position])
     """The end of WAL that each asynchronous primary has reported, by incarnation id."""
     voted_at: float = float("-inf")
     suspicion: Suspicion | None = None
@@ -275,7 +282,7 @@ class State:
     served_at: float = float("-inf")
     """When a primary was last known to accept writes."""
     missing_since: dict[Incarnation, float] = field(default_factory=dict[Incarnation, float])
-    behind: dict[str, tuple[int, float]] = field(default_factory=dict[str, tuple[int, float]])
+    unconfirmed: dict[str, tuple[int, float]] = field(default_factory=dict[str, tuple[int, float]])
     """For each walsender with unconfirmed WAL, by lower-case application_name: the LSN that it
     confirmed last, and when."""
 
@@ -291,7 +298,7 @@ class State:
     """How many switchovers this agent has ended, whether another primary came of them or not."""
     switchover_failure: str = ""
     """Why the last switchover ended without another primary; empty if there is one."""
-    loss_given_up: str = ""
+    accepted_loss_failure: str = ""
     """Why the last accepted loss did not make this member the primary."""
     removing: dict[str, float] = field(default_factory=dict[str, float])
     """The members that are being removed, and when deleting their keys was last tried."""
@@ -301,7 +308,7 @@ class State:
     agent_restart_since: float = float("inf")
     """When this agent began to announce its restart; inf if it does not."""
     deadline: float | None = None
-    deadline_told_at: float = float("-inf")
+    deadline_sent_at: float = float("-inf")
     beat: int = 0
     sent_at: dict[int, float] = field(default_factory=dict[int, float])
     published: Record | None = None
@@ -312,14 +319,14 @@ class State:
     out: list[Effect] = field(default_factory=list[Effect])
 
     @classmethod
-    def of_new_life(cls, settings: Settings, durable: Durable, now: float, epoch: float) -> "State":
+    def at_start(cls, settings: Settings, durable: Durable, now: float, epoch: float) -> "State":
         """The state of an agent that starts. Its heartbeat numbers are above those of earlier
         agents, even if the clock was set back, so peers never take an old record for a new one."""
         beat = max(int(epoch * 1000), durable.beats)
-        durable = replace(durable, beats=beat + BEATS_PER_LIFE)
+        durable = replace(durable, beats=beat + BEATS_PER_RUN)
         # An earlier agent may have had the server take WAL from another voter.
         electing = durable.register is not None and durable.register.electing
-        server = ServerLife(told_in=durable.told, catches_up=electing)
+        server = ServerRun(requested_term=durable.told, catching_up=electing)
         state = cls(settings, durable, started_at=now, now=now, beat=beat, server=server)
         if electing:
             state.register_seen_at = now
@@ -340,15 +347,15 @@ class State:
         """Whether the newest register names this very incarnation as the primary."""
         register = self.durable.register
         named = register is not None and register.primary == self.durable.incarnation
-        return named and not self.leads
+        return named and not self.is_standby_leader
 
     @property
-    def leads(self) -> bool:
+    def is_standby_leader(self) -> bool:
         """Whether this member is the leader of a standby cluster."""
         register = self.durable.register
         return register is not None and register.follows and register.primary.name == self.me.name
 
-    def let_start(self, may_start: bool) -> None:
+    def allow_start(self, may_start: bool) -> None:
         """Record on disk whether the stopped server may be started while the cluster is paused."""
         if self.durable.may_start != may_start:
             self.durable = replace(self.durable, may_start=may_start)
@@ -357,7 +364,11 @@ class State:
     def reads_archive(self) -> bool:
         """Whether this is a running standby that may never stream, but get its WAL from an
         archive."""
-        has_no_host = self.leads and self.postgres.restores and not self.settings.follows_host
+        has_no_host = (
+            self.is_standby_leader
+            and self.postgres.has_restore_command
+            and not self.settings.follows_host
+        )
         return (self.settings.nostream or has_no_host) and self.postgres.state is PgState.STANDBY
 
     @property
@@ -367,14 +378,14 @@ class State:
         return 0 if self.postgres.lacks_slots else self.settings.priority
 
     @property
-    def copies_leader(self) -> bool:
+    def reinit_from_leader(self) -> bool:
         """Whether the operator wants the next clone taken from the primary by pg_basebackup."""
         return self.reinitializing is not None and self.reinitializing.from_leader
 
     @property
-    def withdraws(self) -> bool:
+    def is_withdrawing(self) -> bool:
         """Whether this member asks to be removed from the sync set and from elections."""
-        replaced = self.reinitializing is not None and self.copied is not None
+        replaced = self.reinitializing is not None and self.clone_ready is not None
         return self.leaving is not None or replaced
 
     @property
@@ -393,14 +404,14 @@ class State:
         return self.restarting is not None and self.restarting.stopped
 
     @property
-    def hands_off(self) -> bool:
+    def stays_stopped(self) -> bool:
         """Whether the server stays stopped: the cluster is paused, and somebody shut it down
         cleanly. After a crash, or if the guard stopped it, it is started again."""
         put_down = self.postgres.clean or self.postgres.state is PgState.ABSENT
         return self.settings.paused and not self.durable.may_start and put_down
 
     @property
-    def is_strangers(self) -> bool:
+    def has_foreign_data(self) -> bool:
         """Whether the data directory belongs to another cluster."""
         register, own = self.register, self.postgres.system_id
         if register is None or not register.system_id or not own:
@@ -408,7 +419,7 @@ class State:
         return own != register.system_id and self.durable.stage is Stage.NONE
 
     @property
-    def attentive_since(self) -> float:
+    def observing_since(self) -> float:
         """Since when this agent could have received a response from its server."""
         return max(self.started_at, self.exited_at, self.awake_since)
 
@@ -424,7 +435,7 @@ class State:
             found = self.peers[name] = Peer()
         return found
 
-    def heard_lately(self, name: str, within: float | None = None) -> Record | None:
+    def recent_record(self, name: str, within: float | None = None) -> Record | None:
         """The peer's record if it was heard within `within` seconds (default suspect_after)."""
         peer = self.peers.get(name)
         limit = self.settings.suspect_after if within is None else within
@@ -432,13 +443,13 @@ class State:
             return None
         return peer.record
 
-    def told_lately(self, name: str) -> Record | None:
+    def recent_record_or_dcs(self, name: str) -> Record | None:
         """The peer's record if it arrived recently, over the channel or through the DCS. The DCS
         counts too, since a firewall may separate the agents."""
-        record = self.heard_lately(name)
+        record = self.recent_record(name)
         peer = self.peers.get(name)
         if record is None and peer is not None:
-            fresh = self.now - peer.beat_changed_at <= TOLD_BY_DCS
+            fresh = self.now - peer.beat_changed_at <= DCS_RECORD_TTL
             return peer.record if fresh else None
         return record
 

@@ -9,18 +9,18 @@ from dataclasses import replace
 from pgregent.core.agent_restart import plan_agent_restart
 from pgregent.core.bootstrap import plan_bootstrap
 from pgregent.core.cluster_view import (
-    cas_answered,
-    member_put,
-    peer_evidence,
-    peer_heard,
-    register_read,
+    handle_cas_result,
+    handle_member_put,
+    handle_peer_evidence,
+    handle_peer_record,
+    handle_register_read,
 )
 from pgregent.core.dcs_restore import plan_restore, restore_by_operator
-from pgregent.core.effect_results import effect_done, effect_failed, server_exited
+from pgregent.core.effect_results import handle_done, handle_failed, handle_server_exit
 from pgregent.core.effects import (
     CatchUp,
     Clone,
-    CompleteLog,
+    CompleteWal,
     Effect,
     Initdb,
     Promote,
@@ -33,7 +33,7 @@ from pgregent.core.events import (
     AcceptLoss,
     CasAnswer,
     DcsFailed,
-    DeadlineKept,
+    DeadlineConfirmed,
     Done,
     Event,
     Failed,
@@ -70,7 +70,7 @@ from pgregent.core.publish import publish
 from pgregent.core.standby import plan_standby
 from pgregent.core.standby_cluster import plan_demotion, plan_standby_cluster
 from pgregent.core.state import State
-from pgregent.core.synchronous_standbys import compare_names, note_walsenders
+from pgregent.core.synchronous_standbys import check_standby_names, note_walsenders
 from pgregent.core.types import PgState, Postgres, Register, Stage
 
 FROZEN_AFTER = 0.5
@@ -82,11 +82,11 @@ def step(state: State, event: Event, now: float, epoch: float = 0.0) -> list[Eff
     if now - state.now > FROZEN_AFTER:
         state.awake_since = now
     state.now, state.epoch, state.out = now, epoch, []
-    _absorb(state, event)
+    _apply_event(state, event)
     if state.running and not isinstance(state.pg, Stop):
         # If somebody stops the server while no agent runs and the cluster is paused, the server is
         # to stay stopped.
-        state.let_start(False)
+        state.allow_start(False)
     _note_standby(state)
     if not state.exiting:
         _decide(state)
@@ -102,7 +102,7 @@ def _decide(state: State) -> None:
         plan_restore(state)
     if state.leaving is not None:
         plan_leaving(state, state.leaving)
-    elif state.is_strangers:
+    elif state.has_foreign_data:
         state.why = (
             "the data directory belongs to another cluster (system identifier "
             f"{state.postgres.system_id}): move it away, or correct data_dir"
@@ -111,9 +111,9 @@ def _decide(state: State) -> None:
         plan_standby_cluster(state, register)
     elif register is None or register.term == 0:
         plan_bootstrap(state)
-    elif _plan_what_was_asked(state, register):
+    elif _plan_operation(state, register):
         pass
-    elif state.hands_off and _is_off(state) and not register.electing:
+    elif state.stays_stopped and _is_stopped(state) and not register.electing:
         state.down, state.suspicion = False, None
         state.why = (
             "the cluster is paused: PostgreSQL stays stopped until `pgregent restart` or "
@@ -123,18 +123,20 @@ def _decide(state: State) -> None:
         plan_primary(state)
     else:
         plan_standby(state)
-    if state.start_complaint and not state.running:
-        state.why = f"{state.why}; the last start failed: {state.start_complaint}"
+    if state.start_error and not state.running:
+        state.why = f"{state.why}; the last start failed: {state.start_error}"
     plan_accepted_loss(state)
     plan_removal(state)
     if state.register_lost:
         lost = "the DCS lost data"
-        state.why = f"{lost}: {state.lost_why or 'restoring the register'}; meanwhile: {state.why}"
-    if state.postgres.refusal:
-        state.why += f"; the agent cannot log in to PostgreSQL: {state.postgres.refusal}"
+        state.why = (
+            f"{lost}: {state.restore_blocker or 'restoring the register'}; meanwhile: {state.why}"
+        )
+    if state.postgres.login_error:
+        state.why += f"; the agent cannot log in to PostgreSQL: {state.postgres.login_error}"
 
 
-def _plan_what_was_asked(state: State, register: Register) -> bool:
+def _plan_operation(state: State, register: Register) -> bool:
     """Continue the running operation; False if the member continues as usual instead."""
     if state.switchover is not None:
         return plan_switchover(state, state.switchover)
@@ -145,50 +147,50 @@ def _plan_what_was_asked(state: State, register: Register) -> bool:
     return plan_reinitialize(state, register)
 
 
-def _is_off(state: State) -> bool:
+def _is_stopped(state: State) -> bool:
     return state.postgres.state in (PgState.STOPPED, PgState.ABSENT) and state.pg is None
 
 
-def _absorb(state: State, event: Event) -> None:
+def _apply_event(state: State, event: Event) -> None:
     match event:
         case Tick():
             pass
         case RegisterRead() | DcsFailed() | MemberPut() | CasAnswer():
-            _from_dcs(state, event)
+            _apply_dcs_event(state, event)
         case PeerHeard(record):
-            peer_heard(state, record)
+            handle_peer_record(state, record)
         case PeerClosed() | Probed():
-            peer_evidence(state, event)
-        case DeadlineKept(at, asked_at):
+            handle_peer_evidence(state, event)
+        case DeadlineConfirmed(at, asked_at):
             if asked_at >= max(state.exited_at, state.server_started_at):
-                state.server.deadline_kept = at
+                state.server.confirmed_deadline = at
         case Observed(postgres, effects_done):
-            _observed(state, postgres, effects_done)
+            _apply_observation(state, postgres, effects_done)
         case PostgresExited(why, data_at_fault):
-            server_exited(state, why, data_at_fault=data_at_fault)
+            handle_server_exit(state, why, data_at_fault=data_at_fault)
         case Done():
-            effect_done(state, event)
+            handle_done(state, event)
         case Failed():
-            effect_failed(state, event)
+            handle_failed(state, event)
         case RestartAgent():
             state.agent_restart_since = min(state.agent_restart_since, state.now)
         case _:
-            _told(state, event)
+            _apply_request(state, event)
 
 
-def _from_dcs(state: State, event: RegisterRead | DcsFailed | MemberPut | CasAnswer) -> None:
+def _apply_dcs_event(state: State, event: RegisterRead | DcsFailed | MemberPut | CasAnswer) -> None:
     match event:
         case RegisterRead(register, asked_at, members):
-            register_read(state, register, asked_at, members)
+            handle_register_read(state, register, asked_at, members)
         case DcsFailed(reason):
-            state.dcs_ok, state.dcs_why, state.dcs_reads = False, reason, False
+            state.dcs_ok, state.dcs_error, state.dcs_reads = False, reason, False
         case MemberPut(failure):
-            member_put(state, failure)
+            handle_member_put(state, failure)
         case CasAnswer():
-            cas_answered(state, event)
+            handle_cas_result(state, event)
 
 
-def _told(
+def _apply_request(
     state: State,
     event: Switchover | AcceptLoss | Remove | RestoreDcs | Leave | Restart | Reinitialize,
 ) -> None:
@@ -209,7 +211,7 @@ def _told(
             begin_reinitialize(state, from_leader)
 
 
-def _observed(state: State, postgres: Postgres, effects_done: int) -> None:
+def _apply_observation(state: State, postgres: Postgres, effects_done: int) -> None:
     if isinstance(state.pg, Promote) and effects_done == state.effects_done:
         # Only its progress, which the others wait for. The rest comes with the effect's answer.
         replayed = postgres.replay_lsn if postgres.state is PgState.STANDBY else 0
@@ -219,18 +221,18 @@ def _observed(state: State, postgres: Postgres, effects_done: int) -> None:
             promotion_steps=postgres.promotion_steps,
         )
     if effects_done != state.effects_done or isinstance(
-        state.pg, Start | Stop | Initdb | Rewind | Clone | Promote | Seal | CatchUp | CompleteLog
+        state.pg, Start | Stop | Initdb | Rewind | Clone | Promote | Seal | CatchUp | CompleteWal
     ):
         return
     was_running = state.running
     if was_running and postgres.state in (PgState.STOPPED, PgState.ABSENT):
-        server_exited(state, "PostgreSQL was found stopped")
-    if postgres.refusal and not state.postgres.refusal:
-        state.announce("refused", f"the agent cannot log in to PostgreSQL: {postgres.refusal}")
-    state.server.streams = postgres.streaming and state.postgres.streaming
+        handle_server_exit(state, "PostgreSQL was found stopped")
+    if postgres.login_error and not state.postgres.login_error:
+        state.announce("refused", f"the agent cannot log in to PostgreSQL: {postgres.login_error}")
+    state.server.streaming_steadily = postgres.streaming and state.postgres.streaming
     state.postgres = postgres
     note_walsenders(state)
-    compare_names(state)
+    check_standby_names(state)
     note_problems(state)
 
 

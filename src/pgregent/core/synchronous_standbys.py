@@ -5,26 +5,26 @@ from dataclasses import replace
 from pgregent.core.health import is_stalled
 from pgregent.core.lease import AGENT_RESTART_LIMIT
 from pgregent.core.state import State
-from pgregent.core.types import PLACEHOLDER, Incarnation, PgState, Record, Register, Rule
+from pgregent.core.types import PLACEHOLDER, Incarnation, PgState, Record, Register, SyncSet
 
 STALL_LIMIT = 0.3
 """Seconds without a confirmation after which a member does not count as streaming, if its agent is
 silent or reports a fault: PostgreSQL calls such a standby streaming for many seconds."""
-NAMES_LOOKS = 2
+NAMES_OBSERVATIONS = 2
 """Observations in a row that have to show other names, since a session adopts a reload late."""
 
 
-def synchronous_standby_names(rule: Rule) -> str:
+def synchronous_standby_names(sync_set: SyncSet) -> str:
     """PostgreSQL's setting for a sync set. Empty only where the writer alone suffices."""
-    if rule.strict:
-        return standby_names()
-    if rule.k == 0:
+    if sync_set.strict:
+        return placeholder_names()
+    if sync_set.k == 0:
         return ""
-    names = ", ".join(f'"{m.label}"' for m in rule.members)
-    return f"ANY {rule.k} ({names})"
+    names = ", ".join(f'"{m.label}"' for m in sync_set.members)
+    return f"ANY {sync_set.k} ({names})"
 
 
-def standby_names() -> str:
+def placeholder_names() -> str:
     """A standby's synchronous_standby_names: never empty, so that a promotion starts with the sync
     flag set (PostgreSQL sets it in the checkpointer, later than a backend could commit)."""
     return f'ANY 1 ("{PLACEHOLDER}")'
@@ -32,47 +32,49 @@ def standby_names() -> str:
 
 def satisfies_all(register: Register, holders: frozenset[Incarnation]) -> bool:
     """Whether `holders` hold everything that was acknowledged under any listed sync set."""
-    return all(rule.satisfied_by(holders) for rule in register.rules)
+    return all(sync_set.satisfied_by(holders) for sync_set in register.rules)
 
 
 def can_elect(register: Register, voters: frozenset[Incarnation]) -> bool:
     """Whether `voters` can elect a primary; in asynchronous mode it may lack commits."""
-    return all(rule.lets_elect(voters) for rule in register.rules)
+    return all(sync_set.can_elect(voters) for sync_set in register.rules)
 
 
-def with_rule(register: Register, rule: Rule) -> tuple[Rule, ...]:
+def with_sync_set(register: Register, sync_set: SyncSet) -> tuple[SyncSet, ...]:
     """The listed sync sets with `sync_set` as the one to apply; a sync set is listed once."""
-    return (*(r for r in register.rules if r != rule), rule)
+    return (*(r for r in register.rules if r != sync_set), sync_set)
 
 
-def make_rule(state: State, writer: Incarnation, members: tuple[Incarnation, ...]) -> Rule:
+def make_sync_set(state: State, writer: Incarnation, members: tuple[Incarnation, ...]) -> SyncSet:
     """The sync set that the settings ask for with these members."""
     if not state.settings.synchronous:
-        return _asynchronous_rule(state, writer, members)
+        return _asynchronous_set(state, writer, members)
     k = _wanted_k(state, len(members))
     if k < state.settings.minimum_k:
-        return Rule(writer, 0, (), strict=True)
-    return Rule(writer, k, tuple(sorted(members)) if k else ())
+        return SyncSet(writer, 0, (), strict=True)
+    return SyncSet(writer, k, tuple(sorted(members)) if k else ())
 
 
-def _asynchronous_rule(state: State, writer: Incarnation, members: tuple[Incarnation, ...]) -> Rule:
+def _asynchronous_set(
+    state: State, writer: Incarnation, members: tuple[Incarnation, ...]
+) -> SyncSet:
     """A sync set under which commits wait for nobody. A writer whose agent knows no leases could go
     on for too long, so nobody can take over from it without its WAL."""
     peer = state.peers.get(writer.name)
     knows = peer is not None and peer.record is not None and peer.record.knows_leases
     if not members or not (writer == state.me or knows):
-        return Rule(writer, 0, ())
+        return SyncSet(writer, 0, ())
     restarts = writer == state.me and state.now >= state.agent_restart_since
     lease = AGENT_RESTART_LIMIT if restarts else state.settings.lease
-    return Rule(writer, 0, tuple(sorted(members)), lease=lease)
+    return SyncSet(writer, 0, tuple(sorted(members)), lease=lease)
 
 
 def _wanted_k(state: State, members: int) -> int:
-    wanted = state.settings.nodes_wanted_k if state.settings.synchronous else 0
+    wanted = state.settings.synchronous_node_count if state.settings.synchronous else 0
     return min(wanted, members)
 
 
-def mixture(rules: tuple[Rule, ...], rule: Rule) -> tuple[Rule, ...]:
+def transitional_set(rules: tuple[SyncSet, ...], sync_set: SyncSet) -> tuple[SyncSet, ...]:
     """The additional sync set, if one is needed, for commits that are acknowledged while some
     walsenders still work under one of `rules` and others under `sync_set`.
 
@@ -81,18 +83,18 @@ def mixture(rules: tuple[Rule, ...], rule: Rule) -> tuple[Rule, ...]:
     `ANY 1 (a)` to `ANY 2 (a, b)`, by b alone. With k = 1 everywhere, whoever acknowledges satisfies
     one of the listed sync sets.
     """
-    real = [r for r in (*rules, rule) if r.k and r.writer == rule.writer]
+    real = [r for r in (*rules, sync_set) if r.k and r.writer == sync_set.writer]
     if max((r.k for r in real), default=0) < 2:
         return ()
     members = {m for r in real for m in r.members}
-    mixed = Rule(rule.writer, min(r.k for r in real), tuple(sorted(members)))
-    return () if mixed in (*rules, rule) else (mixed,)
+    mixed = SyncSet(sync_set.writer, min(r.k for r in real), tuple(sorted(members)))
+    return () if mixed in (*rules, sync_set) else (mixed,)
 
 
 def note_walsenders(state: State) -> None:
     """Record since when each walsender has not confirmed pending WAL."""
     position = state.postgres.position
-    before, state.behind = state.behind, {}
+    before, state.unconfirmed = state.unconfirmed, {}
     if position is None:
         return
     for walsender in state.postgres.walsenders:
@@ -102,10 +104,10 @@ def note_walsenders(state: State) -> None:
         lsn, since = before.get(name, (-1, state.now))
         moved = walsender.flush_lsn > lsn
         now_since = state.now if moved else since
-        state.behind[name] = (walsender.flush_lsn, now_since)
+        state.unconfirmed[name] = (walsender.flush_lsn, now_since)
 
 
-def streams_as(state: State, member: Incarnation) -> frozenset[str]:
+def application_names(state: State, member: Incarnation) -> frozenset[str]:
     """The lower-case application_names that the member may use here. In synchronous mode only the
     one that identifies its incarnation counts."""
     names = {member.label.lower()}
@@ -114,7 +116,9 @@ def streams_as(state: State, member: Incarnation) -> frozenset[str]:
 
 def _unconfirmed_for(state: State, member: Incarnation) -> float:
     """Seconds for which the member has had WAL to confirm, and has confirmed none."""
-    behind = (state.behind.get(name, (0, state.now)) for name in streams_as(state, member))
+    behind = (
+        state.unconfirmed.get(name, (0, state.now)) for name in application_names(state, member)
+    )
     return state.now - min(since for _, since in behind)
 
 
@@ -138,7 +142,7 @@ def streaming_members(state: State) -> frozenset[Incarnation]:
     found: set[Incarnation] = set()
     for peer in state.peers.values():
         record = peer.record
-        if record is None or not streams_as(state, record.incarnation) & labels:
+        if record is None or not application_names(state, record.incarnation) & labels:
             continue
         current = record.register is not None and record.register.term == register.term
         # A standby past the fork streams the rest of the old timeline, and PostgreSQL counts WAL as
@@ -156,7 +160,7 @@ def may_count(state: State, record: Record) -> bool:
     return (record.sync or not state.settings.synchronous) and not record.leaving
 
 
-def evidently_gone(state: State, member: Incarnation) -> bool:
+def is_known_down(state: State, member: Incarnation) -> bool:
     """Whether there is positive evidence that this member flushes nothing any more."""
     peer = state.peers.get(member.name)
     if peer is None or peer.record is None:
@@ -166,10 +170,10 @@ def evidently_gone(state: State, member: Incarnation) -> bool:
         return True
     if record.state in (PgState.STOPPED, PgState.ABSENT) and not peer.closed:
         return True
-    return peer.answers_nothing
+    return peer.is_down
 
 
-def desired_rule(state: State) -> tuple[Rule, str]:
+def desired_sync_set(state: State) -> tuple[SyncSet, str]:
     """The sync set that should be applied now, and why it differs from the one that is.
 
     A member that is down leaves: at once where it said so; where the sync set cannot be met without
@@ -179,10 +183,10 @@ def desired_rule(state: State) -> tuple[Rule, str]:
     """
     register = state.register
     assert register is not None
-    rule = register.rule
+    sync_set = register.sync_set
     streaming = streaming_members(state)
     streaming -= _without_agent(state, streaming)
-    members = set(rule.members) if rule.writer == state.me else set[Incarnation]()
+    members = set(sync_set.members) if sync_set.writer == state.me else set[Incarnation]()
     spared = {m for m in members | streaming if is_outranked(state, m, streaming)}
     if state.switchover is not None:
         spared = {m for m in spared if m.name != state.switchover.request.candidate}
@@ -197,10 +201,11 @@ def desired_rule(state: State) -> tuple[Rule, str]:
     if left < state.settings.minimum_k and (state.server.opened or not _surely_gone(state, gone)):
         gone = []
     why += [
-        f"{m.name} {'is unavailable' if _syncs(state, m) else 'is tagged nosync'}" for m in gone
+        f"{m.name} {'is unavailable' if _may_be_synchronous(state, m) else 'is tagged nosync'}"
+        for m in gone
     ]
     why += [f"{m.name} is streaming" for m in new]
-    wanted = make_rule(state, state.me, tuple((members - set(gone)) | streaming))
+    wanted = make_sync_set(state, state.me, tuple((members - set(gone)) | streaming))
     return (wanted, " and ".join(why) or "the settings changed")
 
 
@@ -208,16 +213,16 @@ def is_outranked(state: State, member: Incarnation, streaming: frozenset[Incarna
     """Whether enough dependable `streaming` members have a higher sync_priority than `member`."""
     own = _sync_priority(state, member)
     above = sum(_sync_priority(state, m) > own and _is_dependable(state, m) for m in streaming)
-    return state.settings.synchronous and above >= state.settings.nodes_wanted_k
+    return state.settings.synchronous and above >= state.settings.synchronous_node_count
 
 
 def reserves(state: State, register: Register) -> list[Record]:
     """The other running standbys that their low sync_priority keeps out of the sync set. The next
     primary's first sync set needs these standbys, or that primary would acknowledge commits
     alone."""
-    members = register.rule.members if register.rule.k else ()
+    members = register.sync_set.members if register.sync_set.k else ()
     highest = max((_sync_priority(state, m) for m in members), default=0)
-    heard = (state.heard_lately(name) for name in sorted(state.peers))
+    heard = (state.recent_record(name) for name in sorted(state.peers))
     return [
         record
         for record in heard
@@ -250,7 +255,7 @@ def _surely_gone(state: State, members: list[Incarnation]) -> bool:
     sync set without standbys, nobody could take over from it."""
     grace = state.settings.standby_grace
     return all(
-        evidently_gone(state, m) or state.now - state.missing_since[m] >= grace for m in members
+        is_known_down(state, m) or state.now - state.missing_since[m] >= grace for m in members
     )
 
 
@@ -258,7 +263,7 @@ def _without_agent(state: State, streaming: frozenset[Incarnation]) -> frozenset
     """The streaming members whose agents have been silent for `standby_grace`, if enough others
     stream. The sync set does without them, since a member without an agent cannot vote."""
     silent = frozenset(m for m in streaming if _silent(state, m) >= state.settings.standby_grace)
-    enough = len(streaming - silent) >= max(1, state.settings.nodes_wanted_k)
+    enough = len(streaming - silent) >= max(1, state.settings.synchronous_node_count)
     return silent if enough else frozenset()
 
 
@@ -268,7 +273,7 @@ def _silent(state: State, member: Incarnation) -> float:
     return state.now - max(peer.heard_at, peer.beat_changed_at, state.started_at)
 
 
-def _syncs(state: State, member: Incarnation) -> bool:
+def _may_be_synchronous(state: State, member: Incarnation) -> bool:
     peer = state.peers.get(member.name)
     synced = peer is None or peer.record is None or peer.record.sync
     return synced or not state.settings.synchronous
@@ -291,7 +296,7 @@ def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
         return True
     if record is not None and _streams_elsewhere(state, record):
         return True
-    if not _syncs(state, member):
+    if not _may_be_synchronous(state, member):
         return True
     if met and _silent(state, member) >= state.settings.standby_grace:
         return True
@@ -300,35 +305,35 @@ def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
     if _reports_fault(state, member):
         # Its agent has noticed that later than this one would notice silence.
         missing = max(missing, _unconfirmed_for(state, member) - STALL_LIMIT)
-    return evidently_gone(state, member) or missing >= state.settings.suspect_after
+    return is_known_down(state, member) or missing >= state.settings.suspect_after
 
 
-def appended(register: Register, rule: Rule, why: str) -> Register:
+def with_set_appended(register: Register, sync_set: SyncSet, why: str) -> Register:
     """The register with `sync_set` listed last, after the `mixture` that may hold on the way."""
-    mixed = replace(register, rules=(*register.rules, *mixture(register.rules, rule)))
-    return replace(register, seq=register.seq + 1, rules=with_rule(mixed, rule), why=why)
+    mixed = replace(register, rules=(*register.rules, *transitional_set(register.rules, sync_set)))
+    return replace(register, seq=register.seq + 1, rules=with_sync_set(mixed, sync_set), why=why)
 
 
-def dropped(register: Register, why: str) -> Register:
+def with_old_sets_dropped(register: Register, why: str) -> Register:
     """The register with the last sync set only: allowed after a barrier was acknowledged under
     it."""
     return replace(register, seq=register.seq + 1, rules=register.rules[-1:], why=why)
 
 
-def compare_names(state: State) -> None:
+def check_standby_names(state: State) -> None:
     """Somebody else may have changed synchronous_standby_names: then the sync set is applied
     again."""
     applied, postgres = state.server.applied, state.postgres
-    same = applied is None or postgres.names == synchronous_standby_names(applied)
+    same = applied is None or postgres.standby_names == synchronous_standby_names(applied)
     if same or postgres.state is not PgState.PRIMARY or state.pg is not None:
         state.names_differ = 0
         return
     state.names_differ += 1
-    if state.names_differ >= NAMES_LOOKS:
+    if state.names_differ >= NAMES_OBSERVATIONS:
         state.announce(
             "refused",
-            f"synchronous_standby_names was changed to {postgres.names!r} outside pgregent; "
-            "setting it back",
+            f"synchronous_standby_names was changed to {postgres.standby_names!r} outside "
+            "pgregent; setting it back",
         )
-        state.names_were_empty = state.names_were_empty or not postgres.names
-        state.server.applied = state.server.barriered = None
+        state.names_were_empty = state.names_were_empty or not postgres.standby_names
+        state.server.applied = state.server.confirmed = None

@@ -52,7 +52,7 @@ class Stored:
 
 
 @dataclass(frozen=True, slots=True)
-class Rule(Stored):
+class SyncSet(Stored):
     """A synchronous standby set: commits of `writer` are acknowledged once they are flushed there
     and on `k` of `members`.
 
@@ -91,7 +91,7 @@ class Rule(Stored):
         """Whether this standby is one of those that confirm commits."""
         return self.k > 0 and member in self.members
 
-    def lets_elect(self, voters: frozenset[Incarnation]) -> bool:
+    def can_elect(self, voters: frozenset[Incarnation]) -> bool:
         """Whether `voters` can elect a primary; in asynchronous mode it may lack commits."""
         if self.writer in voters:
             return True
@@ -138,7 +138,7 @@ class Register(Stored):
     round: int
     term: int
     primary: Incarnation
-    rules: tuple[Rule, ...]
+    rules: tuple[SyncSet, ...]
     electing: bool
     system_id: str
     terms: tuple[Term, ...]
@@ -155,12 +155,12 @@ class Register(Stored):
     """In a standby cluster, the highest term that it used before its demotion; 0: none."""
 
     @property
-    def rule(self) -> Rule:
+    def sync_set(self) -> SyncSet:
         """The sync set that is being applied: the last of `rules`."""
         return self.rules[-1]
 
     @property
-    def given_back(self) -> bool:
+    def is_released_to_patroni(self) -> bool:
         """Whether the cluster was released to Patroni, so that no agent acts on this register."""
         return self.released and not self.follows
 
@@ -321,11 +321,11 @@ class Postgres:
     streaming: bool = False
     upstream_timeline: int = 0
     replay_paused: bool = False
-    outgrown: bool = False
+    needs_higher_parameters: bool = False
     """Whether PostgreSQL has paused replay because this standby's settings are lower than its
     primary's. A restart raises them."""
     walsenders: tuple[Walsender, ...] = ()
-    names: str = ""
+    standby_names: str = ""
     """synchronous_standby_names as a session sees it."""
     disk_timeline: int = 0
     """While stopped, the newest timeline with a real history file or in the control file."""
@@ -336,7 +336,7 @@ class Postgres:
     """While stopped, the LSN of a primary's shutdown checkpoint, its last WAL record; else 0."""
     answered_at: float = 0.0
     """When it last answered; while starting, when it last made progress."""
-    refusal: str = ""
+    login_error: str = ""
     """Why the server rejects new connections of its agent; empty if it does not. Such a server is
     alive, and the other fields are from the last successful observation."""
     system_id: str = ""
@@ -346,7 +346,7 @@ class Postgres:
     replayed_at: float = 0.0
     """When the last commit that this standby has replayed was made, in seconds since 1970; 0 if it
     has replayed none since its start."""
-    restores: bool = False
+    has_restore_command: bool = False
     """Whether this is a standby with a restore_command."""
     lacks_slots: bool = False
     """Whether this standby lacks a copy of a logical slot that the primary is known to have."""
@@ -471,7 +471,7 @@ class Settings:
     suspect_after: float = 1.0
     lease: float = 5.0
     standby_grace: float = 5.0
-    nodes_wanted_k: int = 1
+    synchronous_node_count: int = 1
     minimum_k: int = 0
     synchronous: bool = True
     maximum_lag: int = 1 << 20
@@ -488,11 +488,11 @@ class Settings:
     sync_priority: int = 1
     """Commits wait for this standby only while too few standbys with a higher priority stream."""
     noloadbalance: bool = False
-    relay: str = ""
+    replicate_from: str = ""
     """The cascading upstream (tag replicatefrom); empty: the primary."""
     clone_source: bool = False
     """Whether other members clone this one instead of the primary (tag clonefrom)."""
-    restores_alone: bool = False
+    can_restore_without_primary: bool = False
     """Whether it has a command that restores a backup while there is no primary."""
     nostream: bool = False
     """Whether this standby gets its WAL from the archive alone."""

@@ -8,39 +8,39 @@ from pgregent.core.types import Incarnation, PgState, Register
 
 REMOTE = Incarnation("the other cluster", "remote")
 """The upstream cluster's server, whose address is in the dynamic configuration."""
-NOBODY_TO_FOLLOW = (
+NO_UPSTREAM = (
     "the dynamic configuration has no section standby_cluster: add it again (`pgregent "
     "edit-config`), or promote this cluster (`pgregent promote-cluster`)"
 )
 
 
-def origin(state: State, register: Register) -> Incarnation:
+def root_upstream(state: State, register: Register) -> Incarnation:
     """The server that this standby follows, directly or through another standby."""
-    return REMOTE if state.leads else register.primary
+    return REMOTE if state.is_standby_leader else register.primary
 
 
-def has_origin(state: State) -> bool:
+def has_upstream(state: State) -> bool:
     """False for a standby cluster's leader whose configuration names no cluster to follow."""
-    return state.settings.follows or not state.leads
+    return state.settings.follows or not state.is_standby_leader
 
 
-def data_origin(state: State, register: Register) -> Incarnation:
+def clone_upstream(state: State, register: Register) -> Incarnation:
     """The server that a new data directory is made from. A copy of the upstream cluster stays good
     if this member stops leading meanwhile."""
-    copy = state.copied or state.copy
+    copy = state.clone_ready or state.clone_in_progress
     begun = copy is not None and copy.source == REMOTE
     if begun and register.follows and state.settings.follows:
         return REMOTE
-    return origin(state, register)
+    return root_upstream(state, register)
 
 
-def origin_is_away(state: State, register: Register) -> str:
+def why_upstream_unavailable(state: State, register: Register) -> str:
     """Why a standby cluster's member does not replace its data now; empty if it may. A leader that
     comes back with a clone may lack WAL that a member needs which was rewound before."""
-    if not has_origin(state):
-        return NOBODY_TO_FOLLOW
-    source = data_origin(state, register)
-    record = state.heard_lately(source.name)
+    if not has_upstream(state):
+        return NO_UPSTREAM
+    source = clone_upstream(state, register)
+    record = state.recent_record(source.name)
     if source != REMOTE and (record is None or record.state is not PgState.STANDBY):
         return f"a clone or rewind must wait until PostgreSQL runs on {source.name}"
     return ""

@@ -12,12 +12,12 @@ before. A position within a record proves nothing, since recovery discards that 
 from dataclasses import replace
 
 from pgregent.core.rejoin import timeline_at
-from pgregent.core.requests import remake
+from pgregent.core.requests import new_incarnation
 from pgregent.core.state import State
 from pgregent.core.types import Incarnation, PgState, Position, Record
 
 
-def note_proved(state: State, record: Record) -> None:
+def note_high_water(state: State, record: Record) -> None:
     """Raise the high-water marks by what a member's record proves."""
     register = state.register
     if register is None or record.register is None:
@@ -48,20 +48,20 @@ def note_proved(state: State, record: Record) -> None:
 
 
 def _note(state: State, identity: str, position: Position) -> None:
-    known = state.proved.get(identity)
+    known = state.wal_high_water.get(identity)
     if known is None or known < position:
-        state.proved[identity] = position
+        state.wal_high_water[identity] = position
 
 
-def is_short(state: State, member: Incarnation, end: Position) -> bool:
+def has_lost_wal(state: State, member: Incarnation, end: Position) -> bool:
     """Whether `end` is below this member's high-water mark."""
-    known = state.proved.get(member.id)
+    known = state.wal_high_water.get(member.id)
     return known is not None and end < known
 
 
-def disown_if_short(state: State, end: Position) -> bool:
+def reset_if_wal_lost(state: State, end: Position) -> bool:
     """Give this member a new incarnation if it has lost WAL; returns whether it has."""
-    if not is_short(state, state.me, end):
+    if not has_lost_wal(state, state.me, end):
         return False
     state.announce(
         "refused",
@@ -72,7 +72,7 @@ def disown_if_short(state: State, end: Position) -> bool:
     )
     # Without `promoted`, the member would seem to have been promoted manually.
     state.durable = replace(
-        remake(state.durable, state.durable.stage), promoted=state.durable.promoted
+        new_incarnation(state.durable, state.durable.stage), promoted=state.durable.promoted
     )
     state.server.vote = None
     return True

@@ -10,9 +10,9 @@ class Fault:
     """One fault. The first of `injections` hits the primary, and each further one hits the next
     primary as soon as it accepts writes. `restarts` is True if the affected members restart."""
 
-    what: str
-    strikes: tuple[str, ...]
-    lasts: float = 0.0
+    description: str
+    injections: tuple[str, ...]
+    duration_s: float = 0.0
     restarts: bool = True
 
 

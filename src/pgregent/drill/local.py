@@ -16,8 +16,8 @@ class LocalCluster:
     """See rounds.Cluster."""
 
     directory: ClusterDir
-    look: Callable[[], Statuses]
-    hand_over: Callable[[str], None]
+    statuses: Callable[[], Statuses]
+    switch_over: Callable[[str], None]
     """Asks the named primary to switch over."""
 
     def check(self) -> None:
@@ -29,11 +29,11 @@ class LocalCluster:
                 f"kills: run `pgregent up {self.directory.path}` in another terminal",
             )
 
-    def strike(self, what: str, member: str) -> AbstractContextManager[object]:
+    def inject(self, what: str, member: str) -> AbstractContextManager[object]:
         """See rounds.Cluster."""
         match what:
             case "switchover":
-                self.hand_over(member)
+                self.switch_over(member)
             case "dcs":
                 return locked(self.directory.dcs_file)
             case "freeze":

@@ -8,9 +8,9 @@ from pgregent.api import ui
 from pgregent.drill.chart import chart
 from pgregent.drill.faults import FAULTS
 from pgregent.drill.markup import Element, document, make
-from pgregent.drill.report import OfFault, Report
+from pgregent.drill.report import FaultSummary, Report
 from pgregent.drill.run import CLIENTS, Drill
-from pgregent.drill.summary import NOT_SYNCHRONOUS, account, count, headline
+from pgregent.drill.summary import NOT_SYNCHRONOUS, count, headline, row_summary
 
 _STYLES = (
     Path(ui.__file__).with_name("static") / "style.css",
@@ -37,7 +37,7 @@ def page(report: Report, drill: Drill) -> str:
             _verdict(report, "bad" if wrong else "warn" if report.trouble else "ok"),
             *_list("Lost, duplicate or unexpected rows", report.violations),
             make("h2", {}, "Write downtime"),
-            _outages(report),
+            _downtime_bars(report),
             make("h2", {}, "Throughput"),
             chart(drill),
             make("h2", {}, "Rounds"),
@@ -64,7 +64,7 @@ def _verdict(report: Report, kind: str) -> Element:
             "div",
             {"id": "verdict-text"},
             make("h1", {}, headline(report.rows, report.trouble)),
-            make("p", {}, f"{account(report.rows)}; {faults} in {report.seconds} s."),
+            make("p", {}, f"{row_summary(report.rows)}; {faults} in {report.seconds} s."),
             make("p", {}, NOT_SYNCHRONOUS) if report.rows.lost and not report.synchronous else None,
             make("p", {"class": "trouble"}, f"Ended early. {report.trouble}")
             if report.trouble
@@ -81,10 +81,10 @@ def _verdict(report: Report, kind: str) -> Element:
     )
 
 
-def _outages(report: Report) -> Element:
-    medians = [report.median_before(found.fault) for found in report.faults]
+def _downtime_bars(report: Report) -> Element:
+    medians = [report.previous_median(found.fault) for found in report.faults]
     longest = max(1.0, report.outage_ms.worst, *(median or 0.0 for median in medians))
-    bars = [_outage(*each, longest) for each in zip(report.faults, medians, strict=True)]
+    bars = [_downtime_bar(*each, longest) for each in zip(report.faults, medians, strict=True)]
     about = (
         f"{CLIENTS} clients insert rows. Downtime is the longest gap between two acknowledgements."
     )
@@ -98,12 +98,12 @@ def _outages(report: Report) -> Element:
     )
 
 
-def _outage(found: OfFault, last: float | None, longest: float) -> Element:
+def _downtime_bar(found: FaultSummary, last: float | None, longest: float) -> Element:
     def bar(name: str, side: str, ms: float) -> Element:
         return make("span", {"class": name, "style": f"{side}: {ms / longest:.2%}"})
 
-    of_all = found.outage_ms
-    several = f"; {found.rounds} rounds, worst {of_all.worst:.0f} ms" if found.rounds > 1 else ""
+    downtime = found.outage_ms
+    several = f"; {found.rounds} rounds, worst {downtime.worst:.0f} ms" if found.rounds > 1 else ""
     before = "" if last is None else f"; previous drill {last:.0f} ms"
     return make(
         "li",
@@ -112,12 +112,12 @@ def _outage(found: OfFault, last: float | None, longest: float) -> Element:
         make(
             "span",
             {"class": "track"},
-            bar("bar worst", "width", of_all.worst),
-            bar("bar", "width", of_all.median),
+            bar("bar worst", "width", downtime.worst),
+            bar("bar", "width", downtime.median),
             None if last is None else bar("last", "left", last),
         ),
-        make("span", {"class": "ms"}, f"{of_all.median:.0f} ms"),
-        make("span", {"class": "explained"}, f"{FAULTS[found.fault].what}{several}{before}"),
+        make("span", {"class": "ms"}, f"{downtime.median:.0f} ms"),
+        make("span", {"class": "explained"}, f"{FAULTS[found.fault].description}{several}{before}"),
     )
 
 

@@ -8,11 +8,11 @@ from pgregent.api.client import Status, Statuses
 Tags = Mapping[str, Any]
 
 
-def why_not_whole(statuses: Statuses) -> str:
+def why_not_redundant(statuses: Statuses) -> str:
     """Return why the cluster is not fully redundant, or "" if it is."""
     best: Any = statuses.best
-    if best is None or statuses.silent:
-        return f"no answer from the agents of {', '.join(statuses.silent)}"
+    if best is None or statuses.unreachable:
+        return f"no answer from the agents of {', '.join(statuses.unreachable)}"
     if best["paused"]:
         return "automatic failover is paused: run `pgregent resume`"
     if not best["serving"]:
@@ -31,7 +31,7 @@ def why_not_whole(statuses: Statuses) -> str:
         return "the primary or the synchronous standby set is changing"
     standbys = {m["name"]: tags.get(m["name"], {}) for m in members if m["name"] != best["primary"]}
     named = {member["name"] for member in register["rules"][0]["members"]}
-    if _missed(standbys, named):
+    if _lacks_a_standby(standbys, named):
         return "a standby is not in the synchronous standby set yet"
     return "" if best["dcs"]["ok"] else f"the DCS: {best['dcs']['why']}"
 
@@ -40,7 +40,7 @@ def _tags(status: Status | None) -> Tags:
     return (status or {}).get("tags") or {}
 
 
-def _missed(standbys: Mapping[str, Tags], named: set[str]) -> bool:
+def _lacks_a_standby(standbys: Mapping[str, Tags], named: set[str]) -> bool:
     """True if the synchronous standby set `named` lacks a standby that its tags do not exclude."""
     priorities = {name: tags.get("sync_priority", 1) for name, tags in standbys.items()}
     least = min((priorities[name] for name in named & priorities.keys()), default=1)

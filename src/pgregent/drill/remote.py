@@ -13,30 +13,30 @@ from pgregent.core.errors import Refused, Unavailable
 class StagingCluster:
     """See rounds.Cluster."""
 
-    look: Callable[[], Statuses]
-    ask: Callable[[str, str, Mapping[str, object]], object]
+    statuses: Callable[[], Statuses]
+    post: Callable[[str, str, Mapping[str, object]], object]
     """Sends a signed request to a member's agent. Arguments: member name, path, request body."""
-    hand_over: Callable[[str], None]
+    switch_over: Callable[[str], None]
     """Asks the named primary to switch over."""
 
     def check(self) -> None:
         """Raise Refused unless all members allow drills, or Unavailable if one does not respond."""
-        answers = self.look()
-        if answers.silent:
-            raise Unavailable("agents", f"no answer from {', '.join(answers.silent)}")
-        told = answers.by_node.items()
-        if unwilling := [name for name, status in told if not (status or {}).get("drill")]:
+        answers = self.statuses()
+        if answers.unreachable:
+            raise Unavailable("agents", f"no answer from {', '.join(answers.unreachable)}")
+        by_member = answers.by_node.items()
+        if disabled := [name for name, status in by_member if not (status or {}).get("drill")]:
             raise Refused(
-                f"drills are not enabled on {', '.join(unwilling)}; a drill kills and freezes "
+                f"drills are not enabled on {', '.join(disabled)}; a drill kills and freezes "
                 "servers, so only on a staging cluster, set `pgregent.drill: true` in all members' "
                 "files and run `pgregent reload`"
             )
 
-    def strike(self, what: str, member: str) -> AbstractContextManager[object]:
+    def inject(self, what: str, member: str) -> AbstractContextManager[object]:
         """See rounds.Cluster. A frozen member resumes automatically."""
         if what == "switchover":
-            self.hand_over(member)
+            self.switch_over(member)
         else:
-            started_at = (self.look().by_node[member] or {}).get("started_at")
-            self.ask(member, DRILL, {"fault": what, "started_at": started_at})
+            started_at = (self.statuses().by_node[member] or {}).get("started_at")
+            self.post(member, DRILL, {"fault": what, "started_at": started_at})
         return nullcontext()

@@ -35,7 +35,7 @@ class Rows:
 
 
 @dataclass(frozen=True, slots=True)
-class OfFault:
+class FaultSummary:
     """All rounds of one fault."""
 
     fault: str
@@ -46,7 +46,7 @@ class OfFault:
 
 
 @dataclass(frozen=True, slots=True)
-class Last:
+class PreviousReport:
     """The median downtime in an earlier report, in milliseconds: overall, and per fault."""
 
     file: str
@@ -69,22 +69,22 @@ class Report:
     rows: Rows
     outage_ms: Figures
     whole_s: Figures
-    faults: Sequence[OfFault]
+    faults: Sequence[FaultSummary]
     rounds: Sequence[Round]
     errors: Mapping[str, int]
     """The errors that clients received, each with its count."""
     violations: Sequence[str]
-    last: Last | None
+    last: PreviousReport | None
 
-    def median_before(self, fault: str) -> float | None:
+    def previous_median(self, fault: str) -> float | None:
         """Return this fault's median downtime in the previous report, in milliseconds."""
         return None if self.last is None else self.last.faults.get(fault)
 
 
-def report(drill: Drill, scope: str, last: Last | None) -> Report:
+def report(drill: Drill, scope: str, last: PreviousReport | None) -> Report:
     """Build the report of a drill that has completed at least one round."""
     rounds = drill.rounds
-    told = (a.detail.partition("\n")[0] for a in drill.history if a.outcome != "ok")
+    errors = (a.detail.partition("\n")[0] for a in drill.history if a.outcome != "ok")
     return Report(
         v=VERSION,
         scope=scope,
@@ -95,10 +95,12 @@ def report(drill: Drill, scope: str, last: Last | None) -> Report:
         rows=count_rows(drill),
         outage_ms=figures([r.outage_ms for r in rounds]),
         whole_s=figures([r.whole_s for r in rounds]),
-        faults=[_of_fault(f, rounds) for f in dict.fromkeys(r.fault for r in rounds)],
+        faults=[_summarise_fault(f, rounds) for f in dict.fromkeys(r.fault for r in rounds)],
         rounds=rounds,
-        errors=dict(Counter(told).most_common()),
-        violations=[_told(drill, violation) for violation in drill.violations[:_VIOLATIONS_MAX]],
+        errors=dict(Counter(errors).most_common()),
+        violations=[
+            _describe(drill, violation) for violation in drill.violations[:_VIOLATIONS_MAX]
+        ],
         last=last,
     )
 
@@ -118,7 +120,7 @@ def count_rows(drill: Drill) -> Rows:
     )
 
 
-def _told(drill: Drill, violation: Violation) -> str:
+def _describe(drill: Drill, violation: Violation) -> str:
     what = violation.what
     if not isinstance(what, Attempt):
         return f"{violation.kind}: key {what}"
@@ -132,9 +134,9 @@ def _clock(at: float) -> str:
     return time.strftime("%H:%M:%S", time.localtime(at)) + f"{at % 1:.3f}"[1:]
 
 
-def _of_fault(fault: str, rounds: Sequence[Round]) -> OfFault:
+def _summarise_fault(fault: str, rounds: Sequence[Round]) -> FaultSummary:
     own = [r for r in rounds if r.fault == fault]
-    return OfFault(
+    return FaultSummary(
         fault=fault,
         rounds=len(own),
         outage_ms=figures([r.outage_ms for r in own]),
@@ -148,14 +150,14 @@ def as_json(found: Report) -> str:
     return json.dumps(asdict(found), indent=2, ensure_ascii=False) + "\n"
 
 
-def read_last(folder: Path) -> Last | None:
+def read_previous(folder: Path) -> PreviousReport | None:
     """Return the newest readable report in the folder. File names begin with a timestamp."""
     for file in sorted(folder.glob("*.json"), reverse=True):
         try:
             found: Any = json.loads(file.read_text(encoding="utf-8"))
             if found["v"] == VERSION:
                 medians = {f["fault"]: float(f["outage_ms"]["median"]) for f in found["faults"]}
-                return Last(file.name, float(found["outage_ms"]["median"]), medians)
+                return PreviousReport(file.name, float(found["outage_ms"]["median"]), medians)
         except (OSError, ValueError, KeyError, TypeError):
             continue
     return None

@@ -6,14 +6,14 @@ from dataclasses import dataclass
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.drill.history import Attempt
-from pgregent.drill.rounds import Cluster, Player, Round
+from pgregent.drill.rounds import Cluster, Round, RoundRunner
 from pgregent.drill.table import SCHEMA, TABLE, Table
 from pgregent.drill.verdict import Violation, lost_or_repeated
 from pgregent.drill.writers import Client, Writers
 
 CLIENTS = 4
 INTERRUPTED = "interrupted"
-_WHOLE_AT_FIRST_S = 30.0
+_INITIAL_TIMEOUT_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,8 +39,8 @@ def run(
     cluster: Cluster,
     conninfo: str,
     faults: Sequence[str],
-    tell: Callable[[str], None],
-    played: Callable[[Round], None],
+    progress: Callable[[str], None],
+    on_round: Callable[[Round], None],
 ) -> Drill:
     """Inject the faults one after the other. Ctrl-C ends the current fault and the drill.
 
@@ -49,24 +49,24 @@ def run(
     be read at the end.
     """
     writers = Writers(TABLE, [Client(number, conninfo) for number in range(CLIENTS)])
-    player = Player(cluster, writers, tell)
-    player.wait_whole(_WHOLE_AT_FIRST_S)
-    table, register = Table(conninfo), (cluster.look().best or {})["register"]
+    runner = RoundRunner(cluster, writers, progress)
+    runner.wait_until_redundant(_INITIAL_TIMEOUT_S)
+    table, register = Table(conninfo), (cluster.statuses().best or {})["register"]
     table.check(register["system_id"])
-    table.make()
+    table.create()
     began, moment, rounds, trouble = time.time(), time.monotonic(), list[Round](), ""
     with writers:
         try:
             for fault in faults:
                 trouble = fault
-                rounds.append(player.play(fault))
-                played(rounds[-1])
+                rounds.append(runner.run_round(fault))
+                on_round(rounds[-1])
             trouble = ""
         except (Refused, Unavailable) as error:
             trouble = f"{trouble}: {error}"
         except KeyboardInterrupt:
             trouble = INTERRUPTED
-        tell("waiting for the clients' last rows")
+        progress("waiting for the clients' last rows")
     try:
         keys = table.keys()
         table.remove()

@@ -19,7 +19,7 @@ def headline(rows: Rows, trouble: str) -> str:
     return "Nothing was lost"
 
 
-def account(rows: Rows) -> str:
+def row_summary(rows: Rows) -> str:
     """Return one sentence that accounts for all rows."""
     parts = [f"{count(rows.acknowledged, 'row')} acknowledged"]
     parts.append(f"{rows.lost:,} lost")

@@ -17,7 +17,7 @@ MARK = "pgregent drill made this schema, and removes it"
 """The comment on the schema, by which a drill recognises what a killed drill left behind."""
 
 _CONNECT_S, _ANSWER_S = 5.0, 10.0
-_INSIST_S = 30.0
+_RETRY_S = 30.0
 _PAUSE_S = 0.2
 
 Rows = list[tuple[str | None, ...]]
@@ -38,7 +38,7 @@ class Table:
                 "PGHOST and PGPORT"
             )
 
-    def make(self) -> None:
+    def create(self) -> None:
         """Create the table, replacing a leftover one. Raises Refused if the schema was not created
         by a drill, or another drill is writing to it."""
         found = self._run(
@@ -63,12 +63,12 @@ class Table:
 
     def keys(self) -> list[int]:
         """Return the keys of all rows."""
-        return [int(key or 0) for (key,) in self._insist(f"SELECT key FROM {TABLE}")]
+        return [int(key or 0) for (key,) in self._run_with_retries(f"SELECT key FROM {TABLE}")]
 
     def remove(self) -> None:
         """Remove the table and its schema."""
-        self._insist(f"DROP TABLE IF EXISTS {TABLE}")
-        self._insist(f"DROP SCHEMA IF EXISTS {SCHEMA}")
+        self._run_with_retries(f"DROP TABLE IF EXISTS {TABLE}")
+        self._run_with_retries(f"DROP SCHEMA IF EXISTS {SCHEMA}")
 
     def _run(self, statement: str, values: Sequence[str] = ()) -> Rows:
         try:
@@ -77,9 +77,9 @@ class Table:
         except (DefiniteError, InDoubtError) as error:
             raise Unavailable("entry point", str(error).partition("\n")[0]) from None
 
-    def _insist(self, statement: str) -> Rows:
+    def _run_with_retries(self, statement: str) -> Rows:
         """Run an idempotent statement, retrying for up to 30 s."""
-        deadline = time.monotonic() + _INSIST_S
+        deadline = time.monotonic() + _RETRY_S
         while True:
             try:
                 return self._run(statement)

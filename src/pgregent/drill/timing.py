@@ -9,7 +9,7 @@ from pgregent.drill.history import Attempt, acknowledged
 
 
 @dataclass(frozen=True, slots=True)
-class Outage:
+class Downtime:
     """The longest gap between acknowledgements, and the time from the fault to the end of that gap,
     in seconds."""
 
@@ -17,7 +17,7 @@ class Outage:
     resumed_after: float
 
 
-def outage(history: Iterable[Attempt], path: str, fault: float, until: float) -> Outage:
+def measure_downtime(history: Iterable[Attempt], path: str, fault: float, until: float) -> Downtime:
     """Measure the downtime on one path around a fault. Raises ValueError unless there are
     acknowledgements both before and after the fault."""
     ends = [a.end for a in acknowledged(history) if a.path == path]
@@ -25,7 +25,7 @@ def outage(history: Iterable[Attempt], path: str, fault: float, until: float) ->
     if not gaps:
         raise ValueError(f"no acknowledgements on both sides of the fault ({len(ends)} in all)")
     gap, end = max(gaps)
-    return Outage(gap, end - fault)
+    return Downtime(gap, end - fault)
 
 
 def percentile(values: Sequence[float], percent: float) -> float:

@@ -131,7 +131,7 @@ class Writers:
         """Count the attempts on `path` that began after `moment` and were acknowledged."""
         return sum(a.path == path and a.outcome == "ok" for a in self.since(moment))
 
-    def silence(self) -> float:
+    def seconds_since_commit(self) -> float:
         """Return the seconds since the last acknowledged row."""
         last = self._began
         for writer in self._writers:

@@ -39,7 +39,7 @@ class Keyring:
         earlier = (key for key, until in self._until.items() if until > at)
         return tuple(dict.fromkeys((self._newest, *earlier)))
 
-    async def learn(self) -> None:
+    async def reload(self) -> None:
         """Read the key of the member's file, in a thread, and accept it from now on."""
         async with self._learning:
             if time.monotonic() - self._learned_at < LEARN_EVERY:
@@ -59,21 +59,21 @@ def accepted(key: Key) -> tuple[bytes, ...]:
     return key.accepted() if isinstance(key, Keyring) else (key,)
 
 
-def holder(key: Key, holds: Callable[[bytes], bool]) -> bytes | None:
+def matching_key(key: Key, holds: Callable[[bytes], bool]) -> bytes | None:
     """The accepted key for which `holds` is true."""
     return next(filter(holds, accepted(key)), None)
 
 
-async def learn(key: Key) -> None:
+async def reload_key(key: Key) -> None:
     """Look for a new key in the member's file: somebody uses none of the accepted ones."""
     if isinstance(key, Keyring):
-        await key.learn()
+        await key.reload()
 
 
-async def to_try(key: Key, attempt: int) -> bytes:
+async def key_for_attempt(key: Key, attempt: int) -> bytes:
     """The key to sign with for a peer that has refused `attempt` times: each accepted key in turn.
     Once the peer has refused them all, the member's file is read for a new one."""
     if attempt >= len(accepted(key)):
-        await learn(key)
+        await reload_key(key)
     keys = accepted(key)
     return keys[attempt % len(keys)]

@@ -6,7 +6,7 @@ from typing import Protocol, runtime_checkable
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class StoredKey:
     """A key as it was read. `held`: it vanishes when this agent ends."""
 
     value: bytes
@@ -15,7 +15,7 @@ class Found:
 
 
 @dataclass(frozen=True, slots=True)
-class Guard:
+class Precondition:
     """Another key, and the version that Dcs.read() last showed of it."""
 
     key: str
@@ -26,7 +26,7 @@ class PatroniKeys(Protocol):
     """Every call is bounded in time, and may raise Unavailable("dcs", …): then it is not known
     whether a write took effect."""
 
-    async def read(self, keys: Collection[str]) -> Mapping[str, Found]:
+    async def read(self, keys: Collection[str]) -> Mapping[str, StoredKey]:
         """Return those of `keys` that exist. The values may not be the newest.
 
         This also keeps the keys alive that this agent holds, so call it once a second.
@@ -37,10 +37,10 @@ class PatroniKeys(Protocol):
         self,
         key: str,
         value: bytes,
-        found: Found | None,
+        found: StoredKey | None,
         *,
         ephemeral: bool = False,
-        guard: Guard | None = None,
+        guard: Precondition | None = None,
     ) -> bool:
         """Store `value` if the key is still as `found`; `ephemeral`: until this agent ends.
 
@@ -48,7 +48,7 @@ class PatroniKeys(Protocol):
         """
         ...
 
-    async def remove(self, key: str, found: Found) -> bool:
+    async def remove(self, key: str, found: StoredKey) -> bool:
         """Remove the key if it is still as `found`; else it stays, and the answer is False."""
         ...
 

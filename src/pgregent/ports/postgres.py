@@ -35,7 +35,7 @@ class Upstream:
 
 
 @dataclass(frozen=True, slots=True)
-class Original:
+class Donor:
     """A standby that is copied in the primary's place, and the newest timeline that the copy may
     have."""
 
@@ -61,14 +61,14 @@ class ReplicaMethod:
 
     name: str
     command: tuple[str, ...] = ()
-    told: bool = True
+    gets_parameters: bool = True
     """Whether the command also gets Patroni's parameters, such as `--scope` and `--datadir`."""
     no_leader: bool = False
     """Whether the command may also run while there is no primary."""
 
 
 @dataclass(frozen=True, slots=True)
-class Restoration:
+class BackupBootstrap:
     """How a new cluster is created from a backup: a command restores it, and a recovery with these
     parameters follows."""
 
@@ -137,11 +137,11 @@ class PostgresServer(Protocol):
         """Stream from another sealed standby until the WAL comes to `until`, and seal again."""
         ...
 
-    async def read_log(self, round_: int) -> Sealed:
+    async def read_wal_end(self, round_: int) -> Sealed:
         """Find where the WAL of the stopped server ends, without a start."""
         ...
 
-    async def complete_log(self, round_: int, names: str, source: Upstream, until: int) -> Sealed:
+    async def complete_wal(self, round_: int, names: str, source: Upstream, until: int) -> Sealed:
         """Take WAL from the disk of `source`, whose server is stopped, until this sealed standby's
         WAL comes to `until`, and seal again."""
         ...
@@ -196,8 +196,8 @@ class PostgresServer(Protocol):
         directory first."""
         ...
 
-    async def copy(
-        self, source: Upstream, of: Original | None = None, basebackup: bool = False
+    async def prepare_clone(
+        self, source: Upstream, donor: Donor | None = None, basebackup: bool = False
     ) -> None:
         """Make a copy of `source`, or of a standby in its place, beside the data directory, whose
         server may go on serving reads. Returns at once if there is a complete copy that can follow
@@ -205,7 +205,7 @@ class PostgresServer(Protocol):
         ...
 
     async def clone(
-        self, source: Upstream, of: Original | None = None, basebackup: bool = False
+        self, source: Upstream, donor: Donor | None = None, basebackup: bool = False
     ) -> None:
         """Set the data directory aside and put a complete copy in its place. The server has to be
         stopped. Without a complete copy that can follow `source`, this makes one first, as `copy`
@@ -228,8 +228,8 @@ class PostgresServer(Protocol):
     async def keep_slots(
         self,
         members: tuple[str, ...],
-        fed: tuple[str, ...] = (),
-        relayed: Mapping[str, int] = ...,
+        downstreams: tuple[str, ...] = (),
+        cascading: Mapping[str, int] = ...,
         primary: Upstream | None = None,
     ) -> None:
         """On a primary, have physical slots for exactly these members, and drop idle slots of

@@ -15,7 +15,7 @@ from pgregent.core.errors import Refused
 from pgregent.up.agent_file import agent_yaml, set_bin_dir
 from pgregent.up.cluster_dir import APP, HOST, ClusterDir, save_cluster, write_file
 
-ELSEWHERE = Path("/var/lib/pgregent")
+FALLBACK_DIR = Path("/var/lib/pgregent")
 _PASSWORD_BYTES = 24
 _CHECK_TIMEOUT_S = 10
 
@@ -40,7 +40,7 @@ def complete_cluster(cluster: ClusterDir) -> ClusterDir:
     _make_secrets(cluster)
     for node in cluster.nodes:
         _make_node(cluster, node.name, owner)
-    holds = {node.name: _checked_file(cluster, node.name) for node in cluster.nodes}
+    holds = {node.name: _check_agent_file(cluster, node.name) for node in cluster.nodes}
     return _with_hold_timeout(cluster, holds)
 
 
@@ -74,8 +74,8 @@ def _place_nodes(cluster: ClusterDir, owner: Owner | None) -> None:
         return
     # Hashing the creation time keeps a new cluster from finding an old one's data.
     mark = hashlib.sha256(f"{cluster.path}\0{cluster.created}".encode()).hexdigest()[:12]
-    real = ELSEWHERE / mark / "nodes"
-    for directory in (ELSEWHERE, real.parent, real):
+    real = FALLBACK_DIR / mark / "nodes"
+    for directory in (FALLBACK_DIR, real.parent, real):
         directory.mkdir(mode=0o711, exist_ok=True)
     write_file(real.parent / "directory", f"{cluster.path}\n")
     if not can_enter(owner, real):
@@ -123,7 +123,7 @@ def _make_node(cluster: ClusterDir, name: str, owner: Owner | None) -> None:
         write_file(file, moved)
 
 
-def _checked_file(cluster: ClusterDir, name: str) -> float:
+def _check_agent_file(cluster: ClusterDir, name: str) -> float:
     """Check that the node's agent.yml matches this cluster; return its pgregent.hold_timeout."""
     file, node = cluster.agent_file(name), cluster.node(name)
     config = load_config(file)

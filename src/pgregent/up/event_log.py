@@ -97,8 +97,8 @@ class PrettyPrinter:
 
         self._console = Console(highlight=False, markup=False, soft_wrap=True)
         self._status = self._console.status("starting") if self._console.is_terminal else None
-        self._dead = False
-        self._said: dict[tuple[str, str], float] = {}
+        self._pipe_closed = False
+        self._printed_at: dict[tuple[str, str], float] = {}
 
     def show(self, event: Event) -> None:
         """Print an event."""
@@ -111,25 +111,25 @@ class PrettyPrinter:
             return
         if kind in ("ready", "stopped") and self._status is not None:
             self._status.stop()
-        if self._was_said(kind, why):
+        if self._is_duplicate(kind, why):
             return
         clock = time.strftime("%H:%M:%S", time.localtime(float(event.get("ts") or time.time())))
         who = str(event.get("member") or event.get("process") or "")
         text = Text(f"{clock}  {who:<8}  ")
         text.append(f"{kind.replace('_', ' '):<12}", style=_STYLES.get(kind, "cyan"))
         outage_ms = event.get("outage_ms")
-        outage = f" (write downtime {outage_ms} ms)" if outage_ms else ""
-        self._print(text.append(f"  {why}{outage}"))
-        for line in _epilogue(event) if kind == "ready" else ():
+        downtime = f" (write downtime {outage_ms} ms)" if outage_ms else ""
+        self._print(text.append(f"  {why}{downtime}"))
+        for line in _connection_help(event) if kind == "ready" else ():
             self._print(Text(line))
 
-    def _was_said(self, kind: str, why: str) -> bool:
+    def _is_duplicate(self, kind: str, why: str) -> bool:
         """True if another member has just reported the same cluster-wide event."""
         now = time.monotonic()
-        if now - self._said.get((kind, why), -_REPEATED_S) < _REPEATED_S:
+        if now - self._printed_at.get((kind, why), -_REPEATED_S) < _REPEATED_S:
             return kind in ("election", "register", "suspect")
-        self._said = {k: at for k, at in self._said.items() if now - at < _REPEATED_S}
-        self._said[kind, why] = now
+        self._printed_at = {k: at for k, at in self._printed_at.items() if now - at < _REPEATED_S}
+        self._printed_at[kind, why] = now
         return False
 
     def close(self) -> None:
@@ -138,19 +138,19 @@ class PrettyPrinter:
             self._status.stop()
 
     def _print(self, text: Any) -> None:
-        if self._dead:
+        if self._pipe_closed:
             return
         try:
             self._console.print(text)
         except BrokenPipeError:
-            self._dead = True
+            self._pipe_closed = True
 
 
 Printer = JsonPrinter | PrettyPrinter
 Emit = Callable[[Event], None]
 
 
-def _epilogue(event: Event) -> list[str]:
+def _connection_help(event: Event) -> list[str]:
     members = cast(list[dict[str, Any]], event.get("members", []))
     urls = "\n".join(f"    {m['name']}  {m['api_url']}/pgregent/status" for m in members)
     directory = event.get("directory", "")

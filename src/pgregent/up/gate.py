@@ -28,7 +28,7 @@ async def _run(cluster: ClusterDir) -> int:
     await gate.start((HOST, cluster.entry_port), (HOST, cluster.entry_ro_port))
     await channel.start()
     try:
-        await feed.look_until(stop)
+        await feed.refresh_until(stop)
     finally:
         await channel.close()
         await gate.close()

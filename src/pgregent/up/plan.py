@@ -19,7 +19,7 @@ _NODE_BYTES_MIN = 200 << 20
 
 
 @dataclass(frozen=True, slots=True)
-class Wishes:
+class UpOptions:
     """The options of `up`. None: not given; port 0: any free one."""
 
     nodes: int | None = None
@@ -47,27 +47,27 @@ def find_cluster(path: Path) -> ClusterDir | None:
     return None
 
 
-def check_nodes(wishes: Wishes) -> None:
+def check_nodes(options: UpOptions) -> None:
     """Raise Refused for a number of nodes outside of 1 to 7."""
-    if wishes.nodes is not None and not 1 <= wishes.nodes <= NODES_MAX:
-        raise Refused(f"--nodes {wishes.nodes}: expected 1 to {NODES_MAX}")
+    if options.nodes is not None and not 1 <= options.nodes <= NODES_MAX:
+        raise Refused(f"--nodes {options.nodes}: expected 1 to {NODES_MAX}")
 
 
-def choose_server(wish: Path | None) -> Server:
+def choose_server(requested: Path | None) -> Server:
     """Choose a PostgreSQL installation: `requested`, else the wheel's, else the newest."""
-    bin_dir = find_bin_dir(wish, wheel_first=True)
-    source = "explicit" if wish else "wheel" if WHEEL in bin_dir.parts else "system"
+    bin_dir = find_bin_dir(requested, wheel_first=True)
+    source = "explicit" if requested else "wheel" if WHEEL in bin_dir.parts else "system"
     return Server(source, str(bin_dir), str(postgres_version(bin_dir)), str(bin_dir))
 
 
 def find_server_again(cluster: ClusterDir) -> ClusterDir:
     """Locate the cluster's PostgreSQL again, with the same major version. Raises Refused."""
     server, major = cluster.server, cluster.server.version.split(".")[0]
-    wish = Path(server.bin_dir)
-    if not wish.exists() and server.source != "explicit":
-        wish = None
+    requested = Path(server.bin_dir)
+    if not requested.exists() and server.source != "explicit":
+        requested = None
     try:
-        found = choose_server(wish)
+        found = choose_server(requested)
     except Refused as refused:
         raise Refused(f"{cluster.path} was created with {server.bin_dir}: {refused}") from None
     if found.version.split(".")[0] != major:
@@ -78,20 +78,20 @@ def find_server_again(cluster: ClusterDir) -> ClusterDir:
     return replace(cluster, server=replace(found, source=server.source, run_dir=server.run_dir))
 
 
-def plan_cluster(path: Path, wishes: Wishes, server: Server) -> ClusterDir:
+def plan_cluster(path: Path, options: UpOptions, server: Server) -> ClusterDir:
     """Return the layout of a new cluster without creating anything. Raises Refused."""
-    count = wishes.nodes or NODES_DEFAULT
+    count = options.nodes or NODES_DEFAULT
     _check_disk(path, count)
     taken: set[int] = set()
-    entry = _choose(2, wishes.entry_port, _ENTRY_DEFAULT, "--entry-port", taken)
-    postgres = _choose(count, wishes.port_base, _PORT_DEFAULT, "--port-base", taken)
+    entry = _choose_ports(2, options.entry_port, _ENTRY_DEFAULT, "--entry-port", taken)
+    postgres = _choose_ports(count, options.port_base, _PORT_DEFAULT, "--port-base", taken)
     # --port-base 0 also picks free REST ports, because 8008 may be in use.
-    rest_wish = wishes.rest_port_base if wishes.port_base != 0 else wishes.rest_port_base or 0
-    rest = _choose(count, rest_wish, _REST_DEFAULT, "--rest-port-base", taken)
+    rest_base = options.rest_port_base if options.port_base != 0 else options.rest_port_base or 0
+    rest = _choose_ports(count, rest_base, _REST_DEFAULT, "--rest-port-base", taken)
     names = [f"n{i}" for i in range(1, count + 1)]
     return ClusterDir(
         path=path,
-        scope=wishes.scope or "pgregent",
+        scope=options.scope or "pgregent",
         nodes=tuple(Node(*three) for three in zip(names, postgres, rest, strict=True)),
         entry_port=entry[0],
         entry_ro_port=entry[1],
@@ -101,18 +101,22 @@ def plan_cluster(path: Path, wishes: Wishes, server: Server) -> ClusterDir:
     )
 
 
-def check_resume(cluster: ClusterDir, wishes: Wishes) -> None:
+def check_resume(cluster: ClusterDir, options: UpOptions) -> None:
     """Raise Refused for options that contradict the existing cluster's cluster.json."""
-    said: list[tuple[str, object, object]] = [
-        ("--nodes", wishes.nodes, len(cluster.nodes)),
-        ("--entry-port", wishes.entry_port or None, cluster.entry_port),
-        ("--port-base", wishes.port_base or None, cluster.nodes[0].port),
-        ("--rest-port-base", wishes.rest_port_base or None, cluster.nodes[0].rest_port),
-        ("--scope", wishes.scope, cluster.scope),
+    given: list[tuple[str, object, object]] = [
+        ("--nodes", options.nodes, len(cluster.nodes)),
+        ("--entry-port", options.entry_port or None, cluster.entry_port),
+        ("--port-base", options.port_base or None, cluster.nodes[0].port),
+        ("--rest-port-base", options.rest_port_base or None, cluster.nodes[0].rest_port),
+        ("--scope", options.scope, cluster.scope),
     ]
-    if wishes.bin_dir is not None and wishes.bin_dir.resolve() != Path(cluster.server.bin_dir):
-        said.append(("--bin-dir", str(wishes.bin_dir), cluster.server.bin_dir))
-    wrong = [f"{opt} {wish} (was {have})" for opt, wish, have in said if wish not in (None, have)]
+    if options.bin_dir is not None and options.bin_dir.resolve() != Path(cluster.server.bin_dir):
+        given.append(("--bin-dir", str(options.bin_dir), cluster.server.bin_dir))
+    wrong = [
+        f"{opt} {requested} (was {have})"
+        for opt, requested, have in given
+        if requested not in (None, have)
+    ]
     if wrong:
         raise Refused(
             f"the cluster in {cluster.path} was created with other options: {', '.join(wrong)}; "
@@ -124,14 +128,14 @@ def check_ports(cluster: ClusterDir) -> None:
     """Raise Refused if a port is in use by a process that does not belong to the cluster."""
     problems: list[str] = []
     if processes.gate_pid(cluster) is None:
-        problems += _taken("the entry point", cluster.entry_port)
-        problems += _taken("the read-only entry point", cluster.entry_ro_port)
+        problems += _port_conflict("the entry point", cluster.entry_port)
+        problems += _port_conflict("the read-only entry point", cluster.entry_ro_port)
     for node in cluster.nodes:
         living = processes.member_processes(cluster, node.name)
         if living.agent is None:
-            problems += _taken(f"{node.name}'s REST API", node.rest_port)
+            problems += _port_conflict(f"{node.name}'s REST API", node.rest_port)
         if living.agent is None and living.postmaster is None and living.guard is None:
-            problems += _taken(f"{node.name}'s PostgreSQL", node.port)
+            problems += _port_conflict(f"{node.name}'s PostgreSQL", node.port)
     if problems:
         raise Refused(
             "; ".join(problems)
@@ -140,15 +144,17 @@ def check_ports(cluster: ClusterDir) -> None:
         )
 
 
-def _taken(what: str, port: int) -> list[str]:
+def _port_conflict(what: str, port: int) -> list[str]:
     if free_ports.is_free(port):
         return []
     owner = free_ports.owner_of(port) or "an unknown process"
     return [f"port {port} for {what} is in use by {owner}"]
 
 
-def _choose(count: int, wish: int | None, default: int, option: str, taken: set[int]) -> list[int]:
-    first = default if wish is None else wish
+def _choose_ports(
+    count: int, requested: int | None, default: int, option: str, taken: set[int]
+) -> list[int]:
+    first = default if requested is None else requested
     if not 0 <= first <= 65535 - count:
         raise Refused(f"{option} {first}: expected 0 (any free port) or 1 to {65535 - count}")
     chosen = free_ports.pick_free(count, taken) if first == 0 else list(range(first, first + count))

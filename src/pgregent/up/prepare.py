@@ -11,18 +11,18 @@ from pgregent.up.cluster_dir import ClusterDir, cluster_file, up_lock
 from pgregent.up.create import complete_cluster, make_cluster
 
 
-def prepare(path: Path, wishes: plan.Wishes) -> tuple[ClusterDir, Lock]:
+def prepare(path: Path, options: plan.UpOptions) -> tuple[ClusterDir, Lock]:
     """Check everything, then lock and fill the directory. Raises Refused, with nothing changed."""
-    _check_only_up(path)
-    plan.check_nodes(wishes)
+    _check_no_other_up(path)
+    plan.check_nodes(options)
     cluster = plan.find_cluster(path)
     if cluster is not None:
-        plan.check_resume(cluster, wishes)
+        plan.check_resume(cluster, options)
         cluster = plan.find_server_again(cluster)
         plan.check_ports(cluster)
         lock = _lock(path)
         return complete_cluster(cluster), lock
-    cluster = plan.plan_cluster(path, wishes, plan.choose_server(wishes.bin_dir))
+    cluster = plan.plan_cluster(path, options, plan.choose_server(options.bin_dir))
     plan.check_ports(cluster)
     made = not path.exists()
     path.mkdir(mode=0o711, parents=True, exist_ok=True)
@@ -33,11 +33,11 @@ def prepare(path: Path, wishes: plan.Wishes) -> tuple[ClusterDir, Lock]:
         return make_cluster(cluster), lock
     except (Refused, OSError):
         if not cluster_file(path).exists():
-            _forget(path, made, lock)
+            _undo_create(path, made, lock)
         raise
 
 
-def _check_only_up(path: Path) -> None:
+def _check_no_other_up(path: Path) -> None:
     holder = lock_holder(up_lock(path))
     if holder is not None:
         raise Refused(
@@ -50,11 +50,11 @@ def _lock(path: Path) -> Lock:
     try:
         return hold_lock(up_lock(path))
     except Refused:
-        _check_only_up(path)
+        _check_no_other_up(path)
         raise
 
 
-def _forget(path: Path, made: bool, lock: Lock) -> None:
+def _undo_create(path: Path, made: bool, lock: Lock) -> None:
     with suppress(OSError):
         os.unlink(up_lock(path))
     lock.release()

@@ -14,7 +14,7 @@ from pgregent.up import processes
 from pgregent.up.cluster_dir import ClusterDir
 from pgregent.up.event_log import Event, EventFile, Printer, own_event
 from pgregent.up.ready import is_redundant, make_ready
-from pgregent.up.supervise import EXIT_BAD_INPUT, Spec, Supervised
+from pgregent.up.supervise import EXIT_BAD_INPUT, ProcessSpec, Supervised
 
 _TAIL_POLL_S = 0.05
 _REDUNDANCY_TIMEOUT_S = 30.0
@@ -32,23 +32,23 @@ def run_cluster(cluster: ClusterDir, printer: Printer, program: tuple[str, ...] 
 
     `program` is the command whose `agent FILE` and `gate DIR` are the processes to supervise.
     """
-    return asyncio.run(Running(cluster, printer, program).run())
+    return asyncio.run(ClusterSupervisor(cluster, printer, program).run())
 
 
-def agent_spec(cluster: ClusterDir, name: str, program: tuple[str, ...]) -> Spec:
+def agent_spec(cluster: ClusterDir, name: str, program: tuple[str, ...]) -> ProcessSpec:
     """Return how to run one agent."""
     argv = (*program, "agent", str(cluster.agent_file(name)))
     log = cluster.log_dir(name) / "agent.log"
-    return Spec(f"agent {name}", argv, log, cluster.agent_lock(name))
+    return ProcessSpec(f"agent {name}", argv, log, cluster.agent_lock(name))
 
 
-def gate_spec(cluster: ClusterDir, program: tuple[str, ...]) -> Spec:
+def gate_spec(cluster: ClusterDir, program: tuple[str, ...]) -> ProcessSpec:
     """Return how to run the gate."""
     argv = (*program, "gate", str(cluster.path))
-    return Spec("gate", argv, cluster.gate_log, cluster.gate_lock)
+    return ProcessSpec("gate", argv, cluster.gate_log, cluster.gate_lock)
 
 
-class Running:
+class ClusterSupervisor:
     """Supervises all processes of the cluster while `up` runs."""
 
     def __init__(self, cluster: ClusterDir, printer: Printer, program: tuple[str, ...]) -> None:
@@ -67,22 +67,22 @@ class Running:
         loop = asyncio.get_running_loop()
         for number in (signal.SIGINT, signal.SIGTERM):
             loop.add_signal_handler(number, self._on_signal)
-        self._say_where()
+        self._show_location()
         agents = [asyncio.create_task(agent.run()) for agent in self._agents.values()]
         gate = asyncio.create_task(self._gate.run())
         tail = asyncio.create_task(self._tail())
         ready = asyncio.create_task(self._become_ready())
         signalled = asyncio.create_task(self._signalled.wait())
         all_ended = asyncio.ensure_future(asyncio.gather(*agents))
-        await self._until_over(signalled, all_ended, gate, ready)
+        await self._wait_for_shutdown(signalled, all_ended, gate, ready)
         ready.cancel()
         code = await self._stop(all_ended, gate)
         tail.cancel()
         self._show_new_events()
-        self._printer.show(own_event("stopped", self._last_sentence(code), code=code))
+        self._printer.show(own_event("stopped", self._final_message(code), code=code))
         return code
 
-    async def _until_over(
+    async def _wait_for_shutdown(
         self,
         signalled: "asyncio.Task[Any]",
         all_ended: "asyncio.Future[Any]",
@@ -103,7 +103,7 @@ class Running:
         self._signals += 1
         self._signalled.set()
 
-    def _say_where(self) -> None:
+    def _show_location(self) -> None:
         cluster = self._cluster
         self._progress(
             f"{len(cluster.nodes)} nodes of PostgreSQL {cluster.server.version} in {cluster.path}",
@@ -126,20 +126,20 @@ class Running:
             self._printer.show(event)
 
     async def _become_ready(self) -> None:
-        said, started = "", time.monotonic()
+        last, started = "", time.monotonic()
         while True:
             statuses = await fetch_statuses(self._cluster.agents)
             waiting_for = await make_ready(self._cluster, statuses)
-            patient = time.monotonic() - started < _REDUNDANCY_TIMEOUT_S
-            if waiting_for is None and patient and not is_redundant(self._cluster, statuses):
+            before_timeout = time.monotonic() - started < _REDUNDANCY_TIMEOUT_S
+            if waiting_for is None and before_timeout and not is_redundant(self._cluster, statuses):
                 waiting_for = "writes are accepted; waiting for a synchronous standby"
             if waiting_for is None:
                 self._printer.show(ready_event(self._cluster, statuses, started))
                 return
-            sentence = f"{waiting_for} ({members_in_words(statuses)})"
-            if sentence != said:
+            sentence = f"{waiting_for} ({describe_members(statuses)})"
+            if sentence != last:
                 self._progress(sentence)
-                said = sentence
+                last = sentence
             await asyncio.sleep(_STATUS_POLL_S)
 
     async def _stop(self, all_ended: "asyncio.Future[Any]", gate: "asyncio.Task[Any]") -> int:
@@ -148,14 +148,16 @@ class Running:
             agent.stop(signal.SIGINT)
         self._progress("stopping: shutting down PostgreSQL and the agents")
         deadline = time.monotonic() + _STOP_TIMEOUT_S
-        asked, said = self._signals, ""
-        while not all_ended.done() and time.monotonic() < deadline and self._signals <= asked:
+        signals_before, last = self._signals, ""
+        while (
+            not all_ended.done() and time.monotonic() < deadline and self._signals <= signals_before
+        ):
             await asyncio.wait({all_ended}, timeout=_STATUS_POLL_S)
-            left = self._left_in_words()
+            left = self._still_running()
             sentence = f"stopping: waiting for {', '.join(left)}"
-            if left and sentence != said:
+            if left and sentence != last:
                 self._progress(sentence)
-                said = sentence
+                last = sentence
         self._gate.stop(signal.SIGTERM)
         done, _ = await asyncio.wait({gate}, timeout=_GATE_STOP_TIMEOUT_S)
         if not done:
@@ -164,9 +166,9 @@ class Running:
         errors = [s.error for s in (*self._agents.values(), self._gate) if s.error]
         if errors:
             return EXIT_BAD_INPUT
-        return 1 if self._left_in_words() else 0
+        return 1 if self._still_running() else 0
 
-    def _left_in_words(self) -> list[str]:
+    def _still_running(self) -> list[str]:
         """Describe the agents and PostgreSQL servers that are still running."""
         left: list[str] = []
         for name in self._agents:
@@ -176,12 +178,12 @@ class Running:
                 left.append(f"PostgreSQL of {name} (process {living.postmaster})")
         return left
 
-    def _last_sentence(self, code: int) -> str:
+    def _final_message(self, code: int) -> str:
         if code == 0:
             return "everything is stopped"
         supervised = (*self._agents.values(), self._gate)
         errors = [f"{s.spec.name}: {s.error}" for s in supervised if s.error]
-        left = self._left_in_words()
+        left = self._still_running()
         parts = [*errors, *([f"still running: {', '.join(left)}"] if left else [])]
         return "; ".join(parts) or "stopped"
 
@@ -191,11 +193,11 @@ def _when(event: Event) -> float:
     return float(ts) if isinstance(ts, int | float) else 0.0
 
 
-def members_in_words(statuses: Statuses) -> str:
+def describe_members(statuses: Statuses) -> str:
     """Return a summary such as "n1 running, n2 starting, n3 does not answer"."""
     best: Status = statuses.best or {}
     states: Mapping[str, str] = {m.get("name"): m.get("state") for m in best.get("members") or ()}
-    silent = statuses.silent
+    silent = statuses.unreachable
     words = (
         f"{name} {'does not answer' if name in silent else states.get(name) or 'unknown'}"
         for name in statuses.by_node

@@ -10,18 +10,18 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from pgregent.adapters.processes import pidfd_open, pidfd_send_signal
-from pgregent.config.lockfile import Lock, hand_on, lock_holder, take_free_lock
+from pgregent.config.lockfile import Lock, lock_holder, pass_lock, try_lock
 from pgregent.up.event_log import Emit, Event, own_event
 
 EXIT_BAD_INPUT = 2
-_YOUNG_S = 2.0
+_STABLE_AFTER_S = 2.0
 _BACKOFF_FIRST_S, _BACKOFF_MAX_S = 0.1, 1.0
 _LOG_BYTES_MAX = 20 << 20
 _TAIL_BYTES = 8192
 
 
 @dataclass(frozen=True, slots=True)
-class Spec:
+class ProcessSpec:
     """A program to run. The supervisor takes `lock` and passes it to the process, which holds it
     until it exits. The lock file gives the pid to later supervisors. The process starts with SIGINT
     blocked, and unblocks it once it can handle that signal."""
@@ -36,7 +36,7 @@ class Spec:
 class Supervised:
     """One supervised process. `run` returns when it will not be restarted again."""
 
-    spec: Spec
+    spec: ProcessSpec
     emit: Emit
     pid: int | None = None
     stopping: bool = False
@@ -56,15 +56,15 @@ class Supervised:
                 self.emit(self._event("exited", f"could not be started: {error}", code=None))
                 code, why = None, ""
             else:
-                code, why = await self._end(child)
+                code, why = await self._wait_for_exit(child)
             if code == EXIT_BAD_INPUT and not self.stopping:
-                self.error = self._last_words()
+                self.error = self._last_error()
                 self.emit(self._event("exited", f"cannot start: {self.error}", code=code))
                 return
-            failures = failures + 1 if time.monotonic() - started_at < _YOUNG_S else 0
+            failures = failures + 1 if time.monotonic() - started_at < _STABLE_AFTER_S else 0
             delay = min(_BACKOFF_MAX_S, _BACKOFF_FIRST_S * 2 ** (failures - 1)) if failures else 0
             if why:
-                self.emit(self._event("exited", self._sentence(why, delay), code=code))
+                self.emit(self._event("exited", self._exit_message(why, delay), code=code))
             if not self.stopping and delay:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(delay):
@@ -86,13 +86,13 @@ class Supervised:
         # This is the agent's state directory. An operator may have moved it away together with the
         # data directory, to have the member recloned.
         self.spec.lock.parent.mkdir(mode=0o711, exist_ok=True)
-        lock = take_free_lock(self.spec.lock)
+        lock = try_lock(self.spec.lock)
         if lock is None:
             self._adopt()
             return None
         try:
             child = self._start(lock)
-            hand_on(lock, child.pid)
+            pass_lock(lock, child.pid)
         finally:
             lock.release()
         self.pid, self._pidfd = child.pid, pidfd_open(child.pid)
@@ -135,7 +135,9 @@ class Supervised:
             signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})
             os.close(log)
 
-    async def _end(self, child: "subprocess.Popen[bytes] | None") -> tuple[int | None, str]:
+    async def _wait_for_exit(
+        self, child: "subprocess.Popen[bytes] | None"
+    ) -> tuple[int | None, str]:
         """Wait until the process exits. Return its exit code, if known, and a description."""
         loop, gone = asyncio.get_running_loop(), asyncio.Event()
         loop.add_reader(self._pidfd, gone.set)
@@ -154,14 +156,14 @@ class Supervised:
             case negative if negative < 0:
                 return code, f"process was killed by {signal.Signals(-negative).name}"
             case _:
-                return code, f"process exited with code {code}: {self._last_words()}"
+                return code, f"process exited with code {code}: {self._last_error()}"
 
-    def _sentence(self, why: str, delay: float) -> str:
+    def _exit_message(self, why: str, delay: float) -> str:
         if self.stopping:
             return why
         return f"{why}; restarting in {delay:g} s" if delay else f"{why}; restarting"
 
-    def _last_words(self) -> str:
+    def _last_error(self) -> str:
         """Return the last error in the process's log file, without the program's name."""
         try:
             with self.spec.log.open("rb") as file:

@@ -15,7 +15,7 @@ from typing import Any
 from psycopg.conninfo import make_conninfo
 
 from pgregent.api.client import Statuses, fetch_statuses
-from pgregent.drill.redundancy import why_not_whole
+from pgregent.drill.redundancy import why_not_redundant
 from pgregent.up.cluster_dir import ClusterDir, Node, Server, save_cluster, write_file
 from tests.cluster.chaos import net
 from tests.cluster.chaos.dcs import DCS
@@ -222,7 +222,7 @@ class ChaosCluster(Nodes):
     async def why_not_redundant(self) -> str:
         """Return why not every fault of one node would be survived, or ""."""
         found = await self.statuses()
-        if why := why_not_whole(found):
+        if why := why_not_redundant(found):
             return why
         best: Any = found.best
         rule = best["register"]["rules"][-1]

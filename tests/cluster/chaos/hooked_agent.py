@@ -26,7 +26,7 @@ _EFFECTS: dict[type[Any], str] = {
     effects.Seal: "seal",
     effects.Promote: "promote",
     effects.Barrier: "barrier",
-    effects.ApplyRule: "apply",
+    effects.ApplySyncSet: "apply",
 }
 _folder = Path(os.environ.get("CHAOS_DIR", "/nonexistent"))
 _node = os.environ.get("CHAOS_NODE", "")

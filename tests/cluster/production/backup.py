@@ -23,7 +23,7 @@ def back_up(demo: Demo) -> None:
         host.write("/tmp/keys", keys.removeprefix("postgresql:\n"))
         host.sh("sed -i '/^postgresql:/r /tmp/keys' /etc/pgregent/{agent.yml.in,db?.yml}")
     demo.standby().sh(blocks(DOCS / "install.md")[-1].shell + turn_on)
-    demo.wait_whole()
+    demo.wait_healthy()
     _as_postgres(demo.primary(), backup)
 
 
@@ -40,8 +40,8 @@ def rows(demo: Demo) -> int:
 
 def restored_rows(demo: Demo) -> int:
     """Restore the backup beside a standby, and return how many rows that table has there."""
-    restore, look, remove = unmarked_blocks(_PAGE, "Restore and check a pgBackRest backup")
+    restore, verify, remove = unmarked_blocks(_PAGE, "Restore and check a pgBackRest backup")
     _as_postgres(demo.primary(), "pgbackrest --stanza=main check")
-    said = _as_postgres(demo.standby(), restore + look + remove)
+    said = _as_postgres(demo.standby(), restore + verify + remove)
     assert "accepting connections" in said and "last completed transaction" in said, said
     return int(re.findall(r"(?m)^ +(\d+) \| \d{4}-", said)[-1])

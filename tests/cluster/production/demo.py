@@ -22,18 +22,18 @@ import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from pgregent.drill.history import Attempt
-from pgregent.drill.timing import outage
+from pgregent.drill.timing import measure_downtime
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import ENTRY, Pace
 from tests.cluster.checkers import late_acknowledgements
 from tests.cluster.processes import wait_for
 from tests.cluster.production.hosts import Host, Hosts
-from tests.cluster.production.page import RUN, Block, other_than_shown
+from tests.cluster.production.page import RUN, Block, output_differences
 from tests.cluster.writers import CREATE, TABLE, Writers
 
 PASSWORD = "choose-one"
 DATA_DIR = "/var/lib/postgresql/15/main"
-WHOLE_S = 60.0
+HEALTHY_TIMEOUT_S = 60.0
 AGAIN, AGENTS, TYPING = "until it says so", "agent after agent", "typing "
 ENTRY_POINT = "7. HAProxy"
 _ASK_S = 2.0
@@ -62,25 +62,25 @@ class Demo:
         assert found, f"the manual has no section {section!r}"
         for block in found:
             if block.kind != "application":  # It runs when an application has it.
-                self._do(block, on)
+                self._run_block(block, on)
 
     def run(self, section: str, phrase: str, on: Host | None = None) -> str:
         """Run the section's only block that contains the phrase, and return its output."""
-        return self._do(self.block(section, phrase), on)
+        return self._run_block(self.block(section, phrase), on)
 
     def block(self, section: str, phrase: str) -> Block:
         """Return the section's only block that contains the phrase, and mark it as run."""
         [found] = [b for b in self._pages if b.section == section and phrase in b.text]
-        self._note(found)
+        self._mark_as_run(found)
         return found
 
-    def _note(self, block: Block) -> None:
+    def _mark_as_run(self, block: Block) -> None:
         if block in self.not_run:
             self.not_run.remove(block)
 
-    def _do(self, block: Block, on: Host | None) -> str:
+    def _run_block(self, block: Block, on: Host | None) -> str:
         """Run the block on its hosts or on `on`. Raises AssertionError for unexpected output."""
-        self._note(block)
+        self._mark_as_run(block)
         place, _, how = block.where.partition(", ")
         script = block.shell + block.text
         if block.kind == "file":
@@ -90,18 +90,18 @@ class Demo:
         elif place.startswith("each host"):
             self._on_each(place, on, lambda host: host.sh(script))
         else:
-            return self._say(on or self._host(place), how, block)
+            return self._run_and_compare(on or self._host(place), how, block)
         return ""
 
-    def _say(self, host: Host, how: str, block: Block) -> str:
+    def _run_and_compare(self, host: Host, how: str, block: Block) -> str:
         def said(typed: str = "") -> str:
             said = host.sh(block.shell + block.text, typed)
-            wrong = other_than_shown(block.shown, said) if block.shown else []
+            wrong = output_differences(block.shown, said) if block.shown else []
             assert not wrong, f"{block.place}: {wrong}\n{said}"
             return said
 
         if how == AGAIN:
-            return retried("the output matches the page", said)
+            return retry("the output matches the page", said)
         assert not how or how.startswith(TYPING), f"{block.place}: {how!r} is not known here"
         return said(f"{how.removeprefix(TYPING)}\n" * 2 if how else "")
 
@@ -147,7 +147,9 @@ class Demo:
 
     def primary(self) -> Host:
         """Return the host of the primary, on which all agents that answer agree."""
-        wait_for("one primary", lambda: len(self.leaders()) == 1, timeout=WHOLE_S, every=0.1)
+        wait_for(
+            "one primary", lambda: len(self.leaders()) == 1, timeout=HEALTHY_TIMEOUT_S, every=0.1
+        )
         return self.hosts[self.leaders().pop()]
 
     def wait_another_primary(self, old: Host) -> Host:
@@ -157,7 +159,7 @@ class Demo:
             leaders = self.leaders()
             return len(leaders) == 1 and old.name not in leaders
 
-        self._patiently(f"a primary that is not {old.name}", another)
+        self._wait_until(f"a primary that is not {old.name}", another)
         return self.primary()
 
     def standby(self) -> Host:
@@ -170,11 +172,13 @@ class Demo:
         members = self.members(self.primary())
         return next(int(m["timeline"]) for m in members if m["role"] == "leader")
 
-    def wait_whole(self) -> None:
+    def wait_healthy(self) -> None:
         """Wait until every agent says that there are a primary and standbys that stream."""
-        self._patiently("a leader, and all others stream, as every agent sees it", self._is_whole)
+        self._wait_until(
+            "a leader, and all others stream, as every agent sees it", self._is_healthy
+        )
 
-    def _is_whole(self) -> bool:
+    def _is_healthy(self) -> bool:
         views: set[tuple[tuple[str, str, str, int], ...]] = set()
         for host in self.hosts.values():
             members = self.members(host)
@@ -188,9 +192,9 @@ class Demo:
         standbys = [_STANDBY] * (len(self.hosts) - 1)
         return roles == [("leader", "running"), *standbys] and len(timelines) == 1
 
-    def _patiently(self, what: str, condition: Callable[[], bool]) -> None:
+    def _wait_until(self, what: str, condition: Callable[[], bool]) -> None:
         try:
-            wait_for(what, condition, timeout=WHOLE_S, every=0.1)
+            wait_for(what, condition, timeout=HEALTHY_TIMEOUT_S, every=0.1)
         except AssertionError as error:
             seen = {name: self.members(host) for name, host in self.hosts.items()}
             raise AssertionError(f"{error}: {seen}") from None
@@ -235,14 +239,14 @@ class Applications:
             return all(self._writers.acknowledged_since(since, p) >= _ENOUGH for p in self._paths)
 
         try:
-            wait_for("every application is served", served, timeout=WHOLE_S)
+            wait_for("every application is served", served, timeout=HEALTHY_TIMEOUT_S)
         except AssertionError as error:
             raise AssertionError(f"{error}: {self.history[-5:]}") from None
 
-    def silences(self, fault: float) -> list[float]:
+    def downtimes(self, fault: float) -> list[float]:
         """Return each application's write downtime around a fault, in seconds."""
         history, now = self.history, time.monotonic()
-        return [round(outage(history, path, fault, now).gap, 1) for path in self._paths]
+        return [round(measure_downtime(history, path, fault, now).gap, 1) for path in self._paths]
 
     def violations(self) -> list[str]:
         """Return what is wrong with any member's rows, by the history. Nobody writes any more."""
@@ -261,7 +265,7 @@ class Applications:
         return rows
 
 
-def retried(what: str, attempt: Callable[[], str]) -> str:
+def retry(what: str, attempt: Callable[[], str]) -> str:
     """Retry `attempt` until it succeeds, and return its result."""
     last: list[AssertionError] = []
 
@@ -273,7 +277,7 @@ def retried(what: str, attempt: Callable[[], str]) -> str:
             return None
 
     try:
-        return wait_for(what, works, timeout=WHOLE_S, every=0.5)[0]
+        return wait_for(what, works, timeout=HEALTHY_TIMEOUT_S, every=0.5)[0]
     except AssertionError as error:
         raise AssertionError(f"{error}: {last[-1]}") from None
 

@@ -77,14 +77,14 @@ def unmarked_blocks(page: Path, *sections: str) -> list[str]:
     ]
 
 
-def other_than_shown(shown: str, said: str) -> list[str]:
+def output_differences(shown: str, said: str) -> list[str]:
     """Return the expected lines that are missing from the output and, unless the page omits lines,
     the unexpected ones. Order, member names and numbers are ignored."""
     expected = _lines(shown)
-    is_whole = not expected.pop(_ANY_LINES, 0)
+    is_complete = not expected.pop(_ANY_LINES, 0)
     found = _lines(said)
     missing = [f"not said: {line}" for line in (expected - found).elements()]
-    return missing + [f"not shown: {line}" for line in (found - expected).elements() if is_whole]
+    return missing + [f"not shown: {line}" for line in (found - expected).elements() if is_complete]
 
 
 def _lines(text: str) -> Counter[str]:

@@ -22,7 +22,7 @@ from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.adapters.postgres.wal.timelines import (
     STUB,
     history_name,
-    remove_late_stubs,
+    remove_trailing_stubs,
     wal_timeline_at,
 )
 from pgregent.core.errors import Unavailable
@@ -329,7 +329,7 @@ class RealLab(Lab):
         write_file(path, STUB, self._servers.owner)
 
     async def remove_late_stubs(self, name: str) -> None:
-        remove_late_stubs(self._pgs[name].data_dir)
+        remove_trailing_stubs(self._pgs[name].data_dir)
 
     async def fails_to_start(self, name: str) -> bool:
         self._set_standby(name, None)
@@ -388,7 +388,7 @@ class RealLab(Lab):
         tool.chmod(0o755)
         return bin_dir
 
-    async def tries_in_vain(self, name: str, of: str) -> None:
+    async def await_failed_streaming(self, name: str, of: str) -> None:
         log = self._pgs[name].log
         before = log.stat().st_size
 
@@ -410,7 +410,7 @@ class RealLab(Lab):
                 status = await status_queries.observe(conn)
                 if not status.in_recovery:
                     return status.timeline, status.flush_lsn
-                if status.receive_lsn == 0 and not await status_queries.startup_waits_for_wal(conn):
+                if status.receive_lsn == 0 and not await status_queries.is_waiting_for_wal(conn):
                     return None
                 status = await status_queries.observe(conn)
             lsn = max(status.receive_lsn, status.replay_lsn)
@@ -426,9 +426,9 @@ class RealLab(Lab):
 
     async def has_receiver(self, name: str) -> bool:
         async with self._pgs[name].session() as conn:
-            return not await status_queries.walreceiver_gone(conn)
+            return not await status_queries.is_walreceiver_gone(conn)
 
-    async def counts(self, name: str, standby: str) -> bool:
+    async def is_synchronous(self, name: str, standby: str) -> bool:
         senders = (await self._pgs[name].status()).walsenders
         return any((s.application_name, s.sync_state) == (standby, "quorum") for s in senders)
 

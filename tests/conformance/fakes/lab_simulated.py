@@ -223,7 +223,7 @@ class SimulatedLab(Lab):
         self.cluster.ambient["a rewind fails in the middle"] = 1.0
         assert isinstance(await self._do(Port(self._node(name)).rewind(NAMES[source])), Refused)
 
-    async def tries_in_vain(self, name: str, of: str) -> None:
+    async def await_failed_streaming(self, name: str, of: str) -> None:
         self.world.run(self.world.now + TRIES)
 
     # Observing
@@ -247,7 +247,7 @@ class SimulatedLab(Lab):
     async def has_receiver(self, name: str) -> bool:
         return self._server(name).receiver is not None
 
-    async def counts(self, name: str, standby: str) -> bool:
+    async def is_synchronous(self, name: str, standby: str) -> bool:
         return any(
             link.label == standby and link.label in link.names[1]
             for link in self._server(name).senders

@@ -20,7 +20,7 @@ from tests.conformance import etcd_servers, zookeeper_servers
 from tests.conformance.etcd_servers import EtcdServer
 from tests.conformance.fakes.memory_dcs import Landing, MemoryDcs, MemoryStore
 from tests.conformance.pg import eventually
-from tests.conformance.zookeeper_servers import Relay, ZookeeperServer
+from tests.conformance.zookeeper_servers import Proxy, ZookeeperServer
 from tests.sim.cluster import Cluster
 from tests.sim.world import Proc, Task, Work
 
@@ -313,11 +313,11 @@ class ServerStores(RealStore):
     def __init__(self, server: ZookeeperServer | EtcdServer, relays: AsyncExitStack) -> None:
         super().__init__()
         self._server, self._stack = server, relays
-        self._relays: dict[str, Relay] = {}
-        self._lost: tuple[Relay, Fate] | None = None
+        self._relays: dict[str, Proxy] = {}
+        self._lost: tuple[Proxy, Fate] | None = None
 
     @abstractmethod
-    def relay_to_server(self) -> AbstractAsyncContextManager[Relay]:
+    def proxy_to_server(self) -> AbstractAsyncContextManager[Proxy]:
         """Start one more proxy."""
 
     @abstractmethod
@@ -325,7 +325,7 @@ class ServerStores(RealStore):
         """One more client of the adapter's, of this host only."""
 
     async def connect(self, name: str) -> Dcs:
-        relay = await self._stack.enter_async_context(self.relay_to_server())
+        relay = await self._stack.enter_async_context(self.proxy_to_server())
         self._relays[name] = relay
         return await self.open_at(relay.host, name)
 
@@ -372,8 +372,8 @@ class ZookeeperStores(ServerStores):
         super().__init__(server, relays)
         self._zookeeper = server
 
-    def relay_to_server(self) -> AbstractAsyncContextManager[Relay]:
-        return zookeeper_servers.relay_to(self._zookeeper)
+    def proxy_to_server(self) -> AbstractAsyncContextManager[Proxy]:
+        return zookeeper_servers.proxy_to(self._zookeeper)
 
     async def open_at(self, host: str, name: str) -> Dcs:
         return await ZookeeperDcs.open(ZookeeperOptions(hosts=(host,)), name)
@@ -386,8 +386,8 @@ class EtcdStores(ServerStores):
         super().__init__(server, relays)
         self._etcd = server
 
-    def relay_to_server(self) -> AbstractAsyncContextManager[Relay]:
-        return etcd_servers.relay_to(self._etcd)
+    def proxy_to_server(self) -> AbstractAsyncContextManager[Proxy]:
+        return etcd_servers.proxy_to(self._etcd)
 
     async def open_at(self, host: str, name: str) -> Dcs:
         return await EtcdDcs.open(EtcdOptions(hosts=(host,)), name)

@@ -117,7 +117,7 @@ async def test_a_member_key_is_its_own_and_read_with_the_register(store: Store) 
 
 
 @every_store
-async def test_a_watch_tells_of_the_register_and_of_members(store: Store) -> None:
+async def test_a_watch_reports_the_register_and_members(store: Store) -> None:
     one, two = await store.client("n1"), await store.client("n2")
     changed = await one.watch()
     await created(two, 1)
@@ -129,7 +129,7 @@ async def test_a_watch_tells_of_the_register_and_of_members(store: Store) -> Non
 
 
 @with_a_network
-async def test_away_it_answers_nobody_and_keeps_what_it_had(store: Store) -> None:
+async def test_an_unavailable_dcs_keeps_its_data(store: Store) -> None:
     client = await store.client("n1")
     before = await created(client, 1)
     async with store.away():
@@ -144,7 +144,7 @@ async def test_away_it_answers_nobody_and_keeps_what_it_had(store: Store) -> Non
 
 
 @every_store
-async def test_emptied_it_has_no_register_and_takes_no_old_version(store: Store) -> None:
+async def test_an_emptied_dcs_rejects_old_versions(store: Store) -> None:
     client = await store.client("n1")
     version = 0
     for value in (1, 2, 3):
@@ -213,7 +213,7 @@ async def test_a_lost_cas_is_settled_by_a_later_successful_one(store: Store, fat
 
 
 @_of(*(name for name in MAKERS if name not in ("local", "memory")))
-async def test_what_was_under_way_when_it_was_emptied_never_lands(store: Store) -> None:
+async def test_a_cas_in_flight_during_a_wipe_is_never_applied(store: Store) -> None:
     one, two = await store.client("n1"), await store.client("n2")
     await created(one, 1)
     await store.empty()

@@ -39,7 +39,7 @@ async def test_nothing_arrives_once_the_walreceiver_is_gone(lab: Lab) -> None:
     assert await lab.reads("b") == {kept.number}
 
 
-async def test_the_archive_feeds_a_sealed_standby(lab: Lab) -> None:
+async def test_a_sealed_standby_restores_from_the_archive(lab: Lab) -> None:
     await lab.primary("a", archives=True)
     await lab.standby("b", "a")
     await lab.unfollow("b", restore=True)
@@ -56,7 +56,7 @@ async def test_the_archive_feeds_a_sealed_standby(lab: Lab) -> None:
     assert await lab.confirmed("a", "b") == 0
 
 
-async def test_without_a_restore_command_the_archive_feeds_nobody(lab: Lab) -> None:
+async def test_without_a_restore_command_nothing_is_restored(lab: Lab) -> None:
     await lab.primary("a", archives=True)
     for name in ("b", "c"):
         await lab.standby(name, "a")

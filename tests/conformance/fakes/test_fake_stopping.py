@@ -3,10 +3,10 @@
 import pytest
 
 from pgregent.core.errors import Unavailable
-from pgregent.core.synchronous_standbys import standby_names
+from pgregent.core.synchronous_standbys import placeholder_names
 from tests.conformance.fakes.lab import Lab, Stop
 
-NOBODY = standby_names()
+NOBODY = placeholder_names()
 
 
 async def test_a_fast_shutdown_waits_until_a_standby_has_its_checkpoint(lab: Lab) -> None:

@@ -2,10 +2,10 @@
 
 import pytest
 
-from pgregent.core.synchronous_standbys import standby_names
+from pgregent.core.synchronous_standbys import placeholder_names
 from tests.conformance.fakes.lab import Lab, LabMaker, Part, Stop, any_of, can_happen
 
-NOBODY = standby_names()
+NOBODY = placeholder_names()
 
 
 async def test_a_standbys_readers_see_a_commit_that_still_waits(lab: Lab) -> None:
@@ -48,7 +48,7 @@ async def test_a_commit_whose_wait_is_ended_is_seen(lab: Lab, terminate: bool) -
     assert not await lab.waits(commit)
 
 
-async def test_emptied_names_release_who_waits(lab: Lab) -> None:
+async def test_empty_standby_names_release_waiting_commits(lab: Lab) -> None:
     await lab.primary("a", NOBODY)
     commits = [await lab.commit("a") for _ in range(2)]
     assert await lab.still_waits("a", commits[1], flushed_by=())
@@ -111,12 +111,12 @@ async def test_a_walsender_can_be_late_to_see_a_reload(labs: list[LabMaker]) -> 
         await lab.standby("b", "a")
         async with lab.slow("a", Part.WALSENDER):
             await lab.set_names("a", any_of(1, "c"))
-            late = await lab.counts("a", "b")
+            late = await lab.is_synchronous("a", "b")
         lsn = await lab.mark("a")
         await lab.flushed("a", "b", lsn)
 
         async def adopted() -> bool:
-            return not await lab.counts("a", "b")
+            return not await lab.is_synchronous("a", "b")
 
         await lab.eventually("it has the new names", adopted)
         return late

@@ -2,10 +2,10 @@
 
 import pytest
 
-from pgregent.core.synchronous_standbys import standby_names
+from pgregent.core.synchronous_standbys import placeholder_names
 from tests.conformance.fakes.lab import Lab, LabMaker, Part, Rewind, Stop, any_of, can_happen
 
-NOBODY = standby_names()
+NOBODY = placeholder_names()
 
 
 async def sealed_pair(lab: Lab) -> None:
@@ -106,7 +106,7 @@ async def test_a_standby_past_the_fork_never_gets_anything(lab: Lab) -> None:
     tail = await past_the_fork(lab)
     await lab.commit("b")
     await lab.follow("c", "b")
-    await lab.tries_in_vain("c", "b")
+    await lab.await_failed_streaming("c", "b")
     assert await lab.reads("c") == {tail}
     assert (await lab.position("c"))[0] == 1
 
@@ -121,7 +121,7 @@ async def test_a_standby_past_the_fork_can_acknowledge_what_it_does_not_have(
         commit = await lab.commit("b")
         assert await lab.still_waits("b", commit, flushed_by=())
         await lab.follow("c", "b")
-        await lab.tries_in_vain("c", "b")
+        await lab.await_failed_streaming("c", "b")
         assert commit.number not in await lab.reads("c")
         return commit.acked
 

@@ -16,14 +16,14 @@ def addresses(key: str, hosts: Sequence[str], port: int, example: str) -> tuple[
     return tuple(_address(key, host.strip(), port, example) for host in hosts)
 
 
-def _address(key: str, found: str, port: int, example: str) -> str:
+def _address(key: str, text: str, port: int, example: str) -> str:
     try:
-        parts = urlsplit(f"//{found}")
+        parts = urlsplit(f"//{text}")
         host, given = parts.hostname, parts.port or port
     except ValueError:
         host, given, parts = None, port, None
-    if not host or not parts or parts.path or parts.username or any(c in found for c in " ,?#"):
-        raise Refused(f"{key}: found {found!r}, expected host:port, such as {example}:{port}")
+    if not host or not parts or parts.path or parts.username or any(c in text for c in " ,?#"):
+        raise Refused(f"{key}: found {text!r}, expected host:port, such as {example}:{port}")
     return f"[{host}]:{given}" if ":" in host else f"{host}:{given}"
 
 

@@ -29,7 +29,7 @@ APPLICATION_ID = 0x70677267
 CALL_TIMEOUT_S = 1.2
 # A call stops waiting for a lock this long before its deadline, so it is known to have no effect.
 LOCK_MARGIN_S = 0.2
-LINE_MAX = 32
+QUEUE_MAX = 32
 POLL_S = 0.035
 WAL_MAX_BYTES = 4 << 20
 CHECKPOINT_LOCK_TIMEOUT_S = 0.1
@@ -51,12 +51,12 @@ SCHEMA = f"""
     PRAGMA journal_mode = WAL;
 """
 # "0" is the character after "/".
-UNDER = "(key = ?1 OR (key >= ?2 || '/' AND key < ?2 || '0'))"
+UNDER_PREFIX = "(key = ?1 OR (key >= ?2 || '/' AND key < ?2 || '0'))"
 
 T = TypeVar("T")
 
 
-class _Unsure(Exception):
+class _OutcomeUnknown(Exception):
     """A job timed out or its commit failed, so it may still take effect."""
 
 
@@ -71,11 +71,11 @@ class LocalDcs:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._reader, self._writer = _File(path), _File(path)
-        self._reads = _Lane("dcs-read", at_end=self._reader.close)
-        self._writes = _Lane("dcs-write", at_end=self._writer.close)
+        self._reads = _Worker("dcs-read", at_end=self._reader.close)
+        self._writes = _Worker("dcs-write", at_end=self._writer.close)
         self._watchers: tuple[_Watcher, ...] = ()
         self._closed = False
-        self._away = False
+        self._was_unavailable = False
         self._poller: Future[None] | None = None
 
     @classmethod
@@ -91,7 +91,7 @@ class LocalDcs:
         try:
             await dcs._writes.call(lambda deadline: _create_if_absent(path))
             await dcs._reads.call(dcs._reader.connection)
-        except _Unsure as error:
+        except _OutcomeUnknown as error:
             await dcs.close()
             raise Unavailable("dcs", str(error)) from None
         except BaseException:
@@ -100,17 +100,17 @@ class LocalDcs:
         return dcs
 
     async def read(self, prefix: str) -> Mapping[str, Versioned]:
-        sql = f"SELECT key, value, version FROM entries WHERE {UNDER}"
+        sql = f"SELECT key, value, version FROM entries WHERE {UNDER_PREFIX}"
 
         def job(connection: sqlite3.Connection, deadline: float) -> dict[str, Versioned]:
-            rows = connection.execute(sql, _under(prefix)).fetchall()
+            rows = connection.execute(sql, _prefix_arguments(prefix)).fetchall()
             return {key: Versioned(value, version) for key, value, version in rows}
 
         try:
             return await self._reads.call(lambda deadline: self._reader.use(job, deadline))
-        except (_Unsure, Refused, Unavailable) as error:
+        except (_OutcomeUnknown, Refused, Unavailable) as error:
             # The poller notifies the watchers once reading works again.
-            self._away = True
+            self._was_unavailable = True
             if isinstance(error, Unavailable):
                 raise
             raise Unavailable("dcs", str(error)) from None
@@ -118,13 +118,13 @@ class LocalDcs:
     async def cas(self, key: str, expected_version: int, value: bytes) -> CasResult:
         try:
             return await self._write(key, expected_version, value)
-        except _Unsure as error:
+        except _OutcomeUnknown as error:
             return CasUnknown(str(error))
 
     async def put(self, key: str, value: bytes) -> None:
         try:
             await self._write(key, None, value)
-        except _Unsure as error:
+        except _OutcomeUnknown as error:
             raise Unavailable("dcs", str(error)) from None
 
     async def remove(self, key: str) -> None:
@@ -133,7 +133,7 @@ class LocalDcs:
 
         try:
             await self._writes.call(lambda deadline: self._writer.use(job, deadline))
-        except (_Unsure, Refused) as error:
+        except (_OutcomeUnknown, Refused) as error:
             raise Unavailable("dcs", str(error)) from None
 
     async def watch(self, prefix: str) -> AsyncIterator[None]:
@@ -177,7 +177,7 @@ class LocalDcs:
         if isinstance(result, CasDone):
             for watcher in self._watchers:
                 if watcher.covers(key):
-                    watcher.saw((result.version, watcher.seen[1]))
+                    watcher.update((result.version, watcher.seen[1]))
         return result
 
     def _start_poller(self) -> None:
@@ -191,16 +191,19 @@ class LocalDcs:
             while not self._closed:
                 # Not Event.wait: that costs more than all the rest of an iteration.
                 time.sleep(POLL_S)
-                away, self._away = self._away, False
+                was_unavailable, self._was_unavailable = self._was_unavailable, False
                 try:
-                    news = file.use(partial(_news, self._watchers, None if away else known), 0)
+                    changes = file.use(
+                        partial(_poll_changes, self._watchers, None if was_unavailable else known),
+                        0,
+                    )
                 except (sqlite3.Error, OSError, Refused):
-                    self._away = True
+                    self._was_unavailable = True
                     continue
-                if news is not None:
-                    renewed = known is not None and known.connection is not news[0].connection
-                    known, newest = news
-                    loop.call_soon_threadsafe(_tell, newest, away or renewed)
+                if changes is not None:
+                    reopened = known is not None and known.connection is not changes[0].connection
+                    known, newest = changes
+                    loop.call_soon_threadsafe(_notify, newest, was_unavailable or reopened)
         except RuntimeError:
             # The event loop was closed without a call of `close`.
             pass
@@ -220,14 +223,14 @@ class _Watcher:
     def covers(self, key: str) -> bool:
         return key == self.prefix or key.startswith(self.prefix.rstrip("/") + "/")
 
-    def saw(self, found: tuple[int, int]) -> None:
-        if found != self.seen:
-            self.seen = found
+    def update(self, state: tuple[int, int]) -> None:
+        if state != self.seen:
+            self.seen = state
             self.changed.set()
 
 
 @dataclass(frozen=True, slots=True)
-class _Known:
+class _PollState:
     """What the poller last reported; a data_version is comparable within one connection only."""
 
     watchers: tuple[_Watcher, ...]
@@ -235,32 +238,34 @@ class _Known:
     data_version: int
 
 
-def _news(
+def _poll_changes(
     watchers: tuple[_Watcher, ...],
-    known: _Known | None,
+    known: _PollState | None,
     connection: sqlite3.Connection,
     deadline: float,
-) -> tuple[_Known, dict[_Watcher, tuple[int, int]]] | None:
+) -> tuple[_PollState, dict[_Watcher, tuple[int, int]]] | None:
     """Return each watcher's current state, or None if nothing has changed since `known`."""
     data_version = connection.execute("PRAGMA data_version").fetchone()[0]
-    now_known = _Known(watchers, connection, data_version)
+    now_known = _PollState(watchers, connection, data_version)
     if now_known == known:
         return None
-    sql = f"SELECT coalesce(max(version), 0), count(*) FROM entries WHERE {UNDER}"
-    return now_known, {w: connection.execute(sql, _under(w.prefix)).fetchone() for w in watchers}
+    sql = f"SELECT coalesce(max(version), 0), count(*) FROM entries WHERE {UNDER_PREFIX}"
+    return now_known, {
+        w: connection.execute(sql, _prefix_arguments(w.prefix)).fetchone() for w in watchers
+    }
 
 
-def _tell(newest: dict[_Watcher, tuple[int, int]], was_away: bool) -> None:
-    for watcher, found in newest.items():
-        if was_away:
+def _notify(newest: dict[_Watcher, tuple[int, int]], was_unavailable: bool) -> None:
+    for watcher, state in newest.items():
+        if was_unavailable:
             # The file may be a new one: its versions are not comparable with those seen before.
-            watcher.seen = found
+            watcher.seen = state
             watcher.changed.set()
         else:
-            watcher.saw(found)
+            watcher.update(state)
 
 
-def _under(prefix: str) -> tuple[str, str]:
+def _prefix_arguments(prefix: str) -> tuple[str, str]:
     return prefix, prefix.rstrip("/")
 
 
@@ -292,7 +297,7 @@ def _transact(
         connection.execute("COMMIT")
     except sqlite3.Error as error:
         # SQLite's WAL may hold the complete transaction, which recovery would then apply.
-        raise _Unsure(f"could not commit: {error}") from None
+        raise _OutcomeUnknown(f"could not commit: {error}") from None
     return CasDone(version)
 
 
@@ -327,7 +332,7 @@ class _File:
             self._identity = (stat.st_dev, stat.st_ino)
             self._wait_s = wait_s
         elif wait_s != self._wait_s:
-            _wait_for_locks(self._connection, wait_s)
+            _set_lock_timeout(self._connection, wait_s)
             self._wait_s = wait_s
         return self._connection
 
@@ -349,7 +354,7 @@ class _File:
         self._checkpoint_not_before = now + CHECKPOINT_RETRY_S
         with suppress(sqlite3.Error, Refused):
             self._wait_s = CHECKPOINT_LOCK_TIMEOUT_S
-            _wait_for_locks(self._connection, self._wait_s)
+            _set_lock_timeout(self._connection, self._wait_s)
             self._connection.execute("BEGIN IMMEDIATE")
             try:
                 # SQLite cannot checkpoint within a transaction, so use another connection.
@@ -365,7 +370,7 @@ class _File:
                 connection.close()
 
 
-class _Lane:
+class _Worker:
     """A thread that runs jobs in order, with a bounded queue and a bounded wait for each result.
 
     Not an executor: the interpreter joins those threads at exit, so a hung disk would keep the
@@ -373,7 +378,7 @@ class _Lane:
     """
 
     def __init__(self, name: str, at_end: Callable[[], None]) -> None:
-        self._line: queue.Queue[Callable[[], None]] = queue.Queue(LINE_MAX)
+        self._queue: queue.Queue[Callable[[], None]] = queue.Queue(QUEUE_MAX)
         self._at_end = at_end
         self._closed = False
         self._ended = _spawn(name, self._main)
@@ -389,9 +394,9 @@ class _Lane:
         if self._closed:
             raise Unavailable("dcs", "the client is closed")
         try:
-            self._line.put_nowait(lambda: _run(job, deadline, future))
+            self._queue.put_nowait(lambda: _run(job, deadline, future))
         except queue.Full:
-            raise Unavailable("dcs", f"{LINE_MAX} requests are already in progress") from None
+            raise Unavailable("dcs", f"{QUEUE_MAX} requests are already in progress") from None
         answer = asyncio.wrap_future(future)
         try:
             await asyncio.wait([answer], timeout=CALL_TIMEOUT_S)
@@ -399,7 +404,7 @@ class _Lane:
                 return answer.result()
             if future.cancel():
                 raise Unavailable("dcs", f"the request was still queued after {CALL_TIMEOUT_S} s")
-            raise _Unsure(f"no answer within {CALL_TIMEOUT_S} s")
+            raise _OutcomeUnknown(f"no answer within {CALL_TIMEOUT_S} s")
         except (sqlite3.Error, OSError) as error:
             raise Unavailable("dcs", str(error)) from None
         finally:
@@ -409,12 +414,12 @@ class _Lane:
         """Accept no more jobs; the future is done when the thread has ended."""
         self._closed = True
         with suppress(queue.Full):
-            self._line.put_nowait(lambda: None)
+            self._queue.put_nowait(lambda: None)
         return self._ended
 
     def _main(self) -> None:
-        while not (self._closed and self._line.empty()):
-            self._line.get()()
+        while not (self._closed and self._queue.empty()):
+            self._queue.get()()
         self._at_end()
 
 
@@ -435,7 +440,7 @@ def _spawn(name: str, main: Callable[[], None]) -> "Future[None]":
     return ended
 
 
-def _wait_for_locks(connection: sqlite3.Connection, seconds: float) -> None:
+def _set_lock_timeout(connection: sqlite3.Connection, seconds: float) -> None:
     connection.execute(f"PRAGMA busy_timeout = {int(seconds * 1000)}")
 
 
@@ -475,14 +480,14 @@ def _create_if_absent(path: Path) -> None:
         raise Refused(f"directory {directory} for the DCS file does not exist: create it")
     if not os.access(directory, os.W_OK | os.X_OK):
         raise Refused(f"no permission to write in {directory}, where SQLite keeps its WAL")
-    log_exists = os.path.exists(f"{path}-wal")
+    wal_exists = os.path.exists(f"{path}-wal")
     if path.exists():
         if not path.is_file():
             raise Refused(f"{path} is not a file: specify another path for the DCS file")
         if not os.access(path, os.R_OK | os.W_OK):
             raise Refused(f"no permission to read and write {path}")
         return
-    if log_exists:
+    if wal_exists:
         raise Refused(
             f"{path}-wal exists without {path.name}: restore {path.name}, or move the -wal file "
             "away, because SQLite would apply it to a new file"

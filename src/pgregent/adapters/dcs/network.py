@@ -21,16 +21,16 @@ from pgregent.ports.dcs import CasResult, CasUnknown
 
 CALL_TIMEOUT_S = 1.2
 CONNECT_TIMEOUT_S = 2.0
-QUIET_S = 1.0
+IO_TIMEOUT_S = 1.0
 """The longest wait for an address, a TCP connection, a handshake or the rest of a message."""
-FAREWELL_S = 0.3
+CLOSE_TIMEOUT_S = 0.3
 RETRY_S = 0.2
 CALLS_MAX = 32
 
 log = logging.getLogger("pgregent")
 
 
-class Unsure(Exception):
+class OutcomeUnknown(Exception):
     """A request may have taken effect: its reply is missing or inconclusive."""
 
 
@@ -71,7 +71,7 @@ class Watcher(ABC, Generic[L]):
         """Set while the server's watches are in place."""
 
     @abstractmethod
-    def begin(self, link: L) -> None:
+    def start(self, link: L) -> None:
         """Watch on `link`; then set `complete`, and `changed` for any missed changes."""
 
     @abstractmethod
@@ -90,7 +90,7 @@ class NetworkDcs(ABC, Generic[L, C]):
         """Connect, and reconnect until `close`. `client` is the agent's name, for the log."""
         self._client = client
         self._link: L | None = None
-        self._why = "not connected yet"
+        self._failure = "not connected yet"
         self._connected = asyncio.Event()
         self._watchers: list[Watcher[L]] = []
         self._calls = 0
@@ -114,7 +114,7 @@ class NetworkDcs(ABC, Generic[L, C]):
         with self._call() as call:
             try:
                 return await self._cas(call, key, expected_version, value)
-            except Unsure as error:
+            except OutcomeUnknown as error:
                 return CasUnknown(str(error))
 
     async def watch(self, prefix: str) -> AsyncIterator[None]:
@@ -122,7 +122,7 @@ class NetworkDcs(ABC, Generic[L, C]):
         self._watchers.append(watcher)
         try:
             if self._link is not None:
-                watcher.begin(self._link)
+                watcher.start(self._link)
                 await _wait_briefly(watcher.complete)
             while not self._closed:
                 watcher.changed.clear()
@@ -134,7 +134,7 @@ class NetworkDcs(ABC, Generic[L, C]):
 
     async def close(self) -> None:
         self._closed = True
-        self._why = "the client is closed"
+        self._failure = "the client is closed"
         self._connecting.cancel()
         for watcher in self._watchers:
             watcher.stop()
@@ -142,7 +142,7 @@ class NetworkDcs(ABC, Generic[L, C]):
         link, self._link = self._link, None
         if link is not None:
             await link.close()
-        await asyncio.wait([self._connecting], timeout=FAREWELL_S)
+        await asyncio.wait([self._connecting], timeout=CLOSE_TIMEOUT_S)
 
     async def _await_connection(self) -> Self:
         """Return this client once it is connected, or after CALL_TIMEOUT_S."""
@@ -161,10 +161,10 @@ class NetworkDcs(ABC, Generic[L, C]):
             try:
                 await link.connect()
             except Unavailable as error:
-                self._why = error.reason
-                if self._why not in logged:
-                    log.warning("%s: could not connect to %s", self._client, self._why)
-                    logged.add(self._why)
+                self._failure = error.reason
+                if self._failure not in logged:
+                    log.warning("%s: could not connect to %s", self._client, self._failure)
+                    logged.add(self._failure)
                 await link.close()
                 await asyncio.sleep(link.retry_s / len(servers))
                 continue
@@ -175,13 +175,13 @@ class NetworkDcs(ABC, Generic[L, C]):
             log.info("%s: connected to %s", self._client, link.name)
             self._link = link
             for watcher in self._watchers:
-                watcher.begin(link)
+                watcher.start(link)
             self._connected.set()
             await link.ended.wait()
             self._link = None
-            self._why = link.why
+            self._failure = link.why
             logged.clear()
-            log.warning("%s: lost the connection to %s", self._client, self._why)
+            log.warning("%s: lost the connection to %s", self._client, self._failure)
             await link.close()
 
     @contextmanager
@@ -191,13 +191,13 @@ class NetworkDcs(ABC, Generic[L, C]):
         OutcomeUnknown from the block becomes Unavailable: only `cas` distinguishes the two.
         """
         if self._link is None or self._link.ended.is_set():
-            raise Unavailable("dcs", self._why if self._link is None else self._link.why)
+            raise Unavailable("dcs", self._failure if self._link is None else self._link.why)
         if self._calls >= CALLS_MAX:
             raise Unavailable("dcs", f"{CALLS_MAX} requests are already in progress")
         self._calls += 1
         try:
             yield self._new_call(self._link, time.monotonic() + CALL_TIMEOUT_S)
-        except Unsure as error:
+        except OutcomeUnknown as error:
             raise Unavailable("dcs", str(error)) from None
         finally:
             self._calls -= 1

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from pgregent.adapters.tls_reload import RenewingContext, system_authorities
+from pgregent.adapters.tls_reload import RenewingContext, system_ca_file
 from pgregent.core.errors import Refused
 
 
@@ -61,4 +61,4 @@ def client_context(
             load(partial(context.load_cert_chain, cert, key, password or ""), cert=cert, key=key)
         return context
 
-    return RenewingContext(make, (cacert or system_authorities(), cert, key))
+    return RenewingContext(make, (cacert or system_ca_file(), cert, key))

@@ -12,7 +12,7 @@ from collections.abc import Coroutine
 from dataclasses import dataclass
 
 from pgregent.adapters import dns
-from pgregent.adapters.entry.hold import Client, HeldInVain, Holder, read_packet
+from pgregent.adapters.entry.hold import Client, Holder, HoldTimeout, read_packet
 from pgregent.adapters.entry.protocol import Kind, Packet
 from pgregent.adapters.entry.route_table import Port, RouteTable
 from pgregent.adapters.entry.sockets import dial, listen, raise_descriptor_limit, tune
@@ -192,9 +192,9 @@ class Gate:
                 return
             try:
                 answer = await self._holder.reach(client, packet)
-            except HeldInVain:
+            except HoldTimeout:
                 self._counts["timed_out"] += 1
-                await self._holder.tell(client, packet)
+                await self._holder.send_error(client, packet)
                 return
             if packet.kind is not Kind.NEGOTIATION or answer != b"N":
                 await self._join(client, answer, readable=packet.kind is Kind.STARTUP)
@@ -204,8 +204,8 @@ class Gate:
     async def _join(self, client: Client, answer: bytes, readable: bool) -> None:
         assert client.server is not None and client.target is not None
         if client.port is Port.RO and not readable:
-            client.under_tls_at = client.target
-            self._table.occupy_under_tls(client.target, 1)
+            client.tls_server = client.target
+            self._table.count_tls_session(client.target, 1)
 
         def remember(key: bytes) -> None:
             client.key = key
@@ -225,9 +225,9 @@ class Gate:
         if client not in self._clients:
             return
         self._clients.remove(client)
-        if client.under_tls_at is not None:
-            self._table.occupy_under_tls(client.under_tls_at, -1)
-        self._holder.aim(client, None)
+        if client.tls_server is not None:
+            self._table.count_tls_session(client.tls_server, -1)
+        self._holder.set_target(client, None)
         if client.key is not None and self._keys.get(client.key) is client:
             del self._keys[client.key]
         self._room.release()

@@ -86,7 +86,7 @@ def render(nodes: Iterable[Node], entry: Entry, tls: Tls | None = None) -> str:
     return "".join(sections)
 
 
-def key_of(crt: Path) -> Path:
+def key_file_of(crt: Path) -> Path:
     """Return where HAProxy expects a private key that is not in the certificate file."""
     return crt.with_suffix(".key") if crt.suffix == ".crt" else crt.with_name(f"{crt.name}.key")
 
@@ -131,8 +131,8 @@ def _global(entry: Entry, tls: Tls | None) -> str:
             socket = f"{path} mode 660 level admin"
         case (host, port):
             socket = f"{host}:{port} level admin"
-    shows_crt = tls is not None and tls.crt is not None and tls.crt.endswith(".crt")
-    key = "    ssl-load-extra-del-ext\n" * shows_crt
+    has_crt_suffix = tls is not None and tls.crt is not None and tls.crt.endswith(".crt")
+    key = "    ssl-load-extra-del-ext\n" * has_crt_suffix
     # The global maxconn leaves room for health checks when both listeners are full.
     return f"""\
 # Written by `pgregent haproxy config`.
@@ -225,7 +225,7 @@ def _stats(entry: Entry) -> str:
 
 def _listener(name: str, port: int, entry: Entry) -> str:
     # At its start HAProxy considers every server up until its first check.
-    guard = """\
+    startup_delay = """\
     tcp-request inspect-delay 300ms
     tcp-request content accept if { nbsrv lt 2 } || WAIT_END
 """ * (name == PRIMARY)
@@ -243,7 +243,7 @@ listen {name} from tcp
     http-check expect status 200
     http-check disable-on-404
     default-server inter 100ms fastinter 25ms fall 2 rise 2 on-marked-down shutdown-sessions
-{guard}"""
+{startup_delay}"""
 
 
 def _server(node: Node, entry: Entry) -> str:
@@ -281,10 +281,10 @@ frontend checks from http
 
 def _agent(node: Node, tls: Tls | None) -> str:
     address = _resolved(node.api_host, node.api_port)
-    words = "" if tls is None else _with_tls(tls, node.api_host)
+    tls_options = "" if tls is None else _with_tls(tls, node.api_host)
     return f"""\
 backend agent_{node.name} from agent
-    server {node.name} {address} check inter 500ms fall 6 rise 1{words}
+    server {node.name} {address} check inter 500ms fall 6 rise 1{tls_options}
 """
 
 

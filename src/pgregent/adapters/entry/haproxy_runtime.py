@@ -22,7 +22,7 @@ TIMEOUT_S = 2.0
 _CLEAR = f"clear table {WATCH_TABLE}"
 
 
-class Word(Enum):
+class ServerState(Enum):
     """The state to give a server in HAProxy; the value is the HTTP status for its checks."""
 
     UP = 200
@@ -32,7 +32,7 @@ class Word(Enum):
     """Existing sessions are closed."""
 
 
-_HEALTH = {Word.UP: "up", Word.PAUSED: "stopping", Word.DOWN: "down"}
+_HEALTH = {ServerState.UP: "up", ServerState.PAUSED: "stopping", ServerState.DOWN: "down"}
 
 
 class Runtime:
@@ -81,25 +81,25 @@ class HaproxyEntry:
         self._table = RouteTable(0)
         self._term: dict[Address, int] = {}
         """The term in which each server was last the primary."""
-        self._said: dict[str, Word] | None = None
+        self._wanted: dict[str, ServerState] | None = None
         self._cut: set[str] = set()
         self._changed = asyncio.Event()
-        self._trouble = ""
+        self._last_error = ""
 
     def set_routes(self, routes: Routes | None) -> None:
         """Make HAProxy follow `routes`; None: no routes are known, HAProxy's own checks decide."""
         if routes is None:
             # Terms may change unnoticed from now on: forget which sessions may stay.
             self._table, self._term = RouteTable(0), {}
-            said = None
+            wanted = None
         else:
-            self._note(routes)
-            said = self._words()
-        if said != self._said or self._cut:
-            self._said = said
+            self._track_term(routes)
+            wanted = self._server_states()
+        if wanted != self._wanted or self._cut:
+            self._wanted = wanted
             self._changed.set()
 
-    def _note(self, routes: Routes) -> None:
+    def _track_term(self, routes: Routes) -> None:
         self._table.change(routes)
         primary, term = routes.primary, routes.term
         if primary is None or primary not in self._names:
@@ -109,22 +109,22 @@ class HaproxyEntry:
             self._cut.add(f"{PRIMARY}/{self._names[primary]}")
         self._term[primary] = term
 
-    def _words(self) -> dict[str, Word]:
-        words: dict[str, Word] = {}
+    def _server_states(self) -> dict[str, ServerState]:
+        states: dict[str, ServerState] = {}
         for address, name in self._names.items():
             standby = address in self._table.routes.standbys
-            words[f"{PRIMARY}/{name}"] = self._word(address)
-            words[f"{REPLICA}/{name}"] = Word.UP if standby else Word.DOWN
-        return words
+            states[f"{PRIMARY}/{name}"] = self._primary_state(address)
+            states[f"{REPLICA}/{name}"] = ServerState.UP if standby else ServerState.DOWN
+        return states
 
-    def _word(self, address: Address) -> Word:
+    def _primary_state(self, address: Address) -> ServerState:
         if address == self._table.routes.primary:
-            return Word.UP
+            return ServerState.UP
         if not self._term:
             # No primary was seen yet: the sessions may be those of the current term.
-            return Word.PAUSED
+            return ServerState.PAUSED
         stays = self._table.may_stay(Port.RW, address, self._term.get(address, -1))
-        return Word.PAUSED if stays else Word.DOWN
+        return ServerState.PAUSED if stays else ServerState.DOWN
 
     async def run(self) -> None:
         """Keep HAProxy at the states of the last `set_routes`, also after a restart of HAProxy."""
@@ -150,8 +150,8 @@ class HaproxyEntry:
             await self._runtime.run([_CLEAR])
 
     async def _apply(self) -> None:
-        said, cut = self._said, frozenset(self._cut)
-        commands = [_CLEAR] if said is None else [*_table(said), *_cuts(cut), *_states(said)]
+        wanted, cut = self._wanted, frozenset(self._cut)
+        commands = [_CLEAR] if wanted is None else [*_table(wanted), *_cuts(cut), *_states(wanted)]
         if lines := await self._runtime.run(commands):
             raise Unavailable(
                 "haproxy",
@@ -160,29 +160,29 @@ class HaproxyEntry:
             )
         self._cut -= cut
 
-    def _report(self, trouble: str) -> None:
-        if trouble == self._trouble:
+    def _report(self, error: str) -> None:
+        if error == self._last_error:
             return
-        self._trouble = trouble
-        if trouble:
-            log.warning("%s", trouble)
+        self._last_error = error
+        if error:
+            log.warning("%s", error)
         else:
             log.info("HAProxy's runtime API is available again")
 
 
-def _table(said: Mapping[str, Word]) -> list[str]:
+def _table(states: Mapping[str, ServerState]) -> list[str]:
     return [
         f"set table {WATCH_TABLE} key /{server} data.gpt0 {word.value}"
-        for server, word in said.items()
+        for server, word in states.items()
     ]
 
 
-def _states(said: Mapping[str, Word]) -> list[str]:
+def _states(states: Mapping[str, ServerState]) -> list[str]:
     # Servers that go down first: the old primary loses its sessions before the new one is up.
     commands: list[str] = []
-    for server, word in sorted(said.items(), key=lambda item: -item[1].value):
-        commands.append(f"set server {server} health {_HEALTH[word]}")
-        if word is Word.DOWN:
+    for server, state in sorted(states.items(), key=lambda item: -item[1].value):
+        commands.append(f"set server {server} health {_HEALTH[state]}")
+        if state is ServerState.DOWN:
             commands += _cuts([server])
     return commands
 

@@ -14,7 +14,7 @@ from pgregent.core.routes import Address
 
 _RETRY_SECONDS = 0.025
 _FIRST_PACKET_SECONDS = 60.0  # PostgreSQL's default authentication_timeout
-_LAST_WORDS_SECONDS = 2.0
+_ERROR_TIMEOUT_SECONDS = 2.0
 _REPLY_BYTES = 65_536
 
 
@@ -24,7 +24,7 @@ def _reason(error: OSError) -> str:
     return os.strerror(number) if number > 0 else str(error)
 
 
-class HeldInVain(Exception):
+class HoldTimeout(Exception):
     """The hold timeout passed without an answer from a server."""
 
 
@@ -40,7 +40,7 @@ class Client:
     target: Address | None = None
     term: int = 0
     key: bytes | None = None
-    under_tls_at: Address | None = None
+    tls_server: Address | None = None
     scope: asyncio.Timeout | None = None
     gone: bool = False
 
@@ -79,7 +79,7 @@ class Holder:
         self._hold_timeout = hold_timeout
         self._connect_timeout = connect_timeout
         self._changed = asyncio.Event()
-        self._lanes = {port: asyncio.Lock() for port in Port}
+        self._retry_locks = {port: asyncio.Lock() for port in Port}
 
     def routes_changed(self) -> None:
         """Wake the clients that wait for a server, and interrupt those whose target is outdated."""
@@ -95,7 +95,7 @@ class Holder:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + self._hold_timeout
         self.held.add(client)
-        loop.add_reader(client.sock, self._look_for_end, client)
+        loop.add_reader(client.sock, self._check_disconnect, client)
         try:
             while not client.gone:
                 try:
@@ -105,7 +105,7 @@ class Holder:
                         return answer
                 except TimeoutError:
                     if loop.time() >= deadline:
-                        raise HeldInVain from None
+                        raise HoldTimeout from None
                 client.drop_server()
             raise ConnectionResetError("the client disconnected while it was held")
         finally:
@@ -113,20 +113,20 @@ class Holder:
             loop.remove_reader(client.sock)
             self.held.discard(client)
 
-    def aim(self, client: Client, target: Address | None) -> None:
+    def set_target(self, client: Client, target: Address | None) -> None:
         """Make `target` the client's server, and update the servers' client counts."""
         if client.target is not None:
-            self._table.occupy(client.port, client.target, -1)
+            self._table.count_client(client.port, client.target, -1)
         if target is not None:
-            self._table.occupy(client.port, target, 1)
+            self._table.count_client(client.port, target, 1)
         client.target = target
         client.term = self._table.routes.term
 
     def _fits(self, client: Client) -> bool:
         target = client.target
-        return target is not None and self._table.fits(client.port, target, client.term)
+        return target is not None and self._table.may_start(client.port, target, client.term)
 
-    def _look_for_end(self, client: Client) -> None:
+    def _check_disconnect(self, client: Client) -> None:
         try:
             client.gone = not client.sock.recv(1, socket.MSG_PEEK)
         except BlockingIOError:
@@ -145,37 +145,39 @@ class Holder:
             client.drop_server()
         while True:
             if client.server is None:
-                self.aim(client, table.pick(client.port, loop.time(), packet.begins_tls))
+                self.set_target(client, table.pick(client.port, loop.time(), packet.begins_tls))
             target = client.target
             if target is None:
                 await self._changed.wait()
-            elif table.failing(target, loop.time()):
-                answer = await self._in_turn(client, target, packet)
+            elif table.is_failing(target, loop.time()):
+                answer = await self._try_serialised(client, target, packet)
                 if answer is not None:
                     return answer
             else:
                 try:
-                    return await self._ask(client, target, packet)
+                    return await self._try_server(client, target, packet)
                 except OSError as error:
-                    table.failed(target, loop.time(), _reason(error))
+                    table.record_failure(target, loop.time(), _reason(error))
 
-    async def _in_turn(self, client: Client, target: Address, packet: Packet) -> bytes | None:
+    async def _try_serialised(
+        self, client: Client, target: Address, packet: Packet
+    ) -> bytes | None:
         """Try a failing server for one held client at a time, so that a thousand clients do not
         flood it. Returns None if the caller should try again."""
         loop = asyncio.get_running_loop()
-        async with self._lanes[client.port]:
-            if not self._table.failing(target, loop.time()):
+        async with self._retry_locks[client.port]:
+            if not self._table.is_failing(target, loop.time()):
                 return None
             await asyncio.sleep(_RETRY_SECONDS)
             try:
                 # The limit keeps one client's silent server or unfinished packet from blocking all.
                 async with asyncio.timeout(self._connect_timeout):
-                    return await self._ask(client, target, packet)
+                    return await self._try_server(client, target, packet)
             except OSError as error:
-                self._table.failed(target, loop.time(), _reason(error))
+                self._table.record_failure(target, loop.time(), _reason(error))
                 return None
 
-    async def _ask(self, client: Client, target: Address, packet: Packet) -> bytes:
+    async def _try_server(self, client: Client, target: Address, packet: Packet) -> bytes:
         """Try one server once. Raises OSError if it refuses, or closes without a response."""
         loop = asyncio.get_running_loop()
         try:
@@ -185,20 +187,20 @@ class Holder:
             answer = await loop.sock_recv(client.server, _REPLY_BYTES)
             if not answer and packet.kind is not Kind.OPAQUE:
                 raise ConnectionResetError("the server closed the connection without a response")
-            if packet.kind is Kind.STARTUP and protocol.refuses_for_now(answer):
+            if packet.kind is Kind.STARTUP and protocol.is_cannot_connect_now(answer):
                 raise ConnectionRefusedError("the server is starting up or shutting down")
         except BaseException:
             client.drop_server()
             raise
-        self._table.answered(target)
+        self._table.record_success(target)
         if packet.kind is Kind.NEGOTIATION and packet.begins_tls:
-            self._table.answered_to_tls(target, answer != b"N")
+            self._table.record_tls_support(target, answer != b"N")
         return answer
 
-    async def tell(self, client: Client, packet: Packet | None) -> None:
+    async def send_error(self, client: Client, packet: Packet | None) -> None:
         """Send the client an ErrorResponse that says why it got no server. Raises OSError."""
         loop = asyncio.get_running_loop()
-        async with asyncio.timeout(_LAST_WORDS_SECONDS):
+        async with asyncio.timeout(_ERROR_TIMEOUT_SECONDS):
             while packet is not None and packet.kind is Kind.NEGOTIATION:
                 # libpq shows no error that answers an SSLRequest since its fix of CVE-2024-10977.
                 await loop.sock_sendall(client.sock, b"N")

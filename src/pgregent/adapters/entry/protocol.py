@@ -47,8 +47,8 @@ def parse(data: bytes) -> Packet | None:
     if data[:1] == _TLS_HANDSHAKE:
         # A server responds only once it has the complete first TLS record.
         length = int.from_bytes(data[3:_TLS_HEADER_BYTES], "big")
-        is_whole = len(data) >= _TLS_HEADER_BYTES + length or length > _TLS_RECORD_BYTES
-        return Packet(Kind.OPAQUE, data) if len(data) >= _TLS_HEADER_BYTES and is_whole else None
+        is_complete = len(data) >= _TLS_HEADER_BYTES + length or length > _TLS_RECORD_BYTES
+        return Packet(Kind.OPAQUE, data) if len(data) >= _TLS_HEADER_BYTES and is_complete else None
     if len(data) < 8:
         return None
     length, code = struct.unpack_from("!II", data)
@@ -70,7 +70,7 @@ def error_response(message: str, detail: str) -> bytes:
     return b"E" + struct.pack("!I", len(body) + 5) + body + b"\0"
 
 
-def refuses_for_now(reply: bytes) -> bool:
+def is_cannot_connect_now(reply: bytes) -> bool:
     """True if a server's reply is error 57P03, such as "starting up" or "shutting down"."""
     return reply[:1] == b"E" and _CANNOT_CONNECT_NOW in reply
 

@@ -8,12 +8,12 @@ from collections.abc import Callable
 
 from pgregent.core.codec import decode
 from pgregent.core.errors import Refused
-from pgregent.core.routes import Heard, Routes, route
+from pgregent.core.routes import Routes, TimedRecord, route
 from pgregent.core.types import Record, Register
 from pgregent.ports.peers import PeerEvent, PeerMessage
 
 STALE_AFTER = 3.0
-LOOK_EVERY = 0.25
+REFRESH_S = 0.25
 
 
 class RouteFeed:
@@ -21,7 +21,7 @@ class RouteFeed:
 
     def __init__(self, set_routes: Callable[[Routes], None]) -> None:
         self._set_routes = set_routes
-        self._heard: dict[str, Heard] = {}
+        self._latest: dict[str, TimedRecord] = {}
         self._newest: Register | None = None
 
     def on_peer(self, event: PeerEvent) -> None:
@@ -30,42 +30,42 @@ class RouteFeed:
             with contextlib.suppress(Refused):
                 record = decode(Record, event.payload, f"a record from {event.name}")
                 if record.incarnation.name == event.name:
-                    self._hear(record, event.received_at)
-                    self.look()
+                    self._receive(record, event.received_at)
+                    self.refresh()
 
-    def _hear(self, record: Record, at: float) -> None:
+    def _receive(self, record: Record, at: float) -> None:
         """Keep the record if it is the newest; old ones arrive late if this process was frozen."""
         name, register = record.incarnation.name, record.register
-        before = self._heard.get(name)
+        before = self._latest.get(name)
         # After a silence, accept even an older heartbeat: the sender's clock may have been set
         # back.
         late = before is not None and record.beat < before.record.beat
         if before is None or not late or at - before.at > STALE_AFTER:
-            self._heard[name] = Heard(record, at)
+            self._latest[name] = TimedRecord(record, at)
         if register is not None and (self._newest is None or register.seq > self._newest.seq):
             self._newest = register
 
-    def heard_lately(self) -> frozenset[str]:
+    def recent_members(self) -> frozenset[str]:
         """Return the members whose latest record has a register and is not older than
         STALE_AFTER."""
         now = time.monotonic()
         return frozenset(
             name
-            for name, heard in self._heard.items()
+            for name, heard in self._latest.items()
             if heard.record.register is not None and now - heard.at <= STALE_AFTER
         )
 
-    def look(self) -> None:
+    def refresh(self) -> None:
         """Compute and set the routes from the current records."""
         now = time.monotonic()
-        self._set_routes(route(self._heard.values(), now, STALE_AFTER, self._newest))
+        self._set_routes(route(self._latest.values(), now, STALE_AFTER, self._newest))
 
-    async def look_until(self, stop: asyncio.Event) -> None:
+    async def refresh_until(self, stop: asyncio.Event) -> None:
         """Call `refresh` periodically, so that members that fall silent lose their routes."""
         while not stop.is_set():
-            self.look()
+            self.refresh()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(LOOK_EVERY):
+                async with asyncio.timeout(REFRESH_S):
                     await stop.wait()
 
 

@@ -47,15 +47,15 @@ class RouteTable:
             return routes.primary
         primary = () if routes.primary is None else (routes.primary,)
         for group in (routes.standbys, primary):
-            well = [address for address in group if not self.failing(address, now)]
-            with_tls = [address for address in well if address not in self._without_tls]
+            healthy = [address for address in group if not self.is_failing(address, now)]
+            with_tls = [address for address in healthy if address not in self._without_tls]
             if begins_tls and with_tls:
                 return max(with_tls, key=self._under_tls.__getitem__)
-            if well:
-                return min(well, key=self._load[port].__getitem__)
+            if healthy:
+                return min(healthy, key=self._load[port].__getitem__)
         return next(iter((*routes.standbys, *primary)), None)
 
-    def fits(self, port: Port, server: Address, term: int) -> bool:
+    def may_start(self, port: Port, server: Address, term: int) -> bool:
         """True if a new session whose server was chosen in `term` may still start on `server`."""
         routes = self.routes
         if port is Port.RW:
@@ -70,20 +70,20 @@ class RouteTable:
         in_serving = self._serving is not None and server == self._serving[0]
         return in_serving or server in self.routes.standbys
 
-    def occupy(self, port: Port, server: Address, change: int) -> None:
+    def count_client(self, port: Port, server: Address, change: int) -> None:
         """Add `change` (1 or -1) to this server's client count."""
         load = self._load[port]
         load[server] += change
         if not load[server]:
             del load[server]
 
-    def occupy_under_tls(self, server: Address, change: int) -> None:
+    def count_tls_session(self, server: Address, change: int) -> None:
         """Add `change` (1 or -1) to this server's count of read-only TLS sessions."""
         self._under_tls[server] += change
         if not self._under_tls[server]:
             del self._under_tls[server]
 
-    def answered_to_tls(self, server: Address, has_tls: bool) -> None:
+    def record_tls_support(self, server: Address, has_tls: bool) -> None:
         """Note whether the server accepted an SSLRequest."""
         if has_tls:
             self._without_tls.discard(server)
@@ -96,15 +96,15 @@ class RouteTable:
         routed = {routes.primary} if port is Port.RW else {routes.primary, *routes.standbys}
         return {address for address in routed if address is not None} | set(self._load[port])
 
-    def failed(self, server: Address, now: float, why: str) -> None:
+    def record_failure(self, server: Address, now: float, why: str) -> None:
         """Note that the server refused, or did not answer."""
         self._failures[server] = (now, why)
 
-    def answered(self, server: Address) -> None:
+    def record_success(self, server: Address) -> None:
         """Note that the server answered."""
         self._failures.pop(server, None)
 
-    def failing(self, server: Address, now: float) -> bool:
+    def is_failing(self, server: Address, now: float) -> bool:
         """Whether the server failed within the last `failure_seconds`."""
         failure = self._failures.get(server)
         return failure is not None and now - failure[0] < self._failure_seconds

@@ -74,7 +74,7 @@ class Splice:
             return True
         return False
 
-    def lost(self, end: "_End") -> None:
+    def on_closed(self, end: "_End") -> None:
         """Note that `end` is closed, and close the other end, too."""
         if end.other.lost:
             self._on_end()
@@ -158,7 +158,7 @@ class _End(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.lost = True
-        self.splice.lost(self)
+        self.splice.on_closed(self)
 
 
 class _ClientEnd(_End):

@@ -102,39 +102,39 @@ def check_welcome(key: bytes, challenge: bytes, hello: bytes, frame: bytes) -> N
         raise Refused("the peer does not hold the cluster's key")
 
 
-def dialer_session(key: bytes, challenge: bytes, hello: bytes) -> tuple["Sealer", "Opener"]:
+def dialer_session(key: bytes, challenge: bytes, hello: bytes) -> tuple["Signer", "Verifier"]:
     """Return the dialer's signer and verifier, the counterparts of the acceptor's."""
     up, down = (_mac(key, direction, challenge, hello) for direction in _DIRECTIONS)
-    return Sealer(up), Opener(down)
+    return Signer(up), Verifier(down)
 
 
-def acceptor_session(key: bytes, challenge: bytes, hello: bytes) -> tuple["Sealer", "Opener"]:
+def acceptor_session(key: bytes, challenge: bytes, hello: bytes) -> tuple["Signer", "Verifier"]:
     """Return the acceptor's signer and verifier."""
     up, down = (_mac(key, direction, challenge, hello) for direction in _DIRECTIONS)
-    return Sealer(down), Opener(up)
+    return Signer(down), Verifier(up)
 
 
-class Sealer:
+class Signer:
     """Authenticates the frames of one direction. As in TLS, the counter itself is not sent."""
 
     def __init__(self, key: bytes) -> None:
         self._key = key
         self._counter = 0
 
-    def seal(self, payload: bytes) -> bytes:
+    def sign(self, payload: bytes) -> bytes:
         """Return the frame of the next payload."""
         self._counter += 1
         return _mac(self._key, self._counter.to_bytes(8, "big"), payload) + payload
 
 
-class Opener:
+class Verifier:
     """Verifies the frames of one direction: each must be the next one that was signed."""
 
     def __init__(self, key: bytes) -> None:
         self._key = key
         self._counter = 0
 
-    def open(self, frame: bytes) -> bytes:
+    def verify(self, frame: bytes) -> bytes:
         """Return the payload. Raises Refused for a forged, replayed, reordered or lost frame."""
         self._counter += 1
         mac, payload = frame[:MAC_BYTES], frame[MAC_BYTES:]

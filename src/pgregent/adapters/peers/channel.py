@@ -19,14 +19,14 @@ from yarl import URL
 from pgregent.adapters import dns, http
 from pgregent.adapters.peers import auth
 from pgregent.adapters.peers.auth import Role
-from pgregent.adapters.peers.websocket import GOODBYE_S, MAX_FRAME_BYTES, Ended, Wire
+from pgregent.adapters.peers.websocket import CLOSE_TIMEOUT_S, MAX_FRAME_BYTES, Ended, Wire
 from pgregent.core.errors import Bug, Refused
-from pgregent.ports.keyring import Key, accepted, holder, learn, to_try
+from pgregent.ports.keyring import Key, accepted, key_for_attempt, matching_key, reload_key
 from pgregent.ports.peers import Evidence, OnEvent, PeerClosed, PeerConnected, PeerMessage
 
 PATH = "/pgregent/channel"
 MAX_PAYLOAD_BYTES = MAX_FRAME_BYTES - auth.MAC_BYTES
-MAX_STRANGERS = 64
+MAX_UNAUTHENTICATED = 64
 MAX_SUBSCRIBERS = 64
 CONNECT_S = 1.0
 HANDSHAKE_S = 2.0
@@ -42,12 +42,12 @@ class _Link:
     """One authenticated connection."""
 
     def __init__(
-        self, role: Role, name: str, wire: Wire, session: tuple[auth.Sealer, auth.Opener]
+        self, role: Role, name: str, wire: Wire, session: tuple[auth.Signer, auth.Verifier]
     ) -> None:
         self.role = role
         self.name = name
         self.wire = wire
-        self.sealer, self.opener = session
+        self.signer, self.verifier = session
         self.unsent = asyncio.Event()
         self.over = asyncio.Event()
         self.reason = ""
@@ -76,7 +76,7 @@ class PeerChannel:
         self._peers: dict[str, tuple[str, int]] = {}
         self._links: dict[tuple[Role, str], _Link] = {}
         self._dialers: dict[str, asyncio.Task[None]] = {}
-        self._strangers: dict[asyncio.Transport, None] = {}
+        self._unauthenticated: dict[asyncio.Transport, None] = {}
         self._why: dict[str, str] = {}
         self._last_refusal = ""
         self._attempts: dict[str, int] = {}
@@ -136,10 +136,10 @@ class PeerChannel:
         for dialer in self._dialers.values():
             dialer.cancel()
         self._dialers.clear()
-        for transport in list(self._strangers):
+        for transport in list(self._unauthenticated):
             transport.abort()
         if tasks:
-            await asyncio.wait(tasks, timeout=2 * GOODBYE_S)
+            await asyncio.wait(tasks, timeout=2 * CLOSE_TIMEOUT_S)
         await session.close()
 
     # Dialing
@@ -171,13 +171,13 @@ class PeerChannel:
 
     async def _dial(self, session: aiohttp.ClientSession, name: str, host: str, port: int) -> str:
         scheme = "http" if self._tls is None else "https"
-        await dns.learn([host])
+        await dns.resolve_first([host])
         try:
             async with asyncio.timeout(CONNECT_S):
                 ws = await session.ws_connect(
                     URL.build(scheme=scheme, host=host, port=port, path=PATH),
                     # Type checkers do not see the parameters of ClientWSTimeout.
-                    timeout=aiohttp.ClientWSTimeout(ws_close=GOODBYE_S),  # pyright: ignore
+                    timeout=aiohttp.ClientWSTimeout(ws_close=CLOSE_TIMEOUT_S),  # pyright: ignore
                     autoping=False,
                     autoclose=False,
                     max_msg_size=MAX_FRAME_BYTES + 1,
@@ -193,18 +193,18 @@ class PeerChannel:
             return f"could not connect ({error})"
         reason = f"{self._me} closed the connection"
         try:
-            reason = await self._serve(await self._introduce(name, wire))
+            reason = await self._serve(await self._handshake(name, wire))
         except (Ended, Refused, ConnectionError) as error:
             reason = str(error)
         finally:
             await wire.close(reason)
         return reason
 
-    async def _introduce(self, name: str, wire: Wire) -> _Link:
+    async def _handshake(self, name: str, wire: Wire) -> _Link:
         claim = auth.Hello(self._me, name, self._role)
         challenge = await wire.receive(HANDSHAKE_S)
         attempt = self._attempts.get(name, 0)
-        key, self._attempts[name] = await to_try(self._key, attempt), attempt + 1
+        key, self._attempts[name] = await key_for_attempt(self._key, attempt), attempt + 1
         hello = auth.make_hello(key, claim, challenge)
         await wire.send(hello)
         auth.check_welcome(key, challenge, hello, await wire.receive(HANDSHAKE_S))
@@ -218,7 +218,7 @@ class PeerChannel:
         if self._session is None:
             raise web.HTTPServiceUnavailable(text="the agent is starting or stopping\n")
         ws = web.WebSocketResponse(
-            timeout=GOODBYE_S,
+            timeout=CLOSE_TIMEOUT_S,
             autoping=False,
             autoclose=False,
             compress=False,
@@ -234,7 +234,7 @@ class PeerChannel:
             return web.Response(status=400)  # The peer has hung up, and will not read this.
         reason = f"{self._me} closed the connection"
         try:
-            with self._stranger(transport):
+            with self._track_unauthenticated(transport):
                 link = await self._authenticate(wire)
             reason = await self._serve(link)
         except Refused as error:
@@ -247,26 +247,26 @@ class PeerChannel:
         return ws
 
     @contextlib.contextmanager
-    def _stranger(self, transport: asyncio.Transport) -> Generator[None, None, None]:
+    def _track_unauthenticated(self, transport: asyncio.Transport) -> Generator[None, None, None]:
         # Drop the oldest: a real peer authenticates within milliseconds.
-        if len(self._strangers) >= MAX_STRANGERS:
-            oldest = next(iter(self._strangers))
-            del self._strangers[oldest]
+        if len(self._unauthenticated) >= MAX_UNAUTHENTICATED:
+            oldest = next(iter(self._unauthenticated))
+            del self._unauthenticated[oldest]
             oldest.abort()
-        self._strangers[transport] = None
+        self._unauthenticated[transport] = None
         try:
             yield
         finally:
-            self._strangers.pop(transport, None)
+            self._unauthenticated.pop(transport, None)
 
     async def _authenticate(self, wire: Wire) -> _Link:
         challenge = auth.make_challenge()
         await wire.send(challenge)
         frame = await wire.receive(HANDSHAKE_S)
         holds = partial(auth.is_hello_of, challenge=challenge, frame=frame)
-        if holder(self._key, holds) is None:
-            await learn(self._key)
-        key = holder(self._key, holds) or accepted(self._key)[0]
+        if matching_key(self._key, holds) is None:
+            await reload_key(self._key)
+        key = matching_key(self._key, holds) or accepted(self._key)[0]
         hello = auth.check_hello(key, challenge, frame)
         self._check_claim(hello)
         await wire.send(auth.make_welcome(key, challenge, frame))
@@ -326,7 +326,7 @@ class PeerChannel:
         silence_s = self._silence_s if link.role is Role.PEER else None
         try:
             while True:
-                payload = link.opener.open(await link.wire.receive(silence_s))
+                payload = link.verifier.verify(await link.wire.receive(silence_s))
                 if link.role is Role.SUBSCRIBER:
                     raise Refused("a subscriber sent a message")
                 self._on_event(PeerMessage(link.name, payload, time.monotonic()))
@@ -343,7 +343,7 @@ class PeerChannel:
                     while link.wire.unsent_bytes():  # noqa: ASYNC110 (there is no event for it)
                         await asyncio.sleep(UNSENT_POLL_S)
                     link.unsent.clear()
-                    await link.wire.send(link.sealer.seal(self._latest or b""))
+                    await link.wire.send(link.signer.sign(self._latest or b""))
         except TimeoutError:
             self._end(link, Evidence.TIMEOUT, f"nothing could be sent for {STALLED_S:g} s")
         except ConnectionError:

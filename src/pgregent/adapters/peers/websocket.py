@@ -15,7 +15,7 @@ from pgregent.ports.peers import Evidence
 
 MAX_FRAME_BYTES = 256 * 1024
 RECEIVE_BUFFER_BYTES = 128 * 1024
-GOODBYE_S = 0.5
+CLOSE_TIMEOUT_S = 0.5
 _SIOCOUTQNSD = 0x894B
 
 WebSocket = aiohttp.ClientWebSocketResponse | web.WebSocketResponse
@@ -60,8 +60,8 @@ class Wire:
             case WSMsgType.BINARY:
                 return message.data
             case WSMsgType.CLOSE:
-                said = "".join(c for c in message.extra or "" if c.isprintable())
-                reason = f"the peer closed the connection ({said or 'no reason given'})"
+                message_text = "".join(c for c in message.extra or "" if c.isprintable())
+                reason = f"the peer closed the connection ({message_text or 'no reason given'})"
                 raise Ended(Evidence.PEER_LEFT, reason)
             case WSMsgType.ERROR if isinstance(message.data, aiohttp.WebSocketError):
                 raise Ended(Evidence.LOCAL, f"received an invalid frame ({message.data})")
@@ -77,7 +77,7 @@ class Wire:
         """
         try:
             with contextlib.suppress(TimeoutError, ConnectionError):
-                async with asyncio.timeout(GOODBYE_S):
+                async with asyncio.timeout(CLOSE_TIMEOUT_S):
                     await self._ws.close(code=1008, message=reason.encode("ascii", "replace")[:120])
         finally:
             with contextlib.suppress(OSError):

@@ -20,7 +20,7 @@ class Owner:
     gid: int
 
 
-def refusal(error: OSError, doing: str) -> Refused:
+def file_error(error: OSError, failure: str) -> Refused:
     """Return a Refused that states the `failure`, its cause, and what the operator can do."""
     match error.errno:
         case errno.ENOSPC | errno.EDQUOT:
@@ -31,16 +31,16 @@ def refusal(error: OSError, doing: str) -> Refused:
             hint = "the file system is read-only: remount it read-write"
         case _:
             hint = "check the path"
-    return Refused(f"{doing}: {error.strerror or error}; {hint}")
+    return Refused(f"{failure}: {error.strerror or error}; {hint}")
 
 
 @contextlib.contextmanager
-def refusing(failure: str, path: Path | None = None) -> Generator[None]:
+def file_errors(failure: str, path: Path | None = None) -> Generator[None]:
     """Turn an OSError into Refused; the message names `path`, or else the error's own file."""
     try:
         yield
     except OSError as error:
-        raise refusal(error, f"{failure} {path or error.filename}") from error
+        raise file_error(error, f"{failure} {path or error.filename}") from error
 
 
 def _user_name(uid: int) -> str:
@@ -65,7 +65,7 @@ def write_file(
     owner: Owner | None = None,
     *,
     durably: bool = True,
-    group_reads: bool = False,
+    group_access: bool = False,
 ) -> None:
     """Replace `path` atomically, with mode 0600, or 0640 if `group_access`. Raises Refused, and
     then the old file is unchanged.
@@ -81,7 +81,7 @@ def write_file(
         with open(fd, "wb") as file:
             if owner is not None:
                 os.fchown(fd, owner.uid, owner.gid)
-            if group_reads:
+            if group_access:
                 os.fchmod(fd, 0o640)
             file.write(data)
             file.flush()
@@ -93,10 +93,10 @@ def write_file(
     except OSError as error:
         with contextlib.suppress(OSError):
             temporary.unlink(missing_ok=True)
-        raise refusal(error, f"could not write {path}") from error
+        raise file_error(error, f"could not write {path}") from error
 
 
-def overwrite(path: Path, text: str) -> bool:
+def overwrite_in_place(path: Path, text: str) -> bool:
     """Overwrite a configuration file in place, padding `text` with empty lines. This needs no free
     disk space. Return True on success."""
     data = text.encode()
@@ -108,7 +108,7 @@ def overwrite(path: Path, text: str) -> bool:
         return False
 
 
-def group_reads(data_dir: Path) -> bool:
+def has_group_access(data_dir: Path) -> bool:
     """True if the data directory was created with initdb --allow-group-access, which lets the group
     read all its files, for example for backups."""
     return data_dir.stat().st_mode & 0o050 == 0o050
@@ -122,7 +122,7 @@ def set_owner(path: Path, owner: Owner | None) -> None:
 
 def remove_file(path: Path) -> None:
     """Remove `path` durably; a missing file is no error. Raises Refused."""
-    with refusing("could not remove", path):
+    with file_errors("could not remove", path):
         path.unlink(missing_ok=True)
         fsync_dir(path.parent)
 
@@ -131,7 +131,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class Files(Protocol):
+class FileRunner(Protocol):
     """Runs blocking file operations in the server's one file thread."""
 
     async def __call__(self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T: ...

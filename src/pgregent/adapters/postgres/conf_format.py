@@ -13,10 +13,10 @@ from pathlib import Path
 
 from pgregent.adapters.postgres.atomic_files import (
     Owner,
+    file_error,
+    file_errors,
     fsync_dir,
-    group_reads,
-    refusal,
-    refusing,
+    has_group_access,
     remove_file,
     write_file,
 )
@@ -31,7 +31,9 @@ HBA_CONF = "pg_hba.conf"
 IDENT_CONF = "pg_ident.conf"
 # Identifies the files that an agent wrote, also in 0.1.0: do not reword it.
 HEADER = "# Written by pgregent; edits are overwritten.\n"
-REMOVED = "# Taken out of postgresql.auto.conf (ALTER SYSTEM) by pgregent, the newest last.\n"
+REMOVED_HEADER = (
+    "# Taken out of postgresql.auto.conf (ALTER SYSTEM) by pgregent, the newest last.\n"
+)
 NAME_BYTES_MAX = 63
 
 ROLE_PARAMETERS = frozenset(
@@ -119,11 +121,11 @@ class Role:
     synchronous_standby_names: str = ""
     from_archive: bool = False
     """The standby waits for complete WAL files; PostgreSQL logs every attempt to fetch one."""
-    at_once: bool = False
+    no_apply_delay: bool = False
     """Replay without `recovery_min_apply_delay`, because the server is about to be promoted."""
     read_only: bool = False
     """Keep clients from writing just after a promotion, while logical slots are not ready."""
-    awaited_slots: tuple[str, ...] = ()
+    synchronized_slots: tuple[str, ...] = ()
     """The standbys' slots for which logical consumers wait."""
 
 
@@ -173,7 +175,7 @@ def upstream_options(upstream: Upstream) -> Mapping[str, str | int]:
         "user": upstream.user,
         "passfile": str(upstream.passfile),
         "dbname": "postgres",
-        "application_name": _member_name(upstream.application_name),
+        "application_name": _check_member_name(upstream.application_name),
         "connect_timeout": 3,
         "keepalives": 1,
         "keepalives_idle": 2,
@@ -185,7 +187,7 @@ def upstream_options(upstream: Upstream) -> Mapping[str, str | int]:
     }
 
 
-def _member_name(name: str) -> str:
+def _check_member_name(name: str) -> str:
     # PostgreSQL would truncate or mangle the name silently, and it would then match nothing.
     if not name or len(name.encode()) > NAME_BYTES_MAX or not name.isascii() or name == "*":
         raise Refused(
@@ -199,7 +201,7 @@ def quorum_names(k: int, names: Collection[str]) -> str:
     """Render synchronous_standby_names as ANY `k` (1..len) of `names`, in a stable order."""
     if not 1 <= k <= len(set(names)):
         raise Bug(f"ANY {k} of {sorted(names)}")
-    quoted = (_member_name(name).replace('"', '""') for name in sorted(set(names)))
+    quoted = (_check_member_name(name).replace('"', '""') for name in sorted(set(names)))
     return f"ANY {k} (" + ", ".join(f'"{name}"' for name in quoted) + ")"
 
 
@@ -227,10 +229,10 @@ def settings(parameters: Mapping[str, Value]) -> str:
     return "".join(_setting(name, parameters[name]) for name in sorted(parameters))
 
 
-def custom_conf(path: Path) -> bytes:
+def read_custom_conf(path: Path) -> bytes:
     """Read the operator's file, and make its include paths absolute so that a copy works elsewhere.
     Raises Refused if it cannot be read."""
-    with refusing("postgresql.custom_conf: could not read", path):
+    with file_errors("postgresql.custom_conf: could not read", path):
         text = path.read_text(encoding="utf-8", errors="surrogateescape")
 
     def absolute(line: re.Match[str]) -> str:
@@ -247,7 +249,7 @@ def custom_conf(path: Path) -> bytes:
 def role_conf(role: Role) -> str:
     """Render pgregent.role.conf. It sets every role parameter, to override all other files."""
     upstream = "" if role.upstream is None else upstream_conninfo(role.upstream)
-    awaited = ",".join(role.awaited_slots)
+    awaited = ",".join(role.synchronized_slots)
     return HEADER + "".join(
         (
             _setting("primary_conninfo", upstream),
@@ -255,7 +257,7 @@ def role_conf(role: Role) -> str:
             _setting("restore_command", role.restore_command),
             _setting("recovery_target_timeline", "latest"),
             _setting("synchronous_standby_names", role.synchronous_standby_names),
-            _setting("recovery_min_apply_delay", 0) if role.at_once else "",
+            _setting("recovery_min_apply_delay", 0) if role.no_apply_delay else "",
             _setting("wal_retrieve_retry_interval", "5s") if role.from_archive else "",
             _setting("default_transaction_read_only", True) if role.read_only else "",
             _setting("synchronized_standby_slots", awaited) if awaited else "",
@@ -269,7 +271,7 @@ def _setting(name: str, value: Value) -> str:
     return f"{name} = {conf_value(value)}\n"
 
 
-def lines_conf(lines: Iterable[str]) -> str:
+def records_conf(lines: Iterable[str]) -> str:
     """Render pg_hba.conf or pg_ident.conf with the given records."""
     records = tuple(lines)
     for record in records:
@@ -293,19 +295,19 @@ def _pass_field(value: str) -> str:
     return value.replace("\\", "\\\\").replace(":", "\\:")
 
 
-def is_agents(file: Path) -> bool:
+def is_written_by_agent(file: Path) -> bool:
     """True if an agent wrote this file. Used as the base file, it would include itself."""
     with file.open("rb") as opened:
         return opened.readline() == HEADER.encode()
 
 
-def keep_base(conf_dir: Path, data_dir: Path, owner: Owner | None = None) -> None:
+def ensure_base_conf(conf_dir: Path, data_dir: Path, owner: Owner | None = None) -> None:
     """Rename the original postgresql.conf to postgresql.base.conf, once. If `conf_dir` has no such
     file, copy the postgresql.base.conf of `data_dir`. Raises Refused."""
     base, original = conf_dir / BASE_CONF, conf_dir / POSTGRESQL_CONF
     if base.exists():
         return
-    if not original.exists() or is_agents(original):
+    if not original.exists() or is_written_by_agent(original):
         before = data_dir / BASE_CONF
         none = b"# There was no postgresql.conf when pgregent took over.\n"
         write_file(base, before.read_bytes() if before.exists() else none, owner)
@@ -314,7 +316,7 @@ def keep_base(conf_dir: Path, data_dir: Path, owner: Owner | None = None) -> Non
         original.rename(base)
         fsync_dir(conf_dir)
     except OSError as error:
-        raise refusal(error, f"could not rename {original} to {base.name}") from error
+        raise file_error(error, f"could not rename {original} to {base.name}") from error
 
 
 def set_standby_signal(data_dir: Path, present: bool, owner: Owner | None = None) -> None:
@@ -322,7 +324,7 @@ def set_standby_signal(data_dir: Path, present: bool, owner: Owner | None = None
     # A recovery.signal left in place would promote the server to a timeline of its own choice.
     remove_file(data_dir / "recovery.signal")
     if present:
-        group = group_reads(data_dir)
-        write_file(data_dir / "standby.signal", b"", owner, group_reads=group)
+        group = has_group_access(data_dir)
+        write_file(data_dir / "standby.signal", b"", owner, group_access=group)
     else:
         remove_file(data_dir / "standby.signal")

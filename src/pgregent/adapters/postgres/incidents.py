@@ -13,10 +13,10 @@ from pgregent.core.types import Problem
 
 FILE = "incidents.json"
 """In the state directory. Removing the file clears the reports."""
-REPORTED_FOR = 86400.0
-MOST = 10
+REPORTED_FOR_S = 86400.0
+INCIDENTS_MAX = 10
 
-_ADDING = threading.Lock()
+_LOCK = threading.Lock()
 """At a promotion, several threads add incidents."""
 
 log = logging.getLogger("pgregent")
@@ -24,9 +24,9 @@ log = logging.getLogger("pgregent")
 
 def add(state_dir: Path, problem: Problem) -> None:
     """Report `problem` from now on. Only the newest INCIDENTS_MAX are kept."""
-    with _ADDING:
+    with _LOCK:
         others = [entry for entry in _read(state_dir) if entry[0] != problem]
-        entries = [*others, (problem, time.time())][-MOST:]
+        entries = [*others, (problem, time.time())][-INCIDENTS_MAX:]
         stored = [{"kind": p.kind, "text": p.text, "at": at} for p, at in entries]
         try:
             write_file(state_dir / FILE, json.dumps(stored, indent=1) + "\n")
@@ -45,4 +45,4 @@ def _read(state_dir: Path) -> list[tuple[Problem, float]]:
         found = [(Problem(str(e["kind"]), str(e["text"])), float(e["at"])) for e in entries]
     except (OSError, ValueError, KeyError, TypeError):
         return []
-    return [(problem, at) for problem, at in found if time.time() - at < REPORTED_FOR]
+    return [(problem, at) for problem, at in found if time.time() - at < REPORTED_FOR_S]

@@ -8,7 +8,7 @@ from functools import partial
 from typing import NamedTuple
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.atomic_files import Files
+from pgregent.adapters.postgres.atomic_files import FileRunner
 from pgregent.adapters.postgres.conf import conf_files
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.queries import config as config_queries
@@ -18,7 +18,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import FOLLOWED, Upstream
 
 POLL = 0.005
-REMEDY_PATIENCE = 1.0
+LOGIN_RECOVERY_TIMEOUT = 1.0
 """Seconds to wait after a reload for a server that rejected the agent's login to accept it."""
 RELOAD_TIMEOUT = 5.0
 """Seconds to wait for the server to reload its configuration."""
@@ -38,12 +38,12 @@ class LiveConfig:
     def __init__(
         self,
         config: Callable[[], ServerConfig],
-        followed: Callable[[], Upstream],
+        upstream_cluster: Callable[[], Upstream],
         observer: Observer,
         supervisor: Supervisor,
-        files: Files,
+        files: FileRunner,
     ) -> None:
-        self._config, self._followed = config, followed
+        self._config, self._upstream_cluster = config, upstream_cluster
         self._observer, self._supervisor, self._files = observer, supervisor, files
         self.open_to_clients: bool | None = None
         """Whether pg_hba.conf accepts clients; None if an earlier agent wrote the file."""
@@ -72,10 +72,10 @@ class LiveConfig:
         guard = await self._supervisor.connect()
         self.changed_at = time.time()
         await guard.signal("HUP")
-        until = time.monotonic() + REMEDY_PATIENCE
-        while self._observer.refusal and time.monotonic() < until:
+        until = time.monotonic() + LOGIN_RECOVERY_TIMEOUT
+        while self._observer.login_error and time.monotonic() < until:
             await asyncio.sleep(POLL)
-            await self._observer.answers()
+            await self._observer.check_login()
 
     def _rewrite(self) -> None:
         conf_files.write_static(self._config())
@@ -86,19 +86,23 @@ class LiveConfig:
     def rewrite_password(self) -> None:
         """Write the current replication password, and the upstream cluster's current address."""
         if self._follows_upstream_cluster():
-            self.role = self.role._replace(upstream=self._followed())
+            self.role = self.role._replace(upstream=self._upstream_cluster())
         if self.role.upstream is not None:
             conf_files.write_role(self._config(), *self.role)
 
     def _follows_upstream_cluster(self) -> bool:
-        source = self.role.upstream
+        upstream = self.role.upstream
         return (
-            source is not None and source.name == FOLLOWED and self._config().followed is not None
+            upstream is not None
+            and upstream.name == FOLLOWED
+            and self._config().upstream_cluster is not None
         )
 
     async def choose_hosts(self) -> None:
         """Let a standby leader stream from an upstream standby only while there is no primary."""
-        if self._follows_upstream_cluster() and self.role.upstream != (wanted := self._followed()):
+        if self._follows_upstream_cluster() and self.role.upstream != (
+            wanted := self._upstream_cluster()
+        ):
             self.role = self.role._replace(upstream=wanted)
             with contextlib.suppress(Refused, Unavailable):
                 await self._files(conf_files.write_role, self._config(), *self.role)

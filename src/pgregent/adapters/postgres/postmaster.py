@@ -13,18 +13,18 @@ from pathlib import Path
 
 from pgregent.core.errors import Unavailable
 
-EMPTY_TIMEOUT_S = 10.0
+KILL_TIMEOUT_S = 10.0
 PID_FILE_COPY = "postmaster.pid"
 
 
-async def empty_data_directory(data_dir: Path, timeout_s: float = EMPTY_TIMEOUT_S) -> int:
+async def kill_data_dir_processes(data_dir: Path, timeout_s: float = KILL_TIMEOUT_S) -> int:
     """Kill every process that uses `data_dir`, and return their number. No file is removed.
 
     That means processes with this working directory, those attached to the server's shared memory,
     and their descendants. Interactive shells, this process and its ancestors are spared. Raises
     Unavailable if it cannot prove within `timeout_s` that none is left.
     """
-    work = asyncio.ensure_future(asyncio.to_thread(_empty, data_dir, timeout_s))
+    work = asyncio.ensure_future(asyncio.to_thread(_kill_until_gone, data_dir, timeout_s))
     # /proc can hang with the disk that a process works in: abandon, do not await, the thread.
     await asyncio.wait([work], timeout=timeout_s + 1.0)
     if not work.done():
@@ -39,10 +39,10 @@ class ProcessStat:
     state: str
     parent: int
     terminal: int
-    born: int
+    start_ticks: int
 
 
-def _empty(data_dir: Path, timeout_s: float) -> int:
+def _kill_until_gone(data_dir: Path, timeout_s: float) -> int:
     try:
         directory = data_dir.stat()
     except FileNotFoundError:
@@ -52,20 +52,20 @@ def _empty(data_dir: Path, timeout_s: float) -> int:
     if os.geteuid() not in (0, directory.st_uid):
         owner = f"uid {directory.st_uid}, the owner of {data_dir}"
         raise Unavailable("guard", f"cannot see the processes of {owner}; run as that user")
-    give_up = time.monotonic() + timeout_s
+    deadline = time.monotonic() + timeout_s
     killed: set[int] = set()
     clean = 0
     while clean < 2:  # one scan can miss a process that is forked meanwhile
-        victims = _victims(data_dir, directory)
+        victims = _find_processes(data_dir, directory)
         for pid, seen in victims.items():
             _kill(pid, seen)
         killed |= victims.keys()
         for pid in killed:
             with contextlib.suppress(OSError):  # a child if this process is init or a subreaper
                 os.waitpid(pid, os.WNOHANG)
-        problem = _remains(data_dir, victims)
+        problem = _why_still_in_use(data_dir, victims)
         clean = clean + 1 if problem is None else 0
-        if problem is not None and time.monotonic() >= give_up:
+        if problem is not None and time.monotonic() >= deadline:
             raise Unavailable("guard", f"{data_dir} is still in use: {problem}")
         time.sleep(0 if clean else 0.01)
     return len(killed)
@@ -73,12 +73,14 @@ def _empty(data_dir: Path, timeout_s: float) -> int:
 
 def _kill(pid: int, seen: ProcessStat) -> None:
     process = process_stat(pid)
-    if process is not None and process.born == seen.born:  # else a new process has this pid
+    if (
+        process is not None and process.start_ticks == seen.start_ticks
+    ):  # else a new process has this pid
         with contextlib.suppress(OSError):
             os.kill(pid, signal.SIGKILL)
 
 
-def _remains(data_dir: Path, victims: Mapping[int, ProcessStat]) -> str | None:
+def _why_still_in_use(data_dir: Path, victims: Mapping[int, ProcessStat]) -> str | None:
     if victims:
         return f"could not kill processes {sorted(victims)}"
     pid, segment = _pid_file(data_dir)
@@ -91,7 +93,7 @@ def _remains(data_dir: Path, victims: Mapping[int, ProcessStat]) -> str | None:
     return None
 
 
-def _victims(data_dir: Path, directory: os.stat_result) -> dict[int, ProcessStat]:
+def _find_processes(data_dir: Path, directory: os.stat_result) -> dict[int, ProcessStat]:
     processes = _processes()
     spared, ancestor = {os.getpid()}, os.getppid()
     while ancestor in processes:
@@ -108,7 +110,7 @@ def _victims(data_dir: Path, directory: os.stat_result) -> dict[int, ProcessStat
     victims = {
         pid: process
         for pid, process in living.items()
-        if _belongs(pid, process, directory, segment)
+        if _uses_data_dir(pid, process, directory, segment)
     }
     while more := {i: p for i, p in living.items() if p.parent in victims and i not in victims}:
         victims |= more
@@ -128,7 +130,7 @@ def process_stat(pid: int) -> ProcessStat | None:
     return ProcessStat(fields[0], int(fields[1]), int(fields[4]), int(fields[19]))
 
 
-def _belongs(
+def _uses_data_dir(
     pid: int, process: ProcessStat, directory: os.stat_result, segment: int | None
 ) -> bool:
     proc = Path(f"/proc/{pid}")
@@ -146,7 +148,7 @@ def _belongs(
         return False  # gone meanwhile
 
 
-def remember_pid_file(data_dir: Path, state_dir: Path, postmaster: int) -> None:
+def save_pid_file(data_dir: Path, state_dir: Path, postmaster: int) -> None:
     """Save the head of postmaster.pid if `postmaster` wrote it, and not another server that blocks
     this start. Raises OSError, also if the file does not exist yet."""
     head = pid_file_head(data_dir)
@@ -175,7 +177,7 @@ def postmaster_status(data_dir: Path, postmaster: int | None) -> str:
     return lines[7].strip() if written else "starting"
 
 
-def listens_at(data_dir: Path) -> tuple[str, int] | None:
+def listen_address(data_dir: Path) -> tuple[str, int] | None:
     """Return the running server's first listen address and port, if written yet. Raises OSError."""
     lines = (data_dir / "postmaster.pid").read_text(errors="replace").splitlines()
     return (lines[5].strip(), int(lines[3])) if len(lines) > 5 else None

@@ -23,7 +23,7 @@ log = logging.getLogger("pgregent")
 CHECK_S = 5.0
 _UNKNOWN = re.compile('unrecognized configuration parameter "([^"]+)"')
 
-EMPTY_PROMISES = {
+DURABILITY_PARAMETERS = {
     "fsync": ("on",),
     "full_page_writes": ("on",),
     "synchronous_commit": ("on", "remote_apply"),
@@ -34,7 +34,7 @@ EMPTY_PROMISES = {
 def check_parameters(parameters: Mapping[str, str]) -> None:
     """Raise Refused for a parameter with which an acknowledged commit could be lost."""
     found: list[str] = []
-    for name, allowed in EMPTY_PROMISES.items():
+    for name, allowed in DURABILITY_PARAMETERS.items():
         value = parameters.get(name, allowed[0]).lower()
         truth = "on" if value in ("true", "yes", "1") else value
         if truth not in allowed:
@@ -63,11 +63,11 @@ def check_data_dir(data_dir: Path, bin_dir: Path, system_id: str) -> None:
             "PostgreSQL data directory: set another data_dir, or move these files away"
         )
     found = (data_dir / "PG_VERSION").read_text().strip()
-    have = installation.postgres_version(bin_dir)
-    if found != str(have.major):
+    installed = installation.postgres_version(bin_dir)
+    if found != str(installed.major):
         raise Refused(
             f"data_dir {data_dir} was initialized by PostgreSQL {found}, but "
-            f"{bin_dir} contains version {have}; set bin_dir to version {found}"
+            f"{bin_dir} contains version {installed}; set bin_dir to version {found}"
         )
     control = controldata(bin_dir, data_dir)
     if system_id and (identifier := str(control.system_identifier)) != system_id:
@@ -86,8 +86,8 @@ def check_replication(config: ServerConfig) -> None:
             f"postgresql.parameters.wal_level: found {level}, expected replica or logical: "
             "no standby could stream; remove this parameter"
         )
-    least = {"max_wal_senders": 2, "max_replication_slots": 1 if config.use_slots else 0}
-    for name, minimum in least.items():
+    minimums = {"max_wal_senders": 2, "max_replication_slots": 1 if config.use_slots else 0}
+    for name, minimum in minimums.items():
         value = config.parameters.get(name, "")
         if value.isdigit() and int(value) < minimum:
             found.append(
@@ -105,10 +105,12 @@ async def check_configuration(config: ServerConfig, before: ServerConfig | None 
     configuration: an error that it already has does not block an unrelated change.
     """
     check_parameters(config.parameters)
-    if before is not None and _starts_with(config) == _starts_with(before):
+    if before is not None and _startup_inputs(config) == _startup_inputs(before):
         return
     unknown = await unknown_parameters(config)
-    config = without(config, unknown if before is None else unknown & before.parameters.keys())
+    config = without_parameters(
+        config, unknown if before is None else unknown & before.parameters.keys()
+    )
     check_replication(config)
     await check_values(config)
     await check_files(config)
@@ -122,7 +124,7 @@ async def current_custom_conf(config: ServerConfig) -> bytes | None:
     if config.custom_conf_path is None:
         return config.custom_conf
     try:
-        content = await asyncio.to_thread(conf_format.custom_conf, config.custom_conf_path)
+        content = await asyncio.to_thread(conf_format.read_custom_conf, config.custom_conf_path)
         if content != config.custom_conf:
             await check_configuration(replace(config, custom_conf=content), config)
     except Refused as refused:
@@ -131,29 +133,29 @@ async def current_custom_conf(config: ServerConfig) -> bytes | None:
     return content
 
 
-async def complaints(config: ServerConfig, *, on_its_host: bool) -> list[str]:
+async def collect_errors(config: ServerConfig, *, on_member_host: bool) -> list[str]:
     """Return all errors that would stop an agent from starting. With `on_its_host`, also check the
     configured directories on this machine."""
-    config = without(config, await unknown_parameters(config))
+    config = without_parameters(config, await unknown_parameters(config))
     found: list[str] = []
-    with _noting(found):
+    with _collect_refusal(found):
         check_parameters(config.parameters)
-    with _noting(found):
+    with _collect_refusal(found):
         check_replication(config)
-    with _noting(found):
-        if on_its_host:
+    with _collect_refusal(found):
+        if on_member_host:
             await check_files(config)
         else:
             check_own_login(config)
-    with _noting(found):
+    with _collect_refusal(found):
         await check_values(config)
-        if on_its_host:
+        if on_member_host:
             await check_start(config)
     return found
 
 
 @contextlib.contextmanager
-def _noting(found: list[str]) -> Generator[None]:
+def _collect_refusal(found: list[str]) -> Generator[None]:
     try:
         yield
     except Refused as refused:
@@ -165,7 +167,7 @@ async def unknown_parameters(config: ServerConfig) -> frozenset[str]:
     return (await _parse(config, conf_format.settings(config.parameters).encode())).unknown
 
 
-def without(config: ServerConfig, unknown: Collection[str]) -> ServerConfig:
+def without_parameters(config: ServerConfig, unknown: Collection[str]) -> ServerConfig:
     """Return the configuration without these parameters."""
     kept = {name: value for name, value in config.parameters.items() if name not in unknown}
     return replace(config, parameters=kept)
@@ -174,20 +176,20 @@ def without(config: ServerConfig, unknown: Collection[str]) -> ServerConfig:
 async def check_values(config: ServerConfig) -> None:
     """Raise Refused for parameters that PostgreSQL's parser does not accept."""
     parameters = conf_format.settings({**CLUSTER_PARAMETERS, **config.parameters})
-    said = await _parse(config, parameters.encode())
-    if said.code:
+    result = await _parse(config, parameters.encode())
+    if result.code:
         # The line numbers are those of a temporary file.
-        shown = re.sub(r" line \d+(, near [^;]*)?", "", said.text)
+        shown = re.sub(r" line \d+(, near [^;]*)?", "", result.text)
         raise Refused(f"postgresql.parameters: PostgreSQL would not start: {shown}")
 
 
 async def check_start(config: ServerConfig) -> None:
     """Raise Refused if a trial start in a temporary data directory fails."""
-    if found := await dry_run.complaint(config):
+    if found := await dry_run.find_start_error(config):
         raise Refused(f"PostgreSQL would not start with this configuration: {found}")
 
 
-def _starts_with(config: ServerConfig) -> tuple[object, ...]:
+def _startup_inputs(config: ServerConfig) -> tuple[object, ...]:
     return (config.parameters, config.pg_hba, config.pg_ident, config.custom_conf)
 
 
@@ -197,7 +199,7 @@ async def check_files(config: ServerConfig) -> None:
     check_own_login(config)
     folder = config.config_dir
     if folder is not None and not folder.is_dir():
-        if not _command_comes_first(config):
+        if not _command_may_create_dirs(config):
             raise Refused(f"postgresql.config_dir {folder}: no such directory; create it")
     elif folder is not None and not os.access(folder, os.W_OK | os.X_OK):
         raise Refused(
@@ -205,20 +207,20 @@ async def check_files(config: ServerConfig) -> None:
         )
     if config.custom_conf is None:
         return
-    said = await _parse(config, config.custom_conf)
-    if said.code:
+    result = await _parse(config, config.custom_conf)
+    if result.code:
         # PostgreSQL quotes the text near an error, which may be a secret.
-        shown = re.sub(r", near [^;]*", "", said.text)
+        shown = re.sub(r", near [^;]*", "", result.text)
         raise Refused(f"postgresql.custom_conf: PostgreSQL would not start: {shown}")
     # pg_rewind would run recovery in the directory that this parameter names.
-    if said.data_directory not in ("", os.path.realpath(config.data_dir)):
+    if result.data_directory not in ("", os.path.realpath(config.data_dir)):
         raise Refused(
-            f"postgresql.custom_conf: found data_directory {said.data_directory}, expected none, "
+            f"postgresql.custom_conf: found data_directory {result.data_directory}, expected none, "
             f"or postgresql.data_dir, which is {config.data_dir}: remove it from that file"
         )
 
 
-def _command_comes_first(config: ServerConfig) -> bool:
+def _command_may_create_dirs(config: ServerConfig) -> bool:
     """True if a command such as pg_createcluster may still create data_dir and config_dir."""
     commands = config.restoration is not None or any(m.command for m in config.replica_methods)
     return commands and not os.path.exists(config.data_dir / "PG_VERSION")
@@ -226,35 +228,37 @@ def _command_comes_first(config: ServerConfig) -> bool:
 
 def check_own_login(config: ServerConfig) -> None:
     """Raise Refused if pg_hba locks the agent out, or needs an unset replication password."""
-    if _has_own_hba(config):
+    if _has_operator_hba(config):
         return
     _check_replication_password(config)
-    user, lines = config.superuser.user, config.first_hba
-    known = bool(config.superuser.password)
+    user, lines = config.superuser.user, config.initial_hba
+    has_secret = bool(config.superuser.password)
     if config.use_unix_socket:
-        if not hba.may_log_in(lines, hba.Login(user, "postgres", "", known)):
+        if not hba.may_log_in(lines, hba.Login(user, "postgres", "", has_secret)):
             raise Refused(
-                f"pg_hba: found no line `local all {user} {'…' if known else 'peer'}`, expected "
-                "one, because postgresql.use_unix_socket is true: the agent could not log in; "
-                "add it"
+                f"pg_hba: found no line `local all {user} {'…' if has_secret else 'peer'}`, "
+                "expected one, because postgresql.use_unix_socket is true: the agent could not "
+                "log in; add it"
             )
         return
     host = config.tcp_host
     addresses = ("127.0.0.1", "::1") if host == "localhost" else (host,)
     if not is_address(addresses[0]):
         return  # A host name's address may change, so it proves nothing.
-    known = known or "sslcert" in config.superuser.options
-    if not any(hba.may_log_in(lines, hba.Login(user, "postgres", a, known)) for a in addresses):
-        method = "scram-sha-256" if known else "trust"
+    has_secret = has_secret or "sslcert" in config.superuser.options
+    if not any(
+        hba.may_log_in(lines, hba.Login(user, "postgres", a, has_secret)) for a in addresses
+    ):
+        method = "scram-sha-256" if has_secret else "trust"
         line = f"host all {user} {addresses[0]}/{128 if ':' in addresses[0] else 32} {method}"
-        without = "" if known else " without a password"
+        qualifier = "" if has_secret else " without a password"
         raise Refused(
             f"pg_hba: no line allows the agent to connect to its own server at {host} as "
-            f"{user}{without}: add the line `{line}`, before any reject line"
+            f"{user}{qualifier}: add the line `{line}`, before any reject line"
         )
 
 
-def _has_own_hba(config: ServerConfig) -> bool:
+def _has_operator_hba(config: ServerConfig) -> bool:
     """True if the operator manages pg_hba.conf. It can change at any time, so it is not checked."""
     return not config.pg_hba and os.path.exists(config.conf_dir / conf_format.HBA_CONF)
 
@@ -262,7 +266,7 @@ def _has_own_hba(config: ServerConfig) -> bool:
 def _check_replication_password(config: ServerConfig) -> None:
     # initdb's lines trust the server's own host, which helps no standby.
     own_host, role = {"127.0.0.1/32", "::1/128"}, config.replication
-    lines = [line for line in config.first_hba if own_host.isdisjoint(line.split())]
+    lines = [line for line in config.initial_hba if own_host.isdisjoint(line.split())]
     login = hba.Login(role.user, "replication", None)
     if role.password or hba.may_log_in(lines, replace(login, has_password=False)):
         return
@@ -275,12 +279,12 @@ def _check_replication_password(config: ServerConfig) -> None:
 
 def check_members_login(config: ServerConfig) -> None:
     """Raise Refused for a pg_hba that certainly locks the other members out of a primary."""
-    if _has_own_hba(config):
+    if _has_operator_hba(config):
         return
-    lines = config.first_hba
+    lines = config.initial_hba
     needed = (
         (config.replication.user, "replication", "standbys could not stream"),
-        (config.rewinder.user, "postgres", "pg_rewind could not repair a member"),
+        (config.rewind_role.user, "postgres", "pg_rewind could not repair a member"),
     )
     for user, database, why in needed:
         if not hba.may_log_in(lines, hba.Login(user, database, None)):
@@ -293,7 +297,7 @@ def check_members_login(config: ServerConfig) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class _Said:
+class _ParseResult:
     """The result of PostgreSQL's parser. `code` is 0 if it found no error or did not respond."""
 
     code: int = 0
@@ -304,14 +308,14 @@ class _Said:
     """The parameters that this PostgreSQL does not know."""
 
 
-async def _parse(config: ServerConfig, content: bytes) -> _Said:
+async def _parse(config: ServerConfig, content: bytes) -> _ParseResult:
     try:
-        return await _asked(config, content)
+        return await _run_parser(config, content)
     except OSError:  # including TimeoutError
-        return _Said()
+        return _ParseResult()
 
 
-async def _asked(config: ServerConfig, content: bytes) -> _Said:
+async def _run_parser(config: ServerConfig, content: bytes) -> _ParseResult:
     with tempfile.TemporaryDirectory(prefix="pgregent-check-") as folder:
         file = Path(folder) / "postgresql.conf"
         # Use a file: every user of the machine can read command-line arguments.
@@ -333,17 +337,17 @@ async def _asked(config: ServerConfig, content: bytes) -> _Said:
                 await process.wait()
         shown = err.decode(errors="replace").replace(f' in file "{file}"', "")
         place = os.path.realpath(out.decode(errors="replace").strip())
-        return _Said(
+        return _ParseResult(
             code=process.returncode or 0,
-            text=_shown(shown),
+            text=_one_line(shown),
             data_directory="" if place == os.path.realpath(folder) else place,
             unknown=frozenset(_UNKNOWN.findall(shown)),
         )
 
 
-def _shown(said: str) -> str:
+def _one_line(output: str) -> str:
     """Join the parser's messages into one line, omitting follow-up errors."""
-    lines = [line.partition(": ")[2].strip() for line in said.splitlines()]
+    lines = [line.partition(": ")[2].strip() for line in output.splitlines()]
     noise = re.compile(r"contains errors|skipping missing")
     kept = [line for line in lines if line and not noise.search(line)]
     return "; ".join(kept[:5]) or "the configuration parser rejected the values"

@@ -5,7 +5,7 @@ import time
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.monitor.observer import Observer
-from pgregent.adapters.postgres.process.progress import while_it_goes_on
+from pgregent.adapters.postgres.process.progress import wait_while_progressing
 from pgregent.adapters.postgres.process.shutdown import NO_LIMIT
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
@@ -13,15 +13,15 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.adapters.postgres.wal.timelines import (
     ensure_history,
-    fill_history,
     history_files,
     is_stub,
+    write_history_chain,
 )
 from pgregent.core.errors import Unavailable
 
-CHECKPOINT_PATIENCE = 300.0
+CHECKPOINT_TIMEOUT = 300.0
 PROMOTE_TIMEOUT = 15.0
-REPLAY_PATIENCE = 15.0
+REPLAY_TIMEOUT = 15.0
 """Each of these timeouts is in seconds, and counts from the last progress."""
 POLL = 0.005
 
@@ -31,22 +31,22 @@ def fill_history_below(config: ServerConfig, term: int) -> None:
     ancestor's file, rebuild it: a stub in its place could reach the archive."""
     files = history_files(config.data_dir)
     if newest := max((n for n, text in files.items() if not is_stub(text)), default=0):
-        fill_history(config.data_dir, newest, files[newest], config.owner)
+        write_history_chain(config.data_dir, newest, files[newest], config.owner)
     ensure_history(config.data_dir, {}, below=term, owner=config.owner)
 
 
 async def finish_replay(conn: sql.Connection, observer: Observer) -> None:
     """Wait until all received WAL is replayed, terminating sessions that block replay. Lowering
     max_standby_streaming_delay would not help: blocked replay does not reread it."""
-    until, replayed = time.monotonic() + REPLAY_PATIENCE, 0
+    until, replayed = time.monotonic() + REPLAY_TIMEOUT, 0
     while time.monotonic() < until:
         status = await status_queries.observe(conn)
         if not status.in_recovery or status.replay_lsn >= status.receive_lsn:
             return
         if status.replay_lsn > replayed:
-            until, replayed = time.monotonic() + REPLAY_PATIENCE, status.replay_lsn
-            observer.replay_goes_on(status)
-        if await status_queries.startup_waits_for_wal(conn):
+            until, replayed = time.monotonic() + REPLAY_TIMEOUT, status.replay_lsn
+            observer.record_replay_progress(status)
+        if await status_queries.is_waiting_for_wal(conn):
             return
         await promotion_queries.terminate_sessions_blocking_replay(conn)
         await asyncio.sleep(POLL)
@@ -57,8 +57,8 @@ async def end_recovery(conn: sql.Connection, observer: Observer) -> int:
     """Promote, and return the new timeline. This takes long with many files on a slow disk."""
     work = promotion_queries.promote(conn, timeout=NO_LIMIT)
     try:
-        done = await while_it_goes_on(
-            work, observer.postmaster, PROMOTE_TIMEOUT, observer.promotion_goes_on
+        done = await wait_while_progressing(
+            work, observer.postmaster, PROMOTE_TIMEOUT, observer.record_promotion_progress
         )
     except TimeoutError:
         raise Unavailable("postgres", "timed out waiting for the promotion to complete") from None
@@ -69,6 +69,6 @@ async def checkpoint(conn: sql.Connection, observer: Observer) -> None:
     """Run CHECKPOINT, and wait for as long as it makes progress."""
     work = promotion_queries.checkpoint(conn, timeout=NO_LIMIT)
     try:
-        await while_it_goes_on(work, observer.postmaster, CHECKPOINT_PATIENCE)
+        await wait_while_progressing(work, observer.postmaster, CHECKPOINT_TIMEOUT)
     except TimeoutError:
         raise Unavailable("postgres", "timed out waiting for CHECKPOINT: no progress") from None

@@ -3,13 +3,13 @@
 import asyncio
 import time
 
-from pgregent.adapters.postgres.atomic_files import Files
+from pgregent.adapters.postgres.atomic_files import FileRunner
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.standby.seal import until_sealed
+from pgregent.adapters.postgres.standby.seal import wait_until_sealed
 from pgregent.adapters.postgres.wal import torn_record
-from pgregent.adapters.postgres.wal.first_segment import fill_holes
+from pgregent.adapters.postgres.wal.first_segment import complete_first_segments
 from pgregent.adapters.postgres.wal.timelines import forks
 from pgregent.core.errors import Unavailable
 from pgregent.core.types import Position
@@ -18,14 +18,14 @@ from pgregent.ports.postgres import Upstream
 SEAL_TIMEOUT = 10.0
 CATCH_UP_TIMEOUT = 10.0
 POLL = 0.005
-MOST_RECORDS = 100_000
+MAX_RECORDS = 100_000
 """How many unreplayed records a vote scans for the last complete one (about 0.5 s)."""
 
 
 class SealedWal:
     """Tracks whether the WAL has been checked for a torn record (see wal.torn_record)."""
 
-    def __init__(self, observer: Observer, files: Files) -> None:
+    def __init__(self, observer: Observer, files: FileRunner) -> None:
         self._observer, self._files = observer, files
         self.needs_restart = False
         """True if recovery has read the start of a torn record that has since been overwritten."""
@@ -35,30 +35,30 @@ class SealedWal:
     async def cut_after_replay(self, config: ServerConfig) -> None:
         """Wait for the seal, then overwrite a torn record behind the replayed WAL."""
         async with self._observer.connection() as conn:
-            await until_sealed(conn, config)
-            await self._cut(config, (await status_queries.observe(conn)).replay_lsn)
+            await wait_until_sealed(conn, config)
+            await self._cut_torn_record(config, (await status_queries.observe(conn)).replay_lsn)
 
     async def final_end(self, config: ServerConfig) -> Position:
         """Wait for the seal, repair the last segment, and return the end of WAL."""
         async with self._observer.connection() as conn:
-            await until_sealed(conn, config)
+            await wait_until_sealed(conn, config)
             until = time.monotonic() + SEAL_TIMEOUT
             while time.monotonic() < until:
-                position = await self._observer.log_end(conn, most=MOST_RECORDS)
+                position = await self._observer.wal_end(conn, max_records=MAX_RECORDS)
                 if position is not None:
-                    await self._files(fill_holes, config.data_dir, position.lsn)
-                    await self._cut(config, position.lsn)
+                    await self._files(complete_first_segments, config.data_dir, position.lsn)
+                    await self._cut_torn_record(config, position.lsn)
                     return position
                 await asyncio.sleep(POLL)
         raise Unavailable("postgres", f"recovery is still reading WAL after {SEAL_TIMEOUT:.0f} s")
 
-    async def _cut(self, config: ServerConfig, known: int) -> None:
-        found = await self._files(torn_record.cut, config.data_dir, known)
-        self.needs_restart, self.checked = found or self.needs_restart, True
+    async def _cut_torn_record(self, config: ServerConfig, valid_lsn: int) -> None:
+        was_torn = await self._files(torn_record.erase, config.data_dir, valid_lsn)
+        self.needs_restart, self.checked = was_torn or self.needs_restart, True
 
     def expect_more(self) -> None:
         """Forget the end of WAL. Call this before adding WAL, which may fail half-way."""
-        self._observer.forget()
+        self._observer.clear_observation()
         self.checked = False
 
     async def wait_for(self, lsn: int) -> None:
@@ -66,7 +66,7 @@ class SealedWal:
         async with self._observer.connection() as conn:
             deadline = time.monotonic() + CATCH_UP_TIMEOUT
             while time.monotonic() < deadline:
-                end = await self._observer.log_end(conn)
+                end = await self._observer.wal_end(conn)
                 if end is not None and end.lsn >= lsn:
                     return
                 await asyncio.sleep(POLL)
@@ -79,6 +79,9 @@ class SealedWal:
         receiver = status.walreceiver
         if receiver is None or receiver.status != "streaming":
             return False
-        began = (await self._files(forks, config.data_dir)).get(receiver.received_timeline)
-        there = (receiver.sender_host, receiver.sender_port) == (upstream.host, upstream.port)
-        return there and (began is None or status.replay_lsn > began.switch_lsn)
+        fork = (await self._files(forks, config.data_dir)).get(receiver.received_timeline)
+        same_address = (receiver.sender_host, receiver.sender_port) == (
+            upstream.host,
+            upstream.port,
+        )
+        return same_address and (fork is None or status.replay_lsn > fork.switch_lsn)

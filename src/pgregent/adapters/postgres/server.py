@@ -14,7 +14,7 @@ from typing import ParamSpec, TypeVar
 from pgregent.adapters.postgres import incidents, promotion, slot_files, sql
 from pgregent.adapters.postgres.adoption import unmanaged
 from pgregent.adapters.postgres.archive.completeness import Archiving
-from pgregent.adapters.postgres.background import SideWork
+from pgregent.adapters.postgres.background import BackgroundTasks
 from pgregent.adapters.postgres.conf import conf_files, post_bootstrap
 from pgregent.adapters.postgres.datadir import diverged_wal, rewind, roles
 from pgregent.adapters.postgres.datadir.replacement import Replacement
@@ -22,7 +22,7 @@ from pgregent.adapters.postgres.live_config import POLL, RELOAD_TIMEOUT, LiveCon
 from pgregent.adapters.postgres.monitor import disks, end_of_wal, server_log
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.monitor.probe import probe
-from pgregent.adapters.postgres.monitor.safety_settings import SettingsWatch
+from pgregent.adapters.postgres.monitor.safety_settings import SettingsMonitor
 from pgregent.adapters.postgres.preflight import current_custom_conf
 from pgregent.adapters.postgres.queries import barrier as barrier_queries
 from pgregent.adapters.postgres.queries import config as config_queries
@@ -32,14 +32,14 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.slots import logical, physical
 from pgregent.adapters.postgres.slots.manager import MemberSlots
 from pgregent.adapters.postgres.standby import catch_up_from_peer
-from pgregent.adapters.postgres.standby.seal import until_sealed
+from pgregent.adapters.postgres.standby.seal import wait_until_sealed
 from pgregent.adapters.postgres.supervisor import Supervisor
 from pgregent.adapters.postgres.wal.timelines import correct_fork, newest_history
 from pgregent.core.divergence import diverged_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
 from pgregent.core.types import MEMBER_UNFIT, PgState, Postgres, Problem
-from pgregent.ports.postgres import FOLLOWED, Answer, OnExit, Original, Upstream
+from pgregent.ports.postgres import FOLLOWED, Answer, Donor, OnExit, Upstream
 
 BARRIER_TIMEOUT = 10.0
 CATCH_UP_NAME = "pgregent_catch_up"
@@ -54,7 +54,9 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-async def _no_agent(api_url: str, number: int, start: int, end: int) -> tuple[int, bytes]:
+async def _fetch_wal_unavailable(
+    api_url: str, number: int, start: int, end: int
+) -> tuple[int, bytes]:
     raise Unavailable("peer", f"cannot fetch WAL from {api_url}: no peer client is set up")
 
 
@@ -69,28 +71,38 @@ class LocalServer:
         self._on_set_aside = on_set_aside
         self.on_address: Callable[[sql.Server | None], None] = lambda still_at: None
         """Called with `ServerConfig.running_address` when a server is started or found running."""
-        self.fetch_wal: FetchWal = _no_agent
+        self.fetch_wal: FetchWal = _fetch_wal_unavailable
         """Fetches WAL from another agent, given its URL, a segment number, and a byte range."""
         self._observer = Observer(config)
-        self._supervisor = Supervisor(self._current, self._observer, lease, self._take_started)
-        self._live = LiveConfig(
-            self._current, self.followed, self._observer, self._supervisor, self._files
+        self._supervisor = Supervisor(
+            self._get_config, self._observer, lease, self._use_start_config
         )
-        self._wal = SealedWal(self._observer, self._files)
-        self._replacement = Replacement(self._files, on_set_aside)
-        self._side_work = SideWork(self._observer, self._files)
-        self._archiving = Archiving(self._observer, self._files)
-        self._settings = SettingsWatch(self._observer, self._files, self._supervisor.reload)
-        self._disks = disks.Disks()
+        self._live = LiveConfig(
+            self._get_config,
+            self.followed,
+            self._observer,
+            self._supervisor,
+            self._run_in_file_thread,
+        )
+        self._wal = SealedWal(self._observer, self._run_in_file_thread)
+        self._replacement = Replacement(self._run_in_file_thread, on_set_aside)
+        self._background = BackgroundTasks(self._observer, self._run_in_file_thread)
+        self._archiving = Archiving(self._observer, self._run_in_file_thread)
+        self._settings = SettingsMonitor(
+            self._observer, self._run_in_file_thread, self._supervisor.reload
+        )
+        self._disks = disks.DiskMonitor()
         self._primary: Upstream | None = None
         """The primary, as of the last `keep_slots` call."""
-        self.wants_restart: Callable[[str], None] = lambda why: None
+        self.request_restart: Callable[[str], None] = lambda why: None
         """Called with the reason when the running standby needs a restart."""
-        self.slots = MemberSlots(self._observer, self._files)
+        self.slots = MemberSlots(self._observer, self._run_in_file_thread)
         self._thread = ThreadPoolExecutor(1, "files")
         self._password_tried_at = float("-inf")
 
-    async def _files(self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    async def _run_in_file_thread(
+        self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs
+    ) -> T:
         """Run `work` in the single file thread, so that a cancelled effect cannot write after the
         effect that replaced it."""
         loop = asyncio.get_running_loop()
@@ -98,16 +110,16 @@ class LocalServer:
 
     async def open(self, on_exit: OnExit) -> None:
         self._supervisor.on_exit = on_exit
-        await unmanaged.end(self.config)
+        await unmanaged.shut_down(self.config)
         await self._supervisor.connect()
 
-    def _current(self) -> ServerConfig:
+    def _get_config(self) -> ServerConfig:
         return self.config
 
-    def _take_started(self, config: ServerConfig) -> None:
+    def _use_start_config(self, config: ServerConfig) -> None:
         """Switch to the configuration that the server was, or is about to be, started with."""
         self.config = self._observer.config = config
-        self.on_address(config.still_at)
+        self.on_address(config.running_address)
 
     # --- monitoring ----------------------------------------------------------------------------
 
@@ -115,41 +127,45 @@ class LocalServer:
         supervisor, watchdog = self._supervisor, self._supervisor.watchdog
         if not supervisor.closing and (supervisor.guard is None or watchdog.failure):
             with contextlib.suppress(Refused, Unavailable):
-                await watchdog.use(await supervisor.connect(), self.config.watchdog)
-        seen = await self._observer.look()
-        self._settings.begin(seen, self._live.role.names)
-        self._side_work.begin(self.config, seen, self._live.role.upstream)
-        if seen.state in RECOVERING:
-            seen = replace(seen, divergence=self._side_work.divergence)
-        in_lineage = self._side_work.in_lineage(self.config, seen)
-        self._archiving.begin(self.config, seen, self._origin(), in_lineage)
-        source = self._live.role.upstream
-        from_archive = source is not None and (self.config.nostream or not source.host)
-        if seen.streaming or (from_archive and seen.state is PgState.STANDBY):
-            await self._replacement.works(self.config)
-        if seen.state is PgState.STANDBY:
+                await watchdog.set_up(await supervisor.connect(), self.config.watchdog)
+        observed = await self._observer.observe()
+        self._settings.start_due_tasks(observed, self._live.role.names)
+        self._background.start_due_tasks(self.config, observed, self._live.role.upstream)
+        if observed.state in RECOVERING:
+            observed = replace(observed, divergence=self._background.divergence)
+        in_lineage = self._background.is_in_upstream_history(self.config, observed)
+        self._archiving.start_due_work(self.config, observed, self._root_upstream(), in_lineage)
+        upstream = self._live.role.upstream
+        from_archive = upstream is not None and (self.config.nostream or not upstream.host)
+        if observed.streaming or (from_archive and observed.state is PgState.STANDBY):
+            await self._replacement.confirm_working(self.config)
+        if observed.state is PgState.STANDBY:
             await self._live.choose_hosts()
-            if not seen.streaming and self._live.role.upstream is not None:
+            if not observed.streaming and self._live.role.upstream is not None:
                 await self._try_other_password()
-        return await asyncio.to_thread(self._with_slots_and_problems, seen)
+        return await asyncio.to_thread(self._with_slots_and_problems, observed)
 
-    def _with_slots_and_problems(self, seen: Postgres) -> Postgres:
-        seen = self.slots.add_to(self.config, seen)
+    def _with_slots_and_problems(self, observed: Postgres) -> Postgres:
+        observed = self.slots.with_slot_status(self.config, observed)
         past = incidents.current(self.config.state_dir)
-        present = (*self._archiving.problems, *self._side_work.problems, *seen.problems)
+        present = (*self._archiving.problems, *self._background.problems, *observed.problems)
         data, fault = self.config.data_dir, None
-        unfit = self._supervisor.watchdog.failure or disks.full(data, data / "pg_wal")
+        unfit = self._supervisor.watchdog.failure or disks.full_disk_message(data, data / "pg_wal")
         present += (*self._settings.problems, *([Problem(MEMBER_UNFIT, unfit)] if unfit else []))
-        if seen.state in (PgState.PRIMARY, PgState.STANDBY) and not self._supervisor.closing:
-            fault = self._observer.session_fault or self._disks.fault(self.config, seen)
+        if observed.state in (PgState.PRIMARY, PgState.STANDBY) and not self._supervisor.closing:
+            fault = self._observer.session_fault or self._disks.check(self.config, observed)
         else:
             self._disks.close()
-        return replace(seen, problems=(*present, *past), fault=fault)
+        return replace(observed, problems=(*present, *past), fault=fault)
 
-    def _origin(self) -> Upstream | None:
+    def _root_upstream(self) -> Upstream | None:
         """Return the primary, even for a cascading standby; in a standby cluster, the upstream."""
-        source = self._live.role.upstream
-        return source if source is None or self.config.followed else self._primary or source
+        upstream = self._live.role.upstream
+        return (
+            upstream
+            if upstream is None or self.config.upstream_cluster
+            else self._primary or upstream
+        )
 
     async def probe(self, host: str, port: int) -> Answer:
         return await probe(sql.Server(host, port), self.config.superuser)
@@ -177,21 +193,23 @@ class LocalServer:
         if not standby:
             await self._supervisor.watchdog.require(guard, self.config.watchdog)
         custom = await current_custom_conf(self.config)
-        self._take_started(
-            replace(self.config, config_dir=self._config_dir, still_at=None, custom_conf=custom)
+        self._use_start_config(
+            replace(
+                self.config, config_dir=self._config_dir, running_address=None, custom_conf=custom
+            )
         )
         config = self.config
         self._live.open_to_clients, self._live.role = standby, RoleSettings(label, names, upstream)
         self._live.standbys = standbys
-        self._side_work.end()
-        self._archiving.end()
-        await self._files(self._archiving.before_start, config, upstream)
+        self._background.cancel_all()
+        self._archiving.stop()
+        await self._run_in_file_thread(self._archiving.before_start, config, upstream)
         if upstream is not None:
             await self.slots.logical_copies.install(config, self._publisher(upstream))
-        raised = await self._files(
+        raised = await self._run_in_file_thread(
             conf_files.prepare_start, config, label, names, upstream, standby, standbys=standbys
         )
-        mark = await self._files(server_log.mark, config, time.time())
+        mark = await self._run_in_file_thread(server_log.mark, config, time.time())
         self._wal.needs_restart, self._wal.checked = False, upstream is None
         await self._supervisor.start(
             guard, config, mark, deadline, standby=standby, keep_waiting=self._assist_start
@@ -199,23 +217,23 @@ class LocalServer:
         if raised:
             # The server runs with its primary's higher values. Write the configured ones back, so
             # that PostgreSQL reports them as pending_restart.
-            await self._files(conf_files.write_static, self.config)
+            await self._run_in_file_thread(conf_files.write_static, self.config)
             self._live.changed_at = time.time()
             await guard.signal("HUP")
 
     def _assist_start(self) -> bool:
         """Run the tasks that a starting server may need. Return False to stop waiting for it."""
-        diverged = diverged_at(Postgres(divergence=self._side_work.divergence))
-        if self._observer.unopened is not None or diverged:
+        diverged = diverged_at(Postgres(divergence=self._background.divergence))
+        if self._observer.starting_wal_end is not None or diverged:
             return False
-        self._side_work.find_end(self.config)
-        self._side_work.check_for_removed_wal(self.config, self._live.role.upstream)
+        self._background.start_wal_end_search(self.config)
+        self._background.check_for_removed_wal(self.config, self._live.role.upstream)
         return True
 
     async def stop(self, immediate: bool) -> None:
         guard = await self._supervisor.connect()
-        self._side_work.end()
-        self._archiving.end()
+        self._background.cancel_all()
+        self._archiving.stop()
         await self._supervisor.stop(guard, immediate)
 
     async def set_deadline(self, at: float | None) -> None:
@@ -228,9 +246,9 @@ class LocalServer:
 
     async def close(self) -> None:
         self._supervisor.closing = True
-        self._side_work.end()
-        self._archiving.end()
-        self._settings.end()
+        self._background.cancel_all()
+        self._archiving.stop()
+        self._settings.cancel_all()
         self._disks.close()
         await self._observer.close()
         await self.slots.logical_copies.close()
@@ -249,7 +267,7 @@ class LocalServer:
 
     async def reconfigure(self, config: ServerConfig) -> None:
         """Adopt the reloadable parts of `config`, and reload. Raises Refused, Unavailable."""
-        self.config = self._observer.config = self.config.changed_to(config)
+        self.config = self._observer.config = self.config.with_reloadable(config)
         if self._observer.postmaster is not None:
             await self._live.apply()
 
@@ -257,11 +275,11 @@ class LocalServer:
         """Let the walreceiver try the other replication password, if the agent knows two: the
         agent's file and the role in the database do not change at the same moment."""
         now, replication = time.monotonic(), self.config.replication
-        if replication.earlier and now - self._password_tried_at >= OTHER_PASSWORD_AFTER:
+        if replication.previous_password and now - self._password_tried_at >= OTHER_PASSWORD_AFTER:
             self._password_tried_at = now
             self.config = replace(self.config, replication=replication.swapped())
             with contextlib.suppress(Refused):
-                await self._files(self._live.rewrite_password)
+                await self._run_in_file_thread(self._live.rewrite_password)
 
     async def pending_restart(self) -> Mapping[str, tuple[str, str]]:
         """Return (running value, value in the files) for each parameter that needs a restart."""
@@ -269,61 +287,64 @@ class LocalServer:
 
     # --- a running standby ---------------------------------------------------------------------
 
-    async def _reconfigure(
+    async def _apply_role(
         self,
         label: str,
         names: str,
         upstream: Upstream | None,
         *,
-        at_once: bool = False,
+        no_apply_delay: bool = False,
         read_only: bool = False,
         standbys: tuple[str, ...] = (),
     ) -> None:
         self._live.role, self._live.standbys = RoleSettings(label, names, upstream), standbys
-        self._side_work.end_feeding()
+        self._background.cancel_upstream_tasks()
         if upstream is not None:
-            self._observer.unopened, self._wal.checked = None, False
+            self._observer.starting_wal_end, self._wal.checked = None, False
         write = partial(
-            conf_files.write_role, at_once=at_once, read_only=read_only, standbys=standbys
+            conf_files.write_role,
+            no_apply_delay=no_apply_delay,
+            read_only=read_only,
+            standbys=standbys,
         )
-        await self._files(write, self.config, label, names, upstream)
+        await self._run_in_file_thread(write, self.config, label, names, upstream)
         await self._supervisor.reload()
 
     async def follow(self, label: str, names: str, upstream: Upstream) -> None:
         # A server without an upstream had its WAL checked before it was started.
-        checked = self._wal.checked or self._observer.unopened is not None
+        checked = self._wal.checked or self._observer.starting_wal_end is not None
         if not checked and not await self._wal.streams_from(self.config, upstream):
-            await self._reconfigure("", names, None)
+            await self._apply_role("", names, None)
             await self._wal.cut_after_replay(self.config)
         if self._wal.needs_restart:
             await self.stop(immediate=True)
             await self.start(label, names, upstream, True, None)
         else:
-            await self._reconfigure(label, names, upstream)
+            await self._apply_role(label, names, upstream)
 
     async def seal(self, round_: int, names: str, read_archive: bool = False) -> Sealed:
-        await self._reconfigure("", names, None)
+        await self._apply_role("", names, None)
         archived = 0
         if read_archive:
             async with self._observer.connection() as conn:
-                await until_sealed(conn, self.config)
-            archived = await self._side_work.read_archive(self.config)
+                await wait_until_sealed(conn, self.config)
+            archived = await self._background.read_archive(self.config)
         position = await self._wal.final_end(self.config)
         return Sealed(round_, position, max(archived, newest_history(self.config.data_dir)))
 
     async def catch_up(self, round_: int, names: str, source: Upstream, until: int) -> Sealed:
         """Stream from `source`, a standby that keeps no slot for this member, then seal."""
         self._wal.expect_more()
-        await self._files(
+        await self._run_in_file_thread(
             conf_files.write_role, self.config, CATCH_UP_NAME, names, source, slot=False
         )
         await self._supervisor.reload()
         await self._wal.wait_for(until)
         return await self.seal(round_, names)
 
-    async def read_log(self, round_: int) -> Sealed:
+    async def read_wal_end(self, round_: int) -> Sealed:
         await self._supervisor.stop_unguarded()
-        end = await end_of_wal.log_end(self.config, self._observer.flushed)
+        end = await end_of_wal.read_end_of_wal(self.config, self._observer.primary_flush_lsn)
         return Sealed(round_, end, newest_history(self.config.data_dir))
 
     async def read_wal(self, number: int, start: int, end: int) -> tuple[int, bytes]:
@@ -331,17 +352,19 @@ class LocalServer:
         if self._observer.postmaster is not None:
             raise Refused("cannot send WAL files while PostgreSQL is running; stream instead")
         return await asyncio.to_thread(
-            catch_up_from_peer.read, self.config.data_dir, number, start, end
+            catch_up_from_peer.read_part, self.config.data_dir, number, start, end
         )
 
-    async def complete_log(self, round_: int, names: str, source: Upstream, until: int) -> Sealed:
+    async def complete_wal(self, round_: int, names: str, source: Upstream, until: int) -> Sealed:
         async with self._observer.connection() as conn:
-            end = await self._observer.log_end(conn)
+            end = await self._observer.wal_end(conn)
         if end is None:
             raise Unavailable("postgres", "cannot add WAL: recovery is still reading local WAL")
         self._wal.expect_more()
         fetch = partial(self.fetch_wal, source.api_url)
-        await catch_up_from_peer.complete(self.config, self._files, fetch, end.lsn, until)
+        await catch_up_from_peer.fetch_missing_wal(
+            self.config, self._run_in_file_thread, fetch, end.lsn, until
+        )
         await self._wal.wait_for(until)
         return await self.seal(round_, names)
 
@@ -358,22 +381,26 @@ class LocalServer:
         newest, self._supervisor.is_standby = newest_history(config.data_dir), False
         if newest >= term:
             raise Refused(f"cannot promote to timeline {term}: timeline {newest} already exists")
-        await self._files(promotion.fill_history_below, config, term)
-        has_consumers = await self._files(logical.are_in_use, config)
+        await self._run_in_file_thread(promotion.fill_history_below, config, term)
+        has_consumers = await self._run_in_file_thread(logical.are_in_use, config)
         if has_consumers:
-            sent = max(sent, self._observer.sent)
-            await self._files(slot_files.note_promotion, config, term, sent, accepts_loss)
-        await self._reconfigure("", names, None, at_once=True, read_only=has_consumers)
+            sent = max(sent, self._observer.upstream_lsn)
+            await self._run_in_file_thread(
+                slot_files.save_promotion, config, term, sent, accepts_loss
+            )
+        await self._apply_role("", names, None, no_apply_delay=True, read_only=has_consumers)
         async with self._observer.connection() as conn:
             await promotion.finish_replay(conn, self._observer)
             if has_consumers:
                 await logical.drop_copies_beyond_wal(conn, config)
             timeline = await promotion.end_recovery(conn, self._observer)
-            fork = await self._files(correct_fork, config.data_dir, timeline, config.owner)
-        self._observer.sent = 0
+            fork = await self._run_in_file_thread(
+                correct_fork, config.data_dir, timeline, config.owner
+            )
+        self._observer.upstream_lsn = 0
         await self.slots.logical.finish_promotion(config)
-        await physical.begin(self._observer.connection, config, standbys)
-        self._observer.forget()
+        await physical.create_after_promotion(self._observer.connection, config, standbys)
+        self._observer.clear_observation()
         # Every standby is open to clients, also one that an earlier agent started.
         self._live.open_to_clients = True
         return Promoted(timeline, fork.timeline, fork.switch_lsn)
@@ -388,7 +415,7 @@ class LocalServer:
         standbys: tuple[str, ...] = (),
     ) -> None:
         await self.slots.logical.finish_promotion(self.config)  # An earlier agent may have died.
-        await self._reconfigure("", names, None, standbys=standbys)
+        await self._apply_role("", names, None, standbys=standbys)
         until = time.monotonic() + RELOAD_TIMEOUT
         while True:
             async with self._live.new_session() as conn:
@@ -397,18 +424,18 @@ class LocalServer:
                     if checkpoint:
                         await promotion.checkpoint(conn, self._observer)
                     if all_walsenders:
-                        await config_queries.walsenders_have_reloaded(conn)
+                        await config_queries.wait_for_walsender_reload(conn)
                     return
             if time.monotonic() > until:
-                shown = status.synchronous_standby_names
-                raise Refused(f"synchronous_standby_names is still {shown!r}, expected {names!r}")
+                current = status.synchronous_standby_names
+                raise Refused(f"synchronous_standby_names is still {current!r}, expected {names!r}")
             await asyncio.sleep(POLL)
 
     async def admit(self) -> None:
         await self._live.admit()
 
     async def barrier(self, names: str) -> None:
-        await barrier_queries.barrier(
+        await barrier_queries.commit_barrier(
             self.config.local, self.config.superuser, names=names, timeout=BARRIER_TIMEOUT
         )
 
@@ -417,9 +444,9 @@ class LocalServer:
             await promotion.checkpoint(conn, self._observer)
 
     def followed(self) -> Upstream:
-        if (found := self.config.followed) is None:
+        if (found := self.config.upstream_cluster) is None:
             raise Unavailable("postgres", "the dynamic configuration has no standby_cluster key")
-        any_host = self._side_work.no_primary
+        any_host = self._background.no_primary
         return Upstream(FOLLOWED, found.host, found.port, slot=found.slot, any_host=any_host)
 
     def name_slots(self, plain: bool) -> None:
@@ -428,25 +455,25 @@ class LocalServer:
     async def keep_slots(
         self,
         members: tuple[str, ...],
-        fed: tuple[str, ...] = (),
-        relayed: Mapping[str, int] = MappingProxyType({}),
+        downstreams: tuple[str, ...] = (),
+        cascading: Mapping[str, int] = MappingProxyType({}),
         primary: Upstream | None = None,
     ) -> None:
         self._primary = primary
-        if primary is not None and self.config.followed is None:
-            await self._files(self.slots.logical_copies.report_unlisted, self.config)
-        of_members = physical.OfMembers(members, fed, relayed)
-        await self.slots.keep_for_members(
+        if primary is not None and self.config.upstream_cluster is None:
+            await self._run_in_file_thread(self.slots.logical_copies.report_unlisted, self.config)
+        of_members = physical.SlotMembers(members, downstreams, cascading)
+        await self.slots.maintain_member_slots(
             self.config, of_members, self._live.role.upstream is not None
         )
-        if (origin := self._origin()) is None:
-            await self.slots.logical.keep(self.config)
-        elif why := await self.slots.keep_copies(self.config, origin, self._publisher(origin)):
-            self.wants_restart(why)
+        if (upstream := self._root_upstream()) is None:
+            await self.slots.logical.maintain(self.config)
+        elif why := await self.slots.sync_copies(self.config, upstream, self._publisher(upstream)):
+            self.request_restart(why)
 
     def _publisher(self, upstream: Upstream) -> Upstream:
         """Return the primary with the logical slots; a standby cluster uses the upstream's."""
-        return upstream if self.config.followed is None else self.followed()
+        return upstream if self.config.upstream_cluster is None else self.followed()
 
     # --- data directories ----------------------------------------------------------------------
 
@@ -454,30 +481,34 @@ class LocalServer:
         return await self._replacement.create(self.config)
 
     async def ensure_roles(self) -> None:
-        await roles.create_if_due(self.config)
+        await roles.create_if_requested(self.config)
         await post_bootstrap.run_if_due(self.config)
 
     async def rewind(self, source: Upstream, lost_from: int = 0) -> None:
         await self._supervisor.stop_unguarded()
-        if lost_from and (kept := await self._files(diverged_wal.keep, self.config, lost_from)):
+        if lost_from and (
+            kept := await self._run_in_file_thread(diverged_wal.save, self.config, lost_from)
+        ):
             size = sum(segment.stat().st_size for segment in kept.iterdir())
             self._on_set_aside(kept, size)
-        await rewind.rewind(self.config, self._files, source)
+        await rewind.rewind(self.config, self._run_in_file_thread, source)
 
-    async def copy(
-        self, source: Upstream, of: Original | None = None, basebackup: bool = False
+    async def prepare_clone(
+        self, source: Upstream, donor: Donor | None = None, basebackup: bool = False
     ) -> None:
-        await self._replacement.copy(self._copying(basebackup), source, of, reuse=not basebackup)
+        await self._replacement.prepare_clone(
+            self._clone_config(basebackup), source, donor, reuse=not basebackup
+        )
 
     async def clone(
-        self, source: Upstream, of: Original | None = None, basebackup: bool = False
+        self, source: Upstream, donor: Donor | None = None, basebackup: bool = False
     ) -> None:
-        await self._replacement.clone(
-            self._copying(basebackup), source, of, self._supervisor.stop_unguarded
+        await self._replacement.replace_with_clone(
+            self._clone_config(basebackup), source, donor, self._supervisor.stop_unguarded
         )
 
     async def restore_backup(self, system_id: str, newest: int) -> None:
         await self._replacement.restore_backup(self.config, system_id, newest)
 
-    def _copying(self, basebackup: bool) -> ServerConfig:
+    def _clone_config(self, basebackup: bool) -> ServerConfig:
         return replace(self.config, replica_methods=()) if basebackup else self.config

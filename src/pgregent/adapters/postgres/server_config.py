@@ -9,10 +9,10 @@ from pathlib import Path
 
 from pgregent.adapters.postgres.atomic_files import Owner
 from pgregent.adapters.postgres.conf_format import HBA_CONF, IDENT_CONF, POSTGRESQL_CONF, Value
-from pgregent.adapters.postgres.postmaster import listens_at
+from pgregent.adapters.postgres.postmaster import listen_address
 from pgregent.adapters.postgres.sql import Credentials, Server
 from pgregent.adapters.postgres.wal.control_file import ControlData
-from pgregent.ports.postgres import ReplicaMethod, Restoration
+from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 
 FIXED_PARAMETERS: Mapping[str, Value] = {
     "hot_standby": "on",
@@ -44,7 +44,7 @@ CLUSTER_PARAMETERS: Mapping[str, Value] = {
 """Defaults of parameters that only pgregent's configuration may set, not PostgreSQL's files: they
 must match on all members, or decide whether an acknowledged commit can be lost."""
 
-DECODING_PARAMETERS: Mapping[str, Value] = {"wal_level": "logical", "hot_standby_feedback": "on"}
+LOGICAL_PARAMETERS: Mapping[str, Value] = {"wal_level": "logical", "hot_standby_feedback": "on"}
 """Forced when there are logical slots. The feedback stops the primary from removing catalog rows
 that a standby's copies of the slots need."""
 
@@ -71,12 +71,12 @@ DEFAULT_HBA = ("local all all scram-sha-256", *REMOTE_HBA)
 ARCHIVE_SLOT = "pgregent_archive"
 """The physical slot that retains WAL until it is archived."""
 
-_REACHED_AT = {"": "127.0.0.1", "*": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}
+_WILDCARD_TO_LOOPBACK = {"": "127.0.0.1", "*": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}
 """The address to connect to for each wildcard listen address."""
 
 
 @dataclass(frozen=True, slots=True)
-class DecodingSlot:
+class LogicalSlotConfig:
     """A logical replication slot's database and output plugin."""
 
     database: str
@@ -84,7 +84,7 @@ class DecodingSlot:
 
 
 @dataclass(frozen=True, slots=True)
-class Followed:
+class UpstreamCluster:
     """A standby cluster's upstream: libpq host and port lists (no host: archive only), and slot."""
 
     host: str
@@ -118,7 +118,7 @@ class ServerConfig:
     """The content of the file `custom_conf_path`, which replaces postgresql.base.conf."""
     custom_conf_path: Path | None = None
     initdb: tuple[str, ...] = ()
-    restoration: Restoration | None = None
+    restoration: BackupBootstrap | None = None
     """How to bootstrap the cluster from a backup; None means initdb."""
     post_bootstrap: tuple[str, ...] = ()
     use_slots: bool = True
@@ -126,7 +126,9 @@ class ServerConfig:
     """See core.types.Register."""
     physical_slots: frozenset[str] = frozenset()
     """Physical slots that pgregent keeps although they belong to no member."""
-    decoding_slots: Mapping[str, DecodingSlot] = field(default_factory=dict[str, DecodingSlot])
+    logical_slots: Mapping[str, LogicalSlotConfig] = field(
+        default_factory=dict[str, LogicalSlotConfig]
+    )
     """Logical slots that pgregent keeps, by name."""
     ignored_slots: frozenset[str] = frozenset()
     """Physical slots that pgregent does not drop when no member needs them; "*": all."""
@@ -155,18 +157,18 @@ class ServerConfig:
     """The device that resets the machine if the guard hangs while this server is the primary."""
     nostream: bool = False
     """True if WAL comes only from the archive."""
-    followed: Followed | None = None
+    upstream_cluster: UpstreamCluster | None = None
     """The upstream cluster; None unless this member is in a standby cluster."""
-    still_at: Server | None = None
+    running_address: Server | None = None
     """The running server's address, if it differs from the configured one."""
 
-    def changed_to(self, new: "ServerConfig") -> "ServerConfig":
+    def with_reloadable(self, new: "ServerConfig") -> "ServerConfig":
         """Return a copy with the values of `new` that can change without a restart."""
         return replace(
             self,
             superuser=self.superuser.renewed(new.superuser),
             replication=self.replication.renewed(new.replication),
-            rewind=self.rewinder.renewed(new.rewinder),
+            rewind=self.rewind_role.renewed(new.rewind_role),
             parameters=new.parameters,
             pg_hba=new.pg_hba,
             pg_ident=new.pg_ident,
@@ -174,7 +176,7 @@ class ServerConfig:
             custom_conf_path=new.custom_conf_path,
             use_slots=new.use_slots,
             physical_slots=new.physical_slots,
-            decoding_slots=new.decoding_slots,
+            logical_slots=new.logical_slots,
             ignored_slots=new.ignored_slots,
             ignore_entries=new.ignore_entries,
             slot_ttl=new.slot_ttl,
@@ -182,7 +184,7 @@ class ServerConfig:
             replica_methods=new.replica_methods,
             restore_command=new.restore_command,
             nostream=new.nostream,
-            followed=new.followed,
+            upstream_cluster=new.upstream_cluster,
             stop_timeout=new.stop_timeout,
             stop_limit=new.stop_limit,
             start_timeout=new.start_timeout,
@@ -190,7 +192,7 @@ class ServerConfig:
 
     def slot_of(self, member: str) -> str:
         """Return the name of the physical slot through which a member streams."""
-        plain = plain_slot(member)
+        plain = patroni_slot_name(member)
         if self.plain_slots or plain[:50] == member:
             return plain
         return f"{plain[:50]}_{hashlib.sha256(member.encode()).hexdigest()[:8]}"
@@ -201,11 +203,9 @@ class ServerConfig:
         return self.physical_slots - {self.slot_of(self.name)}
 
     @property
-    def decodes(self) -> bool:
+    def needs_logical_wal(self) -> bool:
         """True if the configuration needs wal_level = logical."""
-        return (
-            bool(self.decoding_slots) or self.parameters.get("wal_level", "").lower() == "logical"
-        )
+        return bool(self.logical_slots) or self.parameters.get("wal_level", "").lower() == "logical"
 
     def as_started(self) -> "ServerConfig":
         """Return a copy with the running server's config_dir, address and port. Raises OSError."""
@@ -213,23 +213,23 @@ class ServerConfig:
         named = re.search(rf'"--config_file=([^"]*)/{POSTGRESQL_CONF}"', options)
         folder = Path(named[1]) if named else self.data_dir
         same = folder == self.data_dir.absolute()
-        found = listens_at(self.data_dir)
+        found = listen_address(self.data_dir)
         moved = found not in (None, (self._first_host, self.port))
         still_at = Server(*found) if found is not None and moved else None
-        return replace(self, config_dir=None if same else folder, still_at=still_at)
+        return replace(self, config_dir=None if same else folder, running_address=still_at)
 
     @property
-    def rewinder(self) -> Credentials:
+    def rewind_role(self) -> Credentials:
         """The role that pg_rewind connects as."""
         return self.rewind or self.superuser
 
     @property
-    def visitor(self) -> Credentials:
+    def remote_role(self) -> Credentials:
         """The role that the agent uses on other members' servers."""
-        return self.superuser if self.superuser.proves_itself else self.rewinder
+        return self.superuser if self.superuser.has_secret else self.rewind_role
 
     @property
-    def first_hba(self) -> tuple[str, ...]:
+    def initial_hba(self) -> tuple[str, ...]:
         """The lines of pg_hba.conf in a cluster that initdb creates."""
         if self.pg_hba or not self.initdb_hba:
             return self.pg_hba or DEFAULT_HBA
@@ -269,15 +269,15 @@ class ServerConfig:
     def local(self) -> Server:
         """The address that the agent connects to. Even with `use_unix_socket` this is TCP if the
         running server was started without the socket."""
-        at = self.still_at or Server(self._first_host, self.port)
+        at = self.running_address or Server(self._first_host, self.port)
         if self.use_unix_socket and (self.socket_dir / f".s.PGSQL.{at.port}").exists():
             return Server(str(self.socket_dir), at.port)
-        return Server(_REACHED_AT.get(at.host, at.host), at.port)
+        return Server(_WILDCARD_TO_LOOPBACK.get(at.host, at.host), at.port)
 
     @property
     def tcp_host(self) -> str:
         """The first listen address, in a form that the agent can connect to."""
-        return _REACHED_AT.get(self._first_host, self._first_host)
+        return _WILDCARD_TO_LOOPBACK.get(self._first_host, self._first_host)
 
     @property
     def _first_host(self) -> str:
@@ -289,7 +289,7 @@ class ServerConfig:
         return self.state_dir / "socket"
 
     @property
-    def own_sockets(self) -> str:
+    def relative_socket_dir(self) -> str:
         """`socket_dir` relative to the data directory, because socket paths must be short."""
         return os.path.relpath(os.path.realpath(self.socket_dir), os.path.realpath(self.data_dir))
 
@@ -297,7 +297,7 @@ class ServerConfig:
     def socket_directories(self) -> str:
         """unix_socket_directories outside the data directory, where sockets break pg_rewind."""
         given = self.outside_data_dir(self.parameters.get("unix_socket_directories", ""))
-        own = [self.own_sockets] if self.use_unix_socket else []
+        own = [self.relative_socket_dir] if self.use_unix_socket else []
         return ", ".join(dict.fromkeys([*given.split(", "), *own] if given else own))
 
     def outside_data_dir(self, given: str) -> str:
@@ -311,10 +311,10 @@ class ServerConfig:
         resolved = Path(os.path.normpath(self.data_dir / directory))
         if not resolved.is_relative_to(self.data_dir):
             return directory
-        return self.own_sockets
+        return self.relative_socket_dir
 
     @property
-    def places(self) -> tuple[str, ...]:
+    def path_arguments(self) -> tuple[str, ...]:
         """The postgres arguments that locate its files. They override the configuration files."""
         found = {
             "config_file": self.conf_file,
@@ -337,12 +337,12 @@ class ServerConfig:
         }
 
 
-def plain_slot(member: str) -> str:
+def patroni_slot_name(member: str) -> str:
     """Return the name that Patroni gives to a member's slot."""
     return re.sub("[^a-z0-9]", "_", member.lower())
 
 
-def needed_by_standbys(control: ControlData) -> dict[str, int]:
+def standby_minimums(control: ControlData) -> dict[str, int]:
     """Return the primary's values, as last replayed, that a standby must at least match."""
     return {
         "max_connections": control.max_connections,
@@ -353,11 +353,11 @@ def needed_by_standbys(control: ControlData) -> dict[str, int]:
     }
 
 
-def cluster_wide(control: ControlData) -> dict[str, Value]:
+def cluster_wide_parameters(control: ControlData) -> dict[str, Value]:
     """Return the cluster-wide parameters in `control` that exceed pgregent's defaults."""
     found: dict[str, Value] = {
         name: value
-        for name, value in needed_by_standbys(control).items()
+        for name, value in standby_minimums(control).items()
         if value > int(CLUSTER_PARAMETERS[name])
     }
     if control.wal_level == "logical":
@@ -367,12 +367,12 @@ def cluster_wide(control: ControlData) -> dict[str, Value]:
     return found
 
 
-def raise_to_primarys(parameters: dict[str, Value], control: ControlData) -> bool:
+def raise_to_primary_values(parameters: dict[str, Value], control: ControlData) -> bool:
     """Raise parameters that are below the primary's, or PostgreSQL would not start the standby. So
     a lower value applies only after it has on the primary. Return True if any was raised."""
     raised = False
-    for name, least in needed_by_standbys(control).items():
+    for name, minimum in standby_minimums(control).items():
         given = str(parameters.get(name, 0))
-        if given.isdigit() and int(given) < least:
-            parameters[name], raised = least, True
+        if given.isdigit() and int(given) < minimum:
+            parameters[name], raised = minimum, True
     return raised

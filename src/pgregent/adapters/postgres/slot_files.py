@@ -11,11 +11,11 @@ from pathlib import Path
 from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
 
-MADE = "slots"
+CREATED_FILE = "slots"
 """The file in the state directory that lists the configured slots which agents created."""
-TRACKED = "logical-slots.json"
+TRACKED_FILE = "logical-slots.json"
 """See Tracked. Separate from CREATED_FILE, whose slots are dropped once `slots` omits them."""
-PROMOTION = "promotion.json"
+PROMOTION_FILE = "promotion.json"
 """Exists from the promotion request until the new primary is ready for logical consumers."""
 FAILOVER_SINCE = 17
 """The first major version of PostgreSQL whose slots have the flags `failover` and `synced`."""
@@ -43,12 +43,12 @@ def restart_lsn(state: bytes) -> int:
     return int(_FIELDS.unpack_from(state)[2])
 
 
-def logical(data_dir: Path) -> frozenset[str]:
+def logical_slot_names(data_dir: Path) -> frozenset[str]:
     """Return the names of the logical slots in `data_dir`."""
     return frozenset(_logical_states(data_dir))
 
 
-def usable(data_dir: Path) -> dict[str, int]:
+def usable_logical_slots(data_dir: Path) -> dict[str, int]:
     """Return the permanent, valid logical slots, each with the confirmed_flush_lsn that PostgreSQL
     last saved."""
     found: dict[str, int] = {}
@@ -75,18 +75,18 @@ def set_flags(config: ServerConfig) -> None:
     """Clear `synced` in a stopped server's tracked slots: on a standby, only PostgreSQL's own
     synchronization may advance such a slot. Set `failover` in the configured slots, as the primary
     does in the originals. Raises Refused."""
-    names = tracked(config).names | config.decoding_slots.keys()
+    names = read_tracked(config).names | config.logical_slots.keys()
     if not names or config.major < FAILOVER_SINCE:
         return
     for name, state in _logical_states(config.data_dir).items():
-        if name in names and len(state) > _FAILOVER and _checksummed(state) == state:
-            flags = bytes((0, state[_FAILOVER] or name in config.decoding_slots))
-            changed = _checksummed(state[:_SYNCED] + flags + state[_FAILOVER + 1 :])
+        if name in names and len(state) > _FAILOVER and _with_checksum(state) == state:
+            flags = bytes((0, state[_FAILOVER] or name in config.logical_slots))
+            changed = _with_checksum(state[:_SYNCED] + flags + state[_FAILOVER + 1 :])
             if changed != state:
                 write_file(config.data_dir / "pg_replslot" / name / "state", changed, config.owner)
 
 
-def _checksummed(state: bytes) -> bytes:
+def _with_checksum(state: bytes) -> bytes:
     """Return `state` with the CRC-32C of its content."""
     crc = 0xFFFFFFFF
     for byte in state[_CHECKED_FROM:]:
@@ -96,24 +96,24 @@ def _checksummed(state: bytes) -> bytes:
     return state[:_CHECKSUM] + struct.pack("=I", crc ^ 0xFFFFFFFF) + state[_CHECKED_FROM:]
 
 
-def tracked(config: ServerConfig) -> Tracked:
+def read_tracked(config: ServerConfig) -> Tracked:
     """Return what `write_tracked` last saved."""
     try:
-        found = json.loads((config.state_dir / TRACKED).read_bytes())
+        found = json.loads((config.state_dir / TRACKED_FILE).read_bytes())
         names, foreign = (frozenset(map(str, found[key])) for key in ("names", "foreign"))
         return Tracked(names, int(found["timeline"]), foreign)
     except (OSError, ValueError, KeyError, TypeError):
         return Tracked()
 
 
-def track(config: ServerConfig, names: Iterable[str], timeline: int = 0) -> None:
+def write_tracked(config: ServerConfig, names: Iterable[str], timeline: int = 0) -> None:
     """Save which logical slots the primary has; see Tracked. Raises Refused."""
-    names, before = frozenset(names), tracked(config)
+    names, before = frozenset(names), read_tracked(config)
     if not (names or before.names):
         return
     foreign = frozenset[str]()
     if not timeline and (config.data_dir / "standby.signal").exists():
-        new = names - before.names - config.decoding_slots.keys()
+        new = names - before.names - config.logical_slots.keys()
         here = _logical_states(config.data_dir)
         foreign = frozenset(
             name
@@ -122,41 +122,41 @@ def track(config: ServerConfig, names: Iterable[str], timeline: int = 0) -> None
         )
     if Tracked(names, timeline, foreign) != before:
         found = {"names": sorted(names), "timeline": timeline, "foreign": sorted(foreign)}
-        write_file(config.state_dir / TRACKED, json.dumps(found) + "\n")
+        write_file(config.state_dir / TRACKED_FILE, json.dumps(found) + "\n")
 
 
-def note_promotion(config: ServerConfig, timeline: int, sent: int, accepts_loss: bool) -> None:
+def save_promotion(config: ServerConfig, timeline: int, sent: int, accepts_loss: bool) -> None:
     """Save that this server is being promoted to `timeline`; core.effects.Promote explains the
     other arguments. Raises Refused."""
-    if (before := noted_promotion(config)) is not None and before[0] == timeline:
+    if (before := read_promotion(config)) is not None and before[0] == timeline:
         sent = max(sent, before[1])  # An earlier agent's attempt may have known more.
     noted = {"timeline": timeline, "sent": sent, "accepts_loss": accepts_loss}
-    write_file(config.state_dir / PROMOTION, json.dumps(noted))
+    write_file(config.state_dir / PROMOTION_FILE, json.dumps(noted))
 
 
-def noted_promotion(config: ServerConfig) -> tuple[int, int, bool] | None:
+def read_promotion(config: ServerConfig) -> tuple[int, int, bool] | None:
     """Return what `save_promotion` saved for an unfinished promotion."""
     try:
-        found = json.loads((config.state_dir / PROMOTION).read_bytes())
+        found = json.loads((config.state_dir / PROMOTION_FILE).read_bytes())
         return int(found["timeline"]), int(found["sent"]), bool(found.get("accepts_loss"))
     except (OSError, ValueError, KeyError, TypeError):
         return None
 
 
-def note_made(config: ServerConfig, names: Iterable[str]) -> None:
+def add_created(config: ServerConfig, names: Iterable[str]) -> None:
     """Record that this member's agent creates these configured slots. Raises Refused."""
-    before = made(config)
+    before = read_created(config)
     if not before.issuperset(names):
-        write_made(config, before.union(names))
+        write_created(config, before.union(names))
 
 
-def made(config: ServerConfig) -> frozenset[str]:
+def read_created(config: ServerConfig) -> frozenset[str]:
     """Return the slots that this member's agent has created from the configuration."""
     try:
-        return frozenset((config.state_dir / MADE).read_text().split())
+        return frozenset((config.state_dir / CREATED_FILE).read_text().split())
     except OSError:
         return frozenset()
 
 
-def write_made(config: ServerConfig, names: frozenset[str]) -> None:
-    write_file(config.state_dir / MADE, "".join(f"{name}\n" for name in sorted(names)))
+def write_created(config: ServerConfig, names: frozenset[str]) -> None:
+    write_file(config.state_dir / CREATED_FILE, "".join(f"{name}\n" for name in sorted(names)))

@@ -25,7 +25,7 @@ from pgregent.core.errors import Bug, Refused, Unavailable
 APPLICATION_NAME = "pgregent"
 PREFIX = "pgregent"
 
-MAINTENANCE_DATABASE, SPARE_DATABASE = "postgres", "template1"
+MAINTENANCE_DATABASE, FALLBACK_DATABASE = "postgres", "template1"
 """The default database, and the fallback if the first does not accept connections."""
 
 _OPTIONS: Mapping[str, str] = {
@@ -43,7 +43,7 @@ _OPTIONS: Mapping[str, str] = {
     "extra_float_digits": "1",
 }
 """Settings of every pgregent session. They override server, database and role defaults."""
-_SUPERUSERS: Mapping[str, str] = {
+_SUPERUSER_OPTIONS: Mapping[str, str] = {
     # Users' triggers do not run in these sessions, nor does a login trigger that rejects logins.
     "session_replication_role": "replica",
     # An agent's queries, several each second, would fill the server's log.
@@ -62,7 +62,7 @@ _SPACE = "\\ "
 """An escaped space within a value of libpq's `options`."""
 _HANG_UP_S = 0.5
 # psycopg counts them as operational, but trying again will not help.
-_REFUSALS = (
+_PERMANENT_ERRORS = (
     errors.ConfigurationLimitExceeded,
     errors.InsufficientPrivilege,
     errors.ObjectInUse,
@@ -96,12 +96,12 @@ class Credentials:
     user: str
     password: str = field(repr=False)
     options: Mapping[str, str] = field(default_factory=dict[str, str])
-    earlier: str = field(default="", repr=False)
+    previous_password: str = field(default="", repr=False)
     """The previous password. During a password change the role may have either one, because the
     agent's file and ALTER ROLE do not take effect together."""
 
     @property
-    def proves_itself(self) -> bool:
+    def has_secret(self) -> bool:
         """True if the role has a password or a client certificate."""
         return bool(self.password) or "sslcert" in self.options
 
@@ -109,12 +109,12 @@ class Credentials:
         """Return `new`, remembering the old password. Ignore a new role: that needs a restart."""
         if new.user != self.user:
             return self
-        earlier = self.earlier if new.password == self.password else self.password
-        return replace(new, earlier=earlier)
+        earlier = self.previous_password if new.password == self.password else self.password
+        return replace(new, previous_password=earlier)
 
     def swapped(self) -> "Credentials":
         """Return a copy with the two passwords exchanged."""
-        return replace(self, password=self.earlier, earlier=self.password)
+        return replace(self, password=self.previous_password, previous_password=self.password)
 
 
 async def connect(
@@ -129,7 +129,7 @@ async def connect(
 ) -> Connection:
     """Open a connection within `timeout` seconds. With `superuser`, the role must be one, and its
     statements stay out of the server log. Raises Unavailable."""
-    options = {**_OPTIONS, **(_SUPERUSERS if superuser else {}), **(settings or {})}
+    options = {**_OPTIONS, **(_SUPERUSER_OPTIONS if superuser else {}), **(settings or {})}
     parameters: dict[str, Any] = {
         "gssencmode": "disable",
         **credentials.options,
@@ -143,7 +143,7 @@ async def connect(
         "client_encoding": "utf8",
         "options": " ".join(f"-c {n}={v.replace(' ', _SPACE)}" for n, v in options.items()),
     }
-    databases = (dbname,) if dbname else (MAINTENANCE_DATABASE, SPARE_DATABASE)
+    databases = (dbname,) if dbname else (MAINTENANCE_DATABASE, FALLBACK_DATABASE)
     try:
         return await with_timeout(_log_in(credentials, databases, parameters), timeout, None)
     except psycopg.Error as error:
@@ -172,8 +172,10 @@ async def _log_in(
 ) -> Connection:
     """Try each database with each password, and return the first connection that succeeds."""
     parameters = {**parameters, **await _addresses(parameters)}
-    passwords = dict.fromkeys((credentials.password, credentials.earlier or credentials.password))
-    refusals: list[psycopg.OperationalError] = []
+    passwords = dict.fromkeys(
+        (credentials.password, credentials.previous_password or credentials.password)
+    )
+    failures: list[psycopg.OperationalError] = []
     for database, password in product(databases, passwords):
         try:
             conn = await psycopg.AsyncConnection[DictRow].connect(
@@ -185,11 +187,11 @@ async def _log_in(
                 **parameters,
             )
         except psycopg.OperationalError as error:
-            refusals.append(error)
+            failures.append(error)
         else:
-            await _without_transaction_timeout(conn)
+            await _disable_transaction_timeout(conn)
             return conn
-    raise refusals[0]
+    raise failures[0]
 
 
 async def _addresses(parameters: Mapping[str, Any]) -> dict[str, str]:
@@ -204,7 +206,7 @@ async def _addresses(parameters: Mapping[str, Any]) -> dict[str, str]:
     return {"host": ",".join([host] * len(found)), "hostaddr": ",".join(found)}
 
 
-async def _without_transaction_timeout(conn: Connection) -> None:
+async def _disable_transaction_timeout(conn: Connection) -> None:
     """Disable transaction_timeout. Before PostgreSQL 17 it would fail as a connection option."""
     if conn.info.server_version >= 170000:
         try:
@@ -278,7 +280,7 @@ async def fetch(
         return await with_timeout(work(), timeout, conn)
     except TimeoutError:
         raise Unavailable("postgres", f"query timed out after {timeout:g} s") from None
-    except _REFUSALS as error:
+    except _PERMANENT_ERRORS as error:
         raise Refused(f"PostgreSQL rejected the query: {error_text(error)}") from error
     except (psycopg.OperationalError, errors.InterfaceError) as error:
         raise Unavailable("postgres", error_text(error)) from None

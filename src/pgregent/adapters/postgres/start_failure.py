@@ -15,17 +15,17 @@ from pathlib import Path
 
 from pgregent.adapters.postgres.conf import dry_run
 from pgregent.adapters.postgres.monitor import disks
-from pgregent.adapters.postgres.monitor.server_log import Said
+from pgregent.adapters.postgres.monitor.server_log import LogTail
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.core.errors import Refused, Unavailable
 
-_ITS_OWN = re.compile(r"PG_VERSION|postgresql\.auto\.conf|base|global|pg_[a-z_]+")
+_REQUIRED_ENTRIES = re.compile(r"PG_VERSION|postgresql\.auto\.conf|base|global|pg_[a-z_]+")
 """The entries of the data directory that PostgreSQL reads regardless of its settings."""
 _SOCKET_LOCK = re.compile(r"/[^\s\"«»“”]*\.s\.PGSQL\.\d+\.lock")
-_CHILD_ENDED = re.compile(r"^(?!.*(?:HINT|postmaster \(PID)).*\(PID:? ?\d+\)", re.MULTILINE)
+_CHILD_EXITED = re.compile(r"^(?!.*(?:HINT|postmaster \(PID)).*\(PID:? ?\d+\)", re.MULTILINE)
 """Matches the postmaster's message about a failed child, in nearly all translations."""
-_NOT_THE_DATA = re.compile(
+_EXTERNAL_CAUSE = re.compile(
     r'"/|pg_tblspc|required WAL directory|parameter|locale|librar|could not restore file'
     r"|out of memory|Cannot allocate|No space left|Disk quota|Read-only file system"
     r"|Permission denied|not permitted|Too many open files"
@@ -37,22 +37,24 @@ STALE_AFTER = 1.0
 log = logging.getLogger("pgregent")
 
 
-async def examine(config: ServerConfig, said: Said) -> tuple[str, bool]:
+async def diagnose(config: ServerConfig, log_tail: LogTail) -> tuple[str, bool]:
     """Return why the start failed (empty if unknown), and whether the data may be at fault."""
-    fatal = said.last_fatal
-    if await _repair(config, said):
+    fatal = log_tail.last_fatal
+    if await _repair(config, log_tail):
         return fatal, False
-    if found := await find(config):
+    if found := await find_external_cause(config):
         return found, False
     if not await asyncio.to_thread(_has_control_file, config):
         return fatal, True
-    return fatal, blames_the_data(said)
+    return fatal, is_data_suspect(log_tail)
 
 
-def blames_the_data(said: Said) -> bool:
+def is_data_suspect(log_tail: LogTail) -> bool:
     """True if, judging by the server log, the data may have caused the exit."""
-    fatal = said.last_fatal
-    return not fatal or (bool(_CHILD_ENDED.search(said.text)) and not _NOT_THE_DATA.search(fatal))
+    fatal = log_tail.last_fatal
+    return not fatal or (
+        bool(_CHILD_EXITED.search(log_tail.text)) and not _EXTERNAL_CAUSE.search(fatal)
+    )
 
 
 def _has_control_file(config: ServerConfig) -> bool:
@@ -65,15 +67,15 @@ def _has_control_file(config: ServerConfig) -> bool:
     return True
 
 
-async def _repair(config: ServerConfig, said: Said) -> bool:
+async def _repair(config: ServerConfig, log_tail: LogTail) -> bool:
     """Clean up after a power failure or a reboot. Return True if anything was repaired."""
-    locks = [config.data_dir / "postmaster.pid", *map(Path, _SOCKET_LOCK.findall(said.text))]
+    locks = [config.data_dir / "postmaster.pid", *map(Path, _SOCKET_LOCK.findall(log_tail.text))]
     repaired = any([await asyncio.to_thread(_remove_if_blank, lock) for lock in locks])
-    if config.major < dry_run.KNOWS_ITS_MEMORY:
+    if config.major < dry_run.MEMORY_SIZE_SINCE:
         # Debian puts this directory below /run, and only its own start script creates it.
         with contextlib.suppress(OSError, KeyError, Refused, Unavailable):
             name = "stats_temp_directory"
-            directory = config.data_dir / (await dry_run.values(config, [name]))[name]
+            directory = config.data_dir / (await dry_run.effective_values(config, [name]))[name]
             directory.mkdir(mode=0o750)
             if config.owner is not None:
                 os.chown(directory, config.owner.uid, config.owner.gid, follow_symlinks=False)
@@ -92,49 +94,53 @@ def _remove_if_blank(lock: Path) -> bool:
     return False
 
 
-async def find(config: ServerConfig) -> str:
+async def find_external_cause(config: ServerConfig) -> str:
     """Return a problem with the server's environment or settings; empty if none is found."""
     try:
-        found = await asyncio.to_thread(_around, config)
+        found = await asyncio.to_thread(_environment_problem, config)
     except OSError:
         found = ""
-    return found or await dry_run.complaint(config, nothing_runs=True)
+    return found or await dry_run.find_start_error(config, server_stopped=True)
 
 
-def _around(config: ServerConfig) -> str:
+def _environment_problem(config: ServerConfig) -> str:
     data = config.data_dir
     tablespaces = (data / "pg_tblspc").glob("*")
-    return _port(config) or _owner(config) or disks.full(data, data / "pg_wal", *tablespaces)
+    return (
+        _port_problem(config)
+        or _ownership_problem(config)
+        or disks.full_disk_message(data, data / "pg_wal", *tablespaces)
+    )
 
 
-def _port(config: ServerConfig) -> str:
+def _port_problem(config: ServerConfig) -> str:
     """Return why the port cannot be bound; empty if one address works, which PostgreSQL accepts."""
-    refused = ""
+    problem = ""
     for host in config.listen_host.split(","):
         name = None if host.strip() in ("*", "") else host.strip()
         for family, kind, _, _, address in socket.getaddrinfo(
             name, config.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         ):
-            with socket.socket(family, kind) as tried:
-                tried.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            with socket.socket(family, kind) as sock:
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 if family == socket.AF_INET6:
-                    tried.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+                    sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
                 try:
-                    tried.bind(address)
-                    tried.listen(1)
+                    sock.bind(address)
+                    sock.listen(1)
                 except OSError as error:
-                    refused = f"could not listen on {address[0]}:{config.port}: {error.strerror}"
+                    problem = f"could not listen on {address[0]}:{config.port}: {error.strerror}"
                 else:
                     return ""
-    return refused
+    return problem
 
 
-def _owner(config: ServerConfig) -> str:
+def _ownership_problem(config: ServerConfig) -> str:
     """Return a problem with the data directory's owner or mode. PostgreSQL must own its files, and
     rejects a directory that others can enter. Links and unrelated files do not matter."""
     data, uid = config.data_dir, os.geteuid() if config.owner is None else config.owner.uid
-    its_own = (path for path in data.iterdir() if _ITS_OWN.fullmatch(path.name))
-    for path in (data, *its_own, *(data / "global").iterdir()):
+    required = (path for path in data.iterdir() if _REQUIRED_ENTRIES.fullmatch(path.name))
+    for path in (data, *required, *(data / "global").iterdir()):
         if (found := path.stat().st_uid) != uid:
             return f"{path} is owned by uid {found}, but PostgreSQL runs as {uid}; change the owner"
     mode = data.stat().st_mode & 0o777

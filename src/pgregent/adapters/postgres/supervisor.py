@@ -8,8 +8,8 @@ from pgregent.adapters.postgres import slot_files, start_failure
 from pgregent.adapters.postgres.adoption import unmanaged
 from pgregent.adapters.postgres.monitor import server_log
 from pgregent.adapters.postgres.monitor.observer import Observer, now
-from pgregent.adapters.postgres.postmaster import remember_pid_file
-from pgregent.adapters.postgres.process.environment import inherited
+from pgregent.adapters.postgres.postmaster import save_pid_file
+from pgregent.adapters.postgres.process.environment import server_environment
 from pgregent.adapters.postgres.process.guard_client import (
     DeadlinePassed,
     Emptied,
@@ -26,7 +26,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import OnExit
 
-REFUSED_TO_START = 1
+EXIT_STARTUP_FAILED = 1
 """The postmaster's exit code if it, or the startup process, aborted the start."""
 OOM_ADJUST = {"PG_OOM_ADJUST_FILE": "/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE": "0"}
 """Makes the postmaster's children drop any OOM killer protection that they inherit."""
@@ -52,13 +52,13 @@ class Supervisor:
         self.closing = False
         self.is_standby = False
         """True if this agent started the server as a standby and has not begun to promote it."""
-        self._starts = False
+        self._is_starting = False
         """True while a server is starting and has not responded yet."""
         self._log_mark = server_log.Mark()
-        self._telling: asyncio.Task[None] | None = None
+        self._failure_report: asyncio.Task[None] | None = None
         self._guard: Guard | None = None
-        self._start = 0
-        self._ended: int | None = None
+        self._start_number = 0
+        self._exited_start_number: int | None = None
         """The guard's start number of the last server that exited. The exit event can be handled
         before an earlier reply that shows the server as running."""
         self._stopping = False
@@ -75,59 +75,59 @@ class Supervisor:
             return self.guard or await self._connect()
 
     async def _connect(self) -> Guard:
-        config, self._ended = self._config(), None
+        config, self._exited_start_number = self._config(), None
         guard = await Guard.connect_or_spawn(
-            config.state_dir, config.data_dir, user=config.user, on_event=self._guard_event
+            config.state_dir, config.data_dir, user=config.user, on_event=self._on_guard_event
         )
         status = await guard.status()
-        self._guard, self._start = guard, status.start
-        await self.watchdog.use(guard, config.watchdog)
+        self._guard, self._start_number = guard, status.start
+        await self.watchdog.set_up(guard, config.watchdog)
         if status.descendants:
             with contextlib.suppress(OSError):
                 self._on_found_running(self._config().as_started())
-        self._note_postmaster(guard, status.postmaster if status.descendants else None)
+        self._set_postmaster(guard, status.postmaster if status.descendants else None)
         return guard
 
-    def _note_postmaster(self, guard: Guard, pid: int | None) -> None:
+    def _set_postmaster(self, guard: Guard, pid: int | None) -> None:
         """Pass the pid to the observer, unless the postmaster or the guard has exited."""
-        ended = self._ended == self._start or guard.closed.is_set()
+        ended = self._exited_start_number == self._start_number or guard.closed.is_set()
         self._observer.postmaster = None if ended else pid
 
     async def reload(self) -> None:
         """Send SIGHUP to the postmaster."""
         await (await self.connect()).signal("HUP")
 
-    def _guard_event(self, event: GuardEvent) -> None:
+    def _on_guard_event(self, event: GuardEvent) -> None:
         match event:
             case Exited(ended):
-                self._ended = ended.start
-                self._observer.gone()
+                self._exited_start_number = ended.start
+                self._observer.record_exit()
                 if not self._stopping:
                     how = f"signal {ended.signal}" if ended.signal else f"exit code {ended.code}"
                     why = f"the postmaster exited ({ended.cause or how})"
-                    if self._starts and ended.code == REFUSED_TO_START:
-                        self._telling = asyncio.create_task(self._tell_failed_start(why))
-                    elif self.is_standby and ended.code == REFUSED_TO_START:
+                    if self._is_starting and ended.code == EXIT_STARTUP_FAILED:
+                        self._failure_report = asyncio.create_task(self._report_failed_start(why))
+                    elif self.is_standby and ended.code == EXIT_STARTUP_FAILED:
                         # Replay may fail just after the start. Report a primary's exit at once.
-                        said = server_log.since(self._config(), self._log_mark)
-                        why = f"{why}: {said.last_fatal}" if said.last_fatal else why
-                        self.on_exit(why, data_at_fault=start_failure.blames_the_data(said))
+                        log_tail = server_log.read_since(self._config(), self._log_mark)
+                        why = f"{why}: {log_tail.last_fatal}" if log_tail.last_fatal else why
+                        self.on_exit(why, data_at_fault=start_failure.is_data_suspect(log_tail))
                     else:
                         self.on_exit(why)
             case DeadlinePassed():
                 self.on_exit("the lease expired, so the guard killed PostgreSQL")
             case GuardLost(reason):
                 if not self.closing:
-                    self._observer.gone()
+                    self._observer.record_exit()
                     self.on_exit(f"lost the connection to the guard ({reason})")
             case Emptied():
                 pass
 
-    async def _tell_failed_start(self, why: str) -> None:
+    async def _report_failed_start(self, why: str) -> None:
         """Report a failed start, and whether the data is at fault, so that recloning would help."""
-        said = await asyncio.to_thread(server_log.since, self._config(), self._log_mark)
-        found, data_at_fault = await start_failure.examine(self._config(), said)
-        why = f"could not start PostgreSQL: {found}" if found else why
+        log_tail = await asyncio.to_thread(server_log.read_since, self._config(), self._log_mark)
+        cause, data_at_fault = await start_failure.diagnose(self._config(), log_tail)
+        why = f"could not start PostgreSQL: {cause}" if cause else why
         self.on_exit(why, data_at_fault=data_at_fault)
 
     async def start(
@@ -142,50 +142,57 @@ class Supervisor:
     ) -> None:
         """Start the postmaster and wait until it responds, or `keep_waiting` returns False."""
         # monitor.end_of_wal reads the title of the startup process.
-        argv = [str(config.bin_dir / "postgres"), *config.places, "--update_process_title=on"]
-        env = {**inherited(config.owner), **OOM_ADJUST, "PGDATA": str(config.data_dir)}
-        self._log_mark, self.is_standby, self._starts = log_mark, standby, True
+        argv = [
+            str(config.bin_dir / "postgres"),
+            *config.path_arguments,
+            "--update_process_title=on",
+        ]
+        env = {**server_environment(config.owner), **OOM_ADJUST, "PGDATA": str(config.data_dir)}
+        self._log_mark, self.is_standby, self._is_starting = log_mark, standby, True
         try:
             started = await guard.start(
                 argv,
                 env=env,
                 cwd=config.data_dir,
                 log_file=config.log_file,
-                deadline=self.watchdog.before_reset(deadline),
+                deadline=self.watchdog.guard_deadline(deadline),
             )
-            self._start = started.start
-            self._note_postmaster(guard, started.pid)
-            await self._wait_for_answer(started, config, keep_waiting)
+            self._start_number = started.start
+            self._set_postmaster(guard, started.pid)
+            await self._wait_until_responsive(started, config, keep_waiting)
         finally:
-            self._starts = False
+            self._is_starting = False
 
-    async def _wait_for_answer(
+    async def _wait_until_responsive(
         self, started: Started, config: ServerConfig, keep_waiting: Callable[[], bool]
     ) -> None:
         began = now()
-        while not await self._observer.answers(config.start_timeout):
+        while not await self._observer.check_login(config.start_timeout):
             with contextlib.suppress(OSError):
-                remember_pid_file(config.data_dir, config.state_dir, started.pid)
+                save_pid_file(config.data_dir, config.state_dir, started.pid)
             if self._observer.postmaster != started.pid:
-                if self._telling is not None:
-                    await self._telling
+                if self._failure_report is not None:
+                    await self._failure_report
                 # `on_exit` has reported the exit to the core, which cancels this start.
                 await asyncio.sleep(5.0)
                 raise Unavailable("postgres", f"exited during startup; see {config.log_file}")
-            if now() - max(began, await self._observer.recovered_at()) > config.start_timeout:
+            if (
+                now() - max(began, await self._observer.last_startup_progress())
+                > config.start_timeout
+            ):
                 limit = f"{config.start_timeout:.0f} s"
                 raise Unavailable("postgres", f"startup made no progress for {limit}")
             if not keep_waiting():
                 break
             await asyncio.sleep(0.02)
         with contextlib.suppress(OSError):
-            remember_pid_file(config.data_dir, config.state_dir, started.pid)
+            save_pid_file(config.data_dir, config.state_dir, started.pid)
 
     async def stop_unguarded(self, guard: Guard | None = None) -> int | None:
         """Shut down a manually started server before its files change. Return its pid, or None."""
         if (await (guard or await self.connect()).status()).descendants:
             return None
-        return await unmanaged.end_beside_guard(self._config())
+        return await unmanaged.shut_down_manually_started(self._config())
 
     async def stop(self, guard: Guard, immediate: bool) -> None:
         """Kill the server, or do a fast shutdown, and wait until no process is left."""
@@ -194,25 +201,28 @@ class Supervisor:
             if immediate:
                 await guard.kill()
             else:
-                postmaster, consumers = self._observer.postmaster, await self._consumers()
+                postmaster, consumers = (
+                    self._observer.postmaster,
+                    await self._logical_walsender_pids(),
+                )
                 await stop_fast(guard, self._config(), postmaster, consumers)
         finally:
             self._stopping = False
-        self._observer.gone()
+        self._observer.record_exit()
 
-    async def _consumers(self) -> frozenset[int]:
+    async def _logical_walsender_pids(self) -> frozenset[int]:
         """Return the pids of the logical walsenders, if the server responds quickly."""
-        if slot_files.logical(self._config().data_dir):
+        if slot_files.logical_slot_names(self._config().data_dir):
             with contextlib.suppress(Refused, Unavailable, TimeoutError):
                 async with asyncio.timeout(CONSUMER_TIMEOUT), self._observer.connection() as conn:
-                    return await slot_queries.consumers(conn)
+                    return await slot_queries.consumer_pids(conn)
         return frozenset()
 
     async def set_deadline(self, at: float | None) -> None:
         """Set the time at which the guard kills the running server."""
         guard = await self.connect()
         if self._observer.postmaster is not None:
-            await guard.deadline(self._start, self.watchdog.before_reset(at))
+            await guard.set_deadline(self._start_number, self.watchdog.guard_deadline(at))
 
     async def close(self) -> None:
         """Disconnect from the guard, which keeps running."""

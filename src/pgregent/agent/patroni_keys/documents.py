@@ -8,7 +8,7 @@ from pgregent import __version__
 from pgregent.api import patroni_documents
 from pgregent.api.node import Node
 
-_OWN = "pgregent"
+_PGREGENT_KEY = "pgregent"
 _SHARED = (
     *("state", "role", "tags", "pending_restart", "pending_restart_reason"),
     *("scheduled_restart", "timeline", "replication_state", "pause"),
@@ -20,9 +20,9 @@ Document = Mapping[str, Any]
 
 def member(node: Node) -> Document:
     """Return the value of members/<name>, without the fields that are not known."""
-    settings, told = node.state.settings, patroni_documents.member(node)
+    settings, document = node.state.settings, patroni_documents.member(node)
     host = f"[{settings.host}]" if ":" in settings.host else settings.host
-    xlog = told.get("xlog", {})
+    xlog = document.get("xlog", {})
     positions = {
         "xlog_location": xlog.get("location", xlog.get("received_location")),
         "receive_lsn": xlog.get("received_location"),
@@ -33,9 +33,9 @@ def member(node: Node) -> Document:
         **({"proxy_url": f"postgres://{node.proxy}/postgres"} if node.proxy else {}),
         "api_url": settings.api_url,
         "version": patroni_documents.COMPATIBLE_VERSION,
-        **{key: told[key] for key in _SHARED if key in told},
+        **{key: document[key] for key in _SHARED if key in document},
         **{key: lsn for key, lsn in positions.items() if lsn},
-        _OWN: __version__,
+        _PGREGENT_KEY: __version__,
     }
 
 
@@ -43,14 +43,14 @@ def sync(node: Node) -> Document:
     """Return the value of `sync`: the synchronous standbys. `quorum` is the number of other
     standbys that a candidate must check, so that every commit is on one of them or on the
     candidate."""
-    register, rule = node.state.register, node.sync_set
-    if register is None or rule is None or not rule.k:
+    register, sync_set = node.state.register, node.sync_set
+    if register is None or sync_set is None or not sync_set.k:
         return {"leader": node.state.me.name, "sync_standby": None, "quorum": 0}
-    names = sorted(m.name for m in rule.members)
+    names = sorted(m.name for m in sync_set.members)
     return {
         "leader": register.primary.name,
         "sync_standby": ",".join(names),
-        "quorum": len(names) - rule.k,
+        "quorum": len(names) - sync_set.k,
     }
 
 
@@ -63,12 +63,12 @@ def status(node: Node) -> Document:
     return {"optime": end, **{key: value for key, value in slots.items() if value}}
 
 
-def text(document: Any) -> str:
+def serialize(document: Any) -> str:
     """Serialize a key's value as plain text or JSON."""
     return document if isinstance(document, str) else json.dumps(document, separators=(",", ":"))
 
 
-def settled(document: Any) -> Any:
+def without_positions(document: Any) -> Any:
     """Return the document without its WAL positions, which change all the time."""
     if not isinstance(document, Mapping):
         return document
@@ -76,15 +76,15 @@ def settled(document: Any) -> Any:
     return {key: value for key, value in found.items() if key not in _POSITIONS}
 
 
-def is_ours(value: bytes) -> bool:
+def is_from_pgregent(value: bytes) -> bool:
     """True if the value of a members/<name> key comes from an agent of pgregent."""
-    return _OWN in _object(value)
+    return _PGREGENT_KEY in _object(value)
 
 
-def is_patronis(value: bytes) -> bool:
+def is_from_patroni(value: bytes) -> bool:
     """True if the value of a members/<name> key certainly comes from Patroni."""
     found = _object(value)
-    return "api_url" in found and _OWN not in found
+    return "api_url" in found and _PGREGENT_KEY not in found
 
 
 def _object(value: bytes) -> Mapping[str, Any]:

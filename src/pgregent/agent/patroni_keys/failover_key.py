@@ -9,7 +9,11 @@ import asyncio
 import logging
 from collections.abc import Callable
 
-from pgregent.agent.patroni_keys.failover_request import requested, scheduled, text
+from pgregent.agent.patroni_keys.failover_request import (
+    due_switchover,
+    scheduled_switchover,
+    serialize,
+)
 from pgregent.api.node import Node
 from pgregent.api.schedule import ScheduledSwitchover
 from pgregent.core.effects import Announce
@@ -17,8 +21,8 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs, Versioned
 
-LOOK_EVERY = 0.1
-NOTHING = b"{}"
+POLL_S = 0.1
+NO_REQUEST = b"{}"
 """The key's value after a request has been cleared, as in Patroni."""
 
 log = logging.getLogger("pgregent")
@@ -39,7 +43,7 @@ class FailoverKey:
     ) -> None:
         self._dcs, self._key, self._node = dcs, key, node
         self._post, self._announce = post, announce
-        self._held: Versioned | None = None
+        self._entry: Versioned | None = None
         self._changed = True
 
     async def watch(self) -> None:
@@ -53,26 +57,26 @@ class FailoverKey:
             try:
                 if self._changed:
                     await self._read()
-                if (self._node.serving or self._node.leads) and self._held is not None:
-                    await self._take_request(self._held)
+                if (self._node.serving or self._node.is_standby_leader) and self._entry is not None:
+                    await self._handle_request(self._entry)
             except Unavailable as error:
                 log.debug("could not process the DCS key %s: %s", self._key, error)
             except Exception:
                 log.exception("could not process the DCS key %s", self._key)
-            await asyncio.sleep(LOOK_EVERY)
+            await asyncio.sleep(POLL_S)
 
-    async def schedule(self, asked: ScheduledSwitchover) -> None:
+    async def schedule(self, switchover: ScheduledSwitchover) -> None:
         """Store this request, replacing any other. Raises Unavailable."""
-        await self._dcs.put(self._key, text(asked))
-        self._node.scheduled_switchover, self._changed = asked, True
+        await self._dcs.put(self._key, serialize(switchover))
+        self._node.scheduled_switchover, self._changed = switchover, True
 
-    async def withdraw(self) -> bool:
+    async def cancel(self) -> bool:
         """Cancel the scheduled switchover; False if there is none. Raises Refused if the key was
         changed concurrently, and Unavailable."""
         await self._read()
-        if self._held is None or self._node.scheduled_switchover is None:
+        if self._entry is None or self._node.scheduled_switchover is None:
             return False
-        if not await self._clear(self._held):
+        if not await self._clear(self._entry):
             raise Refused(
                 "the scheduled switchover was changed concurrently; check it and try again"
             )
@@ -81,34 +85,36 @@ class FailoverKey:
     async def _read(self) -> None:
         self._changed = False
         try:
-            self._hold((await self._dcs.read(self._key)).get(self._key))
+            self._set_entry((await self._dcs.read(self._key)).get(self._key))
         except Unavailable:
             self._changed = True
             raise
 
-    def _hold(self, held: Versioned | None) -> None:
-        self._held = held
-        self._node.scheduled_switchover = scheduled(held.value) if held is not None else None
+    def _set_entry(self, entry: Versioned | None) -> None:
+        self._entry = entry
+        self._node.scheduled_switchover = (
+            scheduled_switchover(entry.value) if entry is not None else None
+        )
 
-    async def _take_request(self, held: Versioned) -> None:
+    async def _handle_request(self, entry: Versioned) -> None:
         """Execute the request if it is due, or report why it is rejected; never do either twice."""
         state = self._node.state
         try:
-            event = requested(state, held.value)
+            event = due_switchover(state, entry.value)
         except Refused as refused:
-            if await self._clear(held):
+            if await self._clear(entry):
                 term = state.register.term if state.register is not None else 0
                 why = f"rejected the switchover request in the DCS key {self._key}: {refused}"
                 self._announce(Announce("refused", why, term))
             return
-        if event is not None and await self._clear(held):
+        if event is not None and await self._clear(entry):
             self._post(event)
 
-    async def _clear(self, held: Versioned) -> bool:
+    async def _clear(self, entry: Versioned) -> bool:
         """Clear the request; False if the key was changed concurrently. Raises Unavailable."""
-        match await self._dcs.cas(self._key, held.version, NOTHING):
+        match await self._dcs.cas(self._key, entry.version, NO_REQUEST):
             case CasDone(version):
-                self._hold(Versioned(NOTHING, version))
+                self._set_entry(Versioned(NO_REQUEST, version))
                 return True
             case CasConflict():
                 self._changed = True

@@ -4,17 +4,17 @@ import json
 from collections.abc import Mapping
 from typing import Any, cast
 
-from pgregent.api.schedule import STALE_S, ScheduledSwitchover, parse_time, seconds_since
+from pgregent.api.schedule import MAX_OVERDUE_S, ScheduledSwitchover, parse_time, seconds_since
 from pgregent.core.errors import Refused
 from pgregent.core.events import Switchover
 from pgregent.core.state import State
 
 
-def requested(state: State, value: bytes) -> Switchover | None:
+def due_switchover(state: State, value: bytes) -> Switchover | None:
     """Return the switchover that `value` requests; None if there is none, or it is not due yet.
     Call this on the primary; the core decides whether the switchover is possible. Raises
     Refused."""
-    request = _request(value)
+    request = _parse(value)
     leader, candidate = _name(request, "leader"), _name(request, "member")
     if not leader and not candidate:
         return None
@@ -31,10 +31,10 @@ def requested(state: State, value: bytes) -> Switchover | None:
     return Switchover(register.term, candidate)
 
 
-def scheduled(value: bytes) -> ScheduledSwitchover | None:
+def scheduled_switchover(value: bytes) -> ScheduledSwitchover | None:
     """Return the switchover that `value` schedules for a later time; None if it schedules none."""
     try:
-        request = _request(value)
+        request = _parse(value)
         at = parse_time(request.get("scheduled_at"))
         if at is None or at.tzinfo is None:
             return None
@@ -43,28 +43,30 @@ def scheduled(value: bytes) -> ScheduledSwitchover | None:
         return None
 
 
-def text(asked: ScheduledSwitchover) -> bytes:
+def serialize(switchover: ScheduledSwitchover) -> bytes:
     """Return the value that schedules this switchover."""
-    named = {"leader": asked.leader, "member": asked.candidate}
+    named = {"leader": switchover.leader, "member": switchover.candidate}
     request = {key: name for key, name in named.items() if name}
-    return json.dumps({**request, "scheduled_at": asked.at.isoformat()}).encode()
+    return json.dumps({**request, "scheduled_at": switchover.at.isoformat()}).encode()
 
 
 def _is_due(state: State, request: Mapping[str, Any]) -> bool:
     """True if the request is due. Raises Refused if its time is invalid or long past."""
-    told = request["scheduled_at"]
-    at = parse_time(told)
+    value = request["scheduled_at"]
+    at = parse_time(value)
     if at is None or at.tzinfo is None:
-        raise Refused(f"scheduled_at: found {told!r}, expected a time as in 2030-01-01T03:00+01:00")
+        raise Refused(
+            f"scheduled_at: found {value!r}, expected a time as in 2030-01-01T03:00+01:00"
+        )
     late = seconds_since(at)
     if late < 0 or state.settings.paused:
         return False
-    if late > STALE_S:
-        raise Refused(f"the switchover was scheduled for {told} and is {late:.0f} s overdue")
+    if late > MAX_OVERDUE_S:
+        raise Refused(f"the switchover was scheduled for {value} and is {late:.0f} s overdue")
     return True
 
 
-def _request(value: bytes) -> dict[str, Any]:
+def _parse(value: bytes) -> dict[str, Any]:
     text = value.decode(errors="replace").strip()
     if not text:
         return {}

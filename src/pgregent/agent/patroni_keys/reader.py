@@ -7,21 +7,21 @@ from datetime import datetime
 from typing import Any, cast
 
 from pgregent.agent.patroni_keys import documents
-from pgregent.core.migration.adoption import Ended, PatronisWord
+from pgregent.core.migration.adoption import EndedTimeline, PatroniState
 from pgregent.ports.dcs import Versioned
 
 Entries = Mapping[str, Versioned]
 """The keys under <namespace>/<scope>, by their full paths."""
 
 
-def running(entries: Entries, base: str, *, leader_counts: bool = True) -> tuple[str, ...]:
+def running_patronis(entries: Entries, base: str, *, leader_counts: bool = True) -> tuple[str, ...]:
     """Return the members where Patroni is running: its `leader` and member keys vanish on exit.
 
     Pass `leader_counts=False` where a pgregent agent may have left the key `leader`.
     """
-    above = f"{base}/members/"
-    names = {k.removeprefix(above): e.value for k, e in entries.items() if k.startswith(above)}
-    theirs = {name for name, value in names.items() if not documents.is_ours(value)}
+    prefix = f"{base}/members/"
+    names = {k.removeprefix(prefix): e.value for k, e in entries.items() if k.startswith(prefix)}
+    theirs = {name for name, value in names.items() if not documents.is_from_pgregent(value)}
     if leader_counts and (leader := entries.get(f"{base}/leader")) is not None:
         name = leader.value.decode(errors="replace")
         if name not in names:
@@ -29,24 +29,28 @@ def running(entries: Entries, base: str, *, leader_counts: bool = True) -> tuple
     return tuple(sorted(theirs))
 
 
-def agents(entries: Entries, base: str) -> tuple[str, ...]:
+def running_agents(entries: Entries, base: str) -> tuple[str, ...]:
     """Return the members where a pgregent agent is running: its key vanishes when it exits."""
-    above = f"{base}/members/"
-    ours = (k for k, e in entries.items() if k.startswith(above) and documents.is_ours(e.value))
-    return tuple(sorted(key.removeprefix(above) for key in ours))
+    prefix = f"{base}/members/"
+    ours = (
+        k
+        for k, e in entries.items()
+        if k.startswith(prefix) and documents.is_from_pgregent(e.value)
+    )
+    return tuple(sorted(key.removeprefix(prefix) for key in ours))
 
 
-def word(entries: Entries, base: str, *, leader_counts: bool = True) -> PatronisWord:
+def read_patroni_state(entries: Entries, base: str, *, leader_counts: bool = True) -> PatroniState:
     """Return the cluster's state according to Patroni's keys. Malformed keys count as missing."""
     sync, status = _json(entries, f"{base}/sync"), _json(entries, f"{base}/status")
-    told = cast(dict[str, Any], sync) if isinstance(sync, dict) else {}
+    sync_fields = cast(dict[str, Any], sync) if isinstance(sync, dict) else {}
     end = cast(dict[str, Any], status).get("optime") if isinstance(status, dict) else status
-    return PatronisWord(
-        running=running(entries, base, leader_counts=leader_counts),
+    return PatroniState(
+        running=running_patronis(entries, base, leader_counts=leader_counts),
         system_id=_text(entries, f"{base}/initialize"),
-        primary=str(told.get("leader") or ""),
-        log_end=end if isinstance(end, int) else 0,
-        history=tuple(_ended(_json(entries, f"{base}/history"))),
+        primary=str(sync_fields.get("leader") or ""),
+        wal_end=end if isinstance(end, int) else 0,
+        history=tuple(_parse_history(_json(entries, f"{base}/history"))),
         leader=_text(entries, f"{base}/leader") if leader_counts else "",
     )
 
@@ -64,15 +68,15 @@ def _json(entries: Entries, key: str) -> Any:
         return None
 
 
-def _ended(lines: Any) -> list[Ended]:
+def _parse_history(lines: Any) -> list[EndedTimeline]:
     """Parse the key `history`. Each line is [timeline, LSN, reason, time, next primary]; the last
     two exist from Patroni 2.0 on."""
-    found: list[Ended] = []
+    found: list[EndedTimeline] = []
     for line in cast(list[Any], lines) if isinstance(lines, list) else []:
         match line:
             case [int(timeline), int(lsn), str(why), *rest]:
                 at, who = [*map(str, rest), "", ""][:2]
-                found.append(Ended(timeline, lsn, why, _epoch(at), who))
+                found.append(EndedTimeline(timeline, lsn, why, _epoch(at), who))
             case _:
                 pass
     return found

@@ -7,7 +7,7 @@ from typing import Any
 from aiohttp import web
 
 from pgregent.api.body import read_object, read_signed
-from pgregent.api.configuration import Stored, failure
+from pgregent.api.configuration import ConfigStore, write_error
 from pgregent.api.server import json_errors
 from pgregent.api.signing import EDIT_CONFIG, RELOAD, SHOW_CONFIG
 from pgregent.ports.keyring import Key
@@ -25,7 +25,7 @@ class SignedConfig:
     """
 
     key: Key
-    stored: Stored
+    stored: ConfigStore
     reload: Callable[[], Awaitable[Sequence[str]]]
     pending: PendingRestart | None = None
 
@@ -45,7 +45,7 @@ class SignedConfig:
 
     async def _edit(self, request: web.Request) -> web.Response:
         body = await read_signed(request, self.key, config=dict, version=int)
-        failed = failure(await self.stored.exchange(body["version"], body["config"]))
+        failed = write_error(await self.stored.exchange(body["version"], body["config"]))
         return web.json_response({"stored": True}) if failed is None else failed
 
     async def _reload(self, request: web.Request) -> web.Response:

@@ -12,12 +12,12 @@ from pgregent.api.body import read_signed
 from pgregent.api.node import Node
 from pgregent.api.server import json_errors, started_response
 from pgregent.api.signing import DRILL
-from pgregent.api.status import Processes, started_at
+from pgregent.api.status import Processes, run_id
 from pgregent.core.errors import Refused
 from pgregent.ports.keyring import Key
 
 FAULTS = ("agent", "postgres", "node", "freeze", "partition")
-_ANSWERED_S = 0.1
+_DELAY_S = 0.1
 """Seconds before the fault is injected, so that the response is sent before this process dies."""
 
 
@@ -29,32 +29,32 @@ class Drill:
 
     def routes(self) -> list[web.RouteDef]:
         """Return the routes."""
-        return [web.post(DRILL, json_errors(self._strike))]
+        return [web.post(DRILL, json_errors(self._post))]
 
-    async def _strike(self, request: web.Request) -> web.Response:
-        asked = await read_signed(request, self._key, fault=str, started_at=str)
-        fault = asked["fault"]
+    async def _post(self, request: web.Request) -> web.Response:
+        body = await read_signed(request, self._key, fault=str, started_at=str)
+        fault = body["fault"]
         if fault not in FAULTS:
             raise web.HTTPBadRequest(reason=f"expected one of {', '.join(FAULTS)} as the fault")
         if not self._node.drill:
             raise Refused(
                 "drills are disabled; set `pgregent.drill: true` in the member's configuration file"
             )
-        if asked["started_at"] != started_at(self._node.state):
+        if body["started_at"] != run_id(self._node.state):
             raise Refused("the agent or PostgreSQL has restarted in the meantime")
         if fault == "partition":
-            await asyncio.to_thread(lambda: cut_off(self._others(), only_try=True))
-        asyncio.get_running_loop().call_later(_ANSWERED_S, self._hit, fault)
+            await asyncio.to_thread(lambda: cut_off(self._peer_addresses(), dry_run=True))
+        asyncio.get_running_loop().call_later(_DELAY_S, self._inject, fault)
         return started_response()
 
-    def _others(self) -> list[str]:
+    def _peer_addresses(self) -> list[str]:
         """Return the addresses of the other members' hosts. Raises Refused."""
         records = (peer.record for peer in self._node.state.peers.values())
         return addresses(record.host for record in records if record is not None and record.host)
 
-    def _hit(self, fault: str) -> None:
+    def _inject(self, fault: str) -> None:
         if fault == "partition":
-            cut_off(self._others())
+            cut_off(self._peer_addresses())
             return
         pids = victims(fault, self._processes())
         if fault == "freeze":

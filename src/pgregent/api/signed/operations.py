@@ -10,8 +10,8 @@ from pgregent.api.body import read_object, read_signed
 from pgregent.api.node import Node
 from pgregent.api.restart import RestartService
 from pgregent.api.server import error_response, json_errors, started_response
-from pgregent.api.status import started_at
-from pgregent.api.switchover import SwitchoverService, asked_of
+from pgregent.api.status import run_id
+from pgregent.api.switchover import SwitchoverService, parse_request
 from pgregent.core.errors import Refused
 from pgregent.core.events import AcceptLoss, Event, Remove, RestoreDcs, Switchover
 from pgregent.core.operations.accepted_loss import loss_refusal
@@ -54,7 +54,7 @@ class SignedOperations:
 
     async def _restart(self, request: web.Request) -> web.Response:
         body = await read_signed(request, self.key, started_at=str)
-        if body["started_at"] != started_at(self.node.state):
+        if body["started_at"] != run_id(self.node.state):
             raise Refused("the agent or PostgreSQL has restarted in the meantime")
         self.restarts.restart()
         return started_response()
@@ -72,13 +72,13 @@ class SignedOperations:
             request, self.key, action=str, asked=dict, started_at=str, schedules=int
         )
         node, action, options = self.node, body["action"], body["asked"]
-        if (body["started_at"], body["schedules"]) != (started_at(node.state), node.schedules):
+        if (body["started_at"], body["schedules"]) != (run_id(node.state), node.schedules):
             raise Refused("the member has restarted or its schedule has changed; try again")
         if action == "restart":
             response = self.restarts.schedule(options, replace=True)
         elif action == "switchover":
             at = options.get("scheduled_at")
-            response = await self.switchovers.schedule(asked_of(options, action), at)
+            response = await self.switchovers.schedule(parse_request(options, action), at)
         else:
             reason = f"action: found {action!r}, expected restart or switchover"
             raise web.HTTPBadRequest(reason=reason)

@@ -4,25 +4,29 @@ from collections.abc import Iterable
 from typing import Any
 
 from pgregent.api.client import Event
-from pgregent.api.node import lsn_text
+from pgregent.api.node import format_lsn
 from pgregent.core.types import NOBODY, Register, Term
 
 
-def outages(register: Register | None, events: Iterable[Event]) -> list[dict[str, Any]]:
+def downtimes(register: Register | None, events: Iterable[Event]) -> list[dict[str, Any]]:
     """Return the periods of downtime, newest first: one for each term in the register, with its
     primary's event if known, and one for each restart of a primary within its term."""
     if register is None:
         return []
-    appointed = [term for term in register.terms if term.writer != NOBODY]
-    opened = [event for event in events if event["event"] == "primary" and event.get("outage_ms")]
-    found: list[dict[str, Any]] = []
-    for before, term in zip([None, *appointed], appointed, strict=False):
-        own = [e for e in opened if (e["term"], e["member"]) == (term.term, term.writer.name)]
+    terms = [term for term in register.terms if term.writer != NOBODY]
+    primary_events = [
+        event for event in events if event["event"] == "primary" and event.get("outage_ms")
+    ]
+    periods: list[dict[str, Any]] = []
+    for before, term in zip([None, *terms], terms, strict=False):
+        own = [
+            e for e in primary_events if (e["term"], e["member"]) == (term.term, term.writer.name)
+        ]
         own.sort(key=lambda event: event["ts"])
         if before is not None:
-            found.append(_failover(before, term, own.pop(0) if own else {}))
-        found += [_restart(term, event) for event in own]
-    return sorted(found, key=lambda outage: outage["at"], reverse=True)
+            periods.append(_failover(before, term, own.pop(0) if own else {}))
+        periods += [_restart(term, event) for event in own]
+    return sorted(periods, key=lambda outage: outage["at"], reverse=True)
 
 
 def _failover(before: Term, term: Term, event: Event) -> dict[str, Any]:
@@ -34,7 +38,7 @@ def _failover(before: Term, term: Term, event: Event) -> dict[str, Any]:
         "ms": event.get("outage_ms"),
         "parts": event.get("parts_ms", {}),
         "term": term.term,
-        "start": lsn_text(term.start),
+        "start": format_lsn(term.start),
         "ended": term.parent,
         "lossy": term.lossy,
     }

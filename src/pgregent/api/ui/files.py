@@ -7,11 +7,11 @@ from pathlib import Path
 from aiohttp import web
 from yarl import URL
 
-from pgregent.api.server import reads
+from pgregent.api.server import read_routes
 
 _FOLDER = Path(__file__).parent / "static"
 _PAGE = "index.html"
-_KINDS = {
+_CONTENT_TYPES = {
     ".css": "text/css",
     ".html": "text/html",
     ".js": "text/javascript",
@@ -25,7 +25,7 @@ _HEADERS = {
 }
 
 
-class Files:
+class StaticFiles:
     """The page and its files, from memory."""
 
     def __init__(self) -> None:
@@ -34,23 +34,23 @@ class Files:
     def page(self, others: Iterable[str]) -> web.Response:
         """Return the page. It may connect only to its own agent and to the addresses in `others`,
         which it probes when its own agent is down."""
-        return self._answer(_PAGE, policy(others))
+        return self._response(_PAGE, policy(others))
 
     def routes(self) -> list[web.RouteDef]:
         """Return the route for the other files."""
-        return reads("/ui/{file}", self._file)
+        return read_routes("/ui/{file}", self._file)
 
     def _file(self, request: web.Request) -> web.Response:
         name = request.match_info["file"]
         if name not in self._files or name == _PAGE:
             raise web.HTTPNotFound
-        return self._answer(name, policy(()))
+        return self._response(name, policy(()))
 
-    def _answer(self, name: str, allowed: str) -> web.Response:
+    def _response(self, name: str, allowed: str) -> web.Response:
         headers = {**_HEADERS, "Content-Security-Policy": allowed}
         return web.Response(
             body=self._files[name],
-            content_type=_KINDS[Path(name).suffix],
+            content_type=_CONTENT_TYPES[Path(name).suffix],
             charset="utf-8",
             headers=headers,
         )
@@ -59,9 +59,9 @@ class Files:
 def policy(others: Iterable[str]) -> str:
     """Return the Content-Security-Policy. Addresses that would break its syntax are omitted."""
     origins = {str(URL(address).origin()) for address in others}
-    asked = ["'self'", *sorted(origin for origin in origins if _ORIGIN.fullmatch(origin))]
+    sources = ["'self'", *sorted(origin for origin in origins if _ORIGIN.fullmatch(origin))]
     return (
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
-        f"connect-src {' '.join(asked)}; base-uri 'none'; form-action 'none'; "
+        f"connect-src {' '.join(sources)}; base-uri 'none'; form-action 'none'; "
         "frame-ancestors 'none'; require-trusted-types-for 'script'"
     )

@@ -7,9 +7,9 @@ from pgregent.api.node import Node, is_silent
 from pgregent.core import explain
 from pgregent.core.publish import record_of
 
-EVERY = 5
+INTERVAL_S = 5
 """Seconds between two stored readings."""
-KEPT = 3600 // EVERY
+MAX_READINGS = 3600 // INTERVAL_S
 
 
 class Reading(NamedTuple):
@@ -21,37 +21,37 @@ class Reading(NamedTuple):
     lag: dict[str, int]
 
 
-class _Look(NamedTuple):
+class _Sample(NamedTuple):
     now: float
     end: int | None
     lag: dict[str, int]
 
 
-class Hour:
+class LastHour:
     """The last hour's readings. Call `sample` once a second, even if no page is open."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._looks = deque[_Look](maxlen=EVERY + 1)
+        self._samples = deque[_Sample](maxlen=INTERVAL_S + 1)
         self._since_kept = 0
-        self.readings = deque[Reading](maxlen=KEPT)
+        self.readings = deque[Reading](maxlen=MAX_READINGS)
 
-    def look(self) -> Reading:
+    def sample(self) -> Reading:
         """Take a reading, and store every fifth one. Members report their positions at different
         times, so each reading covers the last five seconds."""
         node = self._node
-        self._looks.append(_Look(node.clock(), node.primary_lsn, _lags(node)))
-        first, last = self._looks[0], self._looks[-1]
+        self._samples.append(_Sample(node.clock(), node.primary_lsn, _lags(node)))
+        first, last = self._samples[0], self._samples[-1]
         written = None
         if first.end is not None and last.end is not None and last.now > first.now:
             written = max(0, round((last.end - first.end) / (last.now - first.now)))
         lag = {
-            name: min(look.lag.get(name, behind) for look in self._looks)
+            name: min(earlier.lag.get(name, behind) for earlier in self._samples)
             for name, behind in last.lag.items()
         }
         reading = Reading(round(node.state.epoch), written, lag)
         self._since_kept += 1
-        if self._since_kept == EVERY:
+        if self._since_kept == INTERVAL_S:
             self._since_kept = 0
             self.readings.append(reading)
         return reading

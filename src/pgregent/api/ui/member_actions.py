@@ -2,22 +2,22 @@
 
 from aiohttp import web
 
-from pgregent.api.ask_members import ask_others
+from pgregent.api.ask_members import query_peers
 from pgregent.api.body import read_object
-from pgregent.api.forward import Forward
+from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
 from pgregent.api.server import json_errors, started_response
 from pgregent.api.signing import REINITIALIZE, RESTART
-from pgregent.api.status import started_at
+from pgregent.api.status import run_id
 from pgregent.core.publish import record_of
 from pgregent.core.types import Record
 
 
-class Upkeep:
+class MemberActions:
     """The routes. They return 202 once the operation has started, 409 with the member's reason if
     it is rejected, and 503 if the member is unreachable."""
 
-    def __init__(self, node: Node, forward: Forward) -> None:
+    def __init__(self, node: Node, forward: SignedClient) -> None:
         self._node, self._forward = node, forward
 
     def routes(self) -> list[web.RouteDef]:
@@ -29,13 +29,13 @@ class Upkeep:
 
     async def _restart(self, request: web.Request) -> web.Response:
         member = await self._member(request)
-        fields = {"started_at": await self._started_at(member.incarnation.name)}
-        await self._forward.ask(member.api_url, RESTART, fields)
+        fields = {"started_at": await self._run_id(member.incarnation.name)}
+        await self._forward.start(member.api_url, RESTART, fields)
         return started_response()
 
     async def _reinitialize(self, request: web.Request) -> web.Response:
         member = await self._member(request)
-        await self._forward.ask(
+        await self._forward.start(
             member.api_url, REINITIALIZE, {"incarnation": member.incarnation.id}
         )
         return started_response()
@@ -53,8 +53,8 @@ class Upkeep:
             raise web.HTTPNotFound(reason=f"member: expected a member's name, found {name!r}")
         return peer.record
 
-    async def _started_at(self, name: str) -> str:
+    async def _run_id(self, name: str) -> str:
         if name == self._node.state.me.name:
-            return started_at(self._node.state)
-        told = await ask_others(self._node, self._forward.tls, "/pgregent/status")
-        return str(told.get(name, {}).get("started_at", ""))
+            return run_id(self._node.state)
+        statuses = await query_peers(self._node, self._forward.tls, "/pgregent/status")
+        return str(statuses.get(name, {}).get("started_at", ""))

@@ -7,15 +7,15 @@ from typing import Any
 from aiohttp import web
 
 from pgregent import __version__
-from pgregent.api.ask_members import ask_others
+from pgregent.api.ask_members import query_peers
 from pgregent.api.events import Events
-from pgregent.api.forward import Forward
+from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
 from pgregent.api.patroni_documents import version_of
-from pgregent.api.server import reads
-from pgregent.api.ui.files import Files
-from pgregent.api.ui.last_hour import Hour
-from pgregent.api.ui.member_actions import Upkeep
+from pgregent.api.server import read_routes
+from pgregent.api.ui.files import StaticFiles
+from pgregent.api.ui.last_hour import LastHour
+from pgregent.api.ui.member_actions import MemberActions
 from pgregent.api.ui.streams import Streams
 from pgregent.api.ui.view import ui_address, view
 
@@ -29,40 +29,40 @@ class Site:
     """Sends three events to each page: `hour` with the last hour's readings when it connects, `now`
     with the newest reading every second, and `cluster` after each change."""
 
-    def __init__(self, node: Node, events: Events, forward: Forward) -> None:
+    def __init__(self, node: Node, events: Events, forward: SignedClient) -> None:
         self._node, self._events, self._tls = node, events, forward.tls
         self._versions = {node.state.me.name: __version__}
-        self._upkeep = Upkeep(node, forward)
-        self._files, self._hour = Files(), Hour(node)
-        self._streams = Streams(self._first)
+        self._member_actions = MemberActions(node, forward)
+        self._files, self._hour = StaticFiles(), LastHour(node)
+        self._streams = Streams(self._initial_events)
         self._changed = asyncio.Event()
 
     def routes(self) -> list[web.RouteDef]:
         """Return the routes."""
-        stream = web.get("/ui/stream", self._streams.answer, allow_head=False)
-        page = reads("/ui", self._page)
+        stream = web.get("/ui/stream", self._streams.serve, allow_head=False)
+        page = read_routes("/ui", self._page)
         files, events = self._files.routes(), self._events.routes()
-        return [*page, stream, *self._upkeep.routes(), *files, *events]
+        return [*page, stream, *self._member_actions.routes(), *files, *events]
 
     async def run(self) -> None:
         """Update the pages until cancelled, then close their connections."""
-        asking = asyncio.create_task(self._ask())
+        polling = asyncio.create_task(self._poll_peers())
         try:
             while True:
-                self._streams.send("now", self._hour.look())
+                self._streams.send("now", self._hour.sample())
                 for _ in range(_TICKS):
                     if self._streams and self._streams.send("cluster", self._view()):
                         self._changed.set()
                     await asyncio.sleep(TICK_S)
         finally:
-            asking.cancel()
+            polling.cancel()
             self._streams.close()
 
-    async def _ask(self) -> None:
+    async def _poll_peers(self) -> None:
         """While a page is open, query the other members after each change and every second."""
         while True:
             if self._streams:
-                await asyncio.gather(self._events.ask(), self._fetch_versions())
+                await asyncio.gather(self._events.refresh(), self._fetch_versions())
                 await asyncio.sleep(TICK_S)
             self._changed.clear()
             try:
@@ -73,11 +73,11 @@ class Site:
 
     async def _fetch_versions(self) -> None:
         """Fetch the other agents' versions. An agent that is down keeps its last known version."""
-        for name, document in (await ask_others(self._node, self._tls)).items():
+        for name, document in (await query_peers(self._node, self._tls)).items():
             if version := version_of(document):
                 self._versions[name] = version
 
-    def _first(self) -> Mapping[str, Any]:
+    def _initial_events(self) -> Mapping[str, Any]:
         self._changed.set()
         return {"hour": list(self._hour.readings), "cluster": self._view()}
 

@@ -63,7 +63,7 @@ class Streams:
             stream.put(event, text)
         return True
 
-    async def answer(self, request: web.Request) -> web.StreamResponse:
+    async def serve(self, request: web.Request) -> web.StreamResponse:
         """Stream events until the page closes or the agent exits. Raises HTTPServiceUnavailable
         (503) if too many pages are open."""
         if len(self._open) >= MAX_STREAMS or self._closed:

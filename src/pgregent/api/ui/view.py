@@ -8,31 +8,31 @@ from yarl import URL
 from pgregent.api.client import Event
 from pgregent.api.node import Node
 from pgregent.api.status import status
-from pgregent.api.ui.downtime import outages
-from pgregent.core.types import Rule
+from pgregent.api.ui.downtime import downtimes
+from pgregent.core.types import SyncSet
 
-EVENTS = 60
-OUTAGES = 20
+MAX_EVENTS = 60
+MAX_DOWNTIMES = 20
 
 
 def view(node: Node, events: Sequence[Event], versions: Mapping[str, str]) -> dict[str, Any]:
     """Return the data for the page, except for its charts. It is constant while nothing happens."""
     state, register = node.state, node.state.register
-    found = status(node, dict)
-    primary = found["primary"]
-    is_serving = any(member["serving"] for member in found["members"])
+    document = status(node, dict)
+    primary = document["primary"]
+    is_serving = any(member["serving"] for member in document["members"])
     return {
-        **{key: found[key] for key in ("scope", "name", "primary", "term", "why", "succession")},
-        **{key: found[key] for key in ("dcs", "paused", "switchover")},
+        **{key: document[key] for key in ("scope", "name", "primary", "term", "why", "succession")},
+        **{key: document[key] for key in ("dcs", "paused", "switchover")},
         "electing": register is not None and register.electing,
         "commits": _commits(node.sync_set),
-        "served_at": None if is_serving else _moment(node, state.served_at),
+        "served_at": None if is_serving else _to_epoch(node, state.served_at),
         "members": [
-            {**_member(node, m, found["if_dies"], primary), "version": versions.get(m["name"])}
-            for m in found["members"]
+            {**_member(node, m, document["if_dies"], primary), "version": versions.get(m["name"])}
+            for m in document["members"]
         ],
-        "outages": outages(register, events)[:OUTAGES],
-        "events": events[:EVENTS],
+        "outages": downtimes(register, events)[:MAX_DOWNTIMES],
+        "events": events[:MAX_EVENTS],
     }
 
 
@@ -45,17 +45,17 @@ def ui_address(api_url: str) -> str | None:
         return None
 
 
-def _commits(rule: Rule | None) -> dict[str, Any] | None:
+def _commits(sync_set: SyncSet | None) -> dict[str, Any] | None:
     """Return which standbys a commit waits for: `k` of `members`. None if there is no primary
     yet."""
-    if rule is None:
+    if sync_set is None:
         return None
-    members = sorted(member.name for member in rule.members)
+    members = sorted(member.name for member in sync_set.members)
     return {
-        "k": rule.k,
+        "k": sync_set.k,
         "members": members,
-        "strict": rule.strict,
-        "asynchronous": rule.asynchronous,
+        "strict": sync_set.strict,
+        "asynchronous": sync_set.asynchronous,
     }
 
 
@@ -73,13 +73,13 @@ def _member(
         "waited_for": member["role"] == "quorum_standby",
         "streams_from": primary if member["state"] == "streaming" else None,
         "silent": is_silent,
-        "heard_at": _moment(node, heard_at) if is_silent and heard_at is not None else None,
+        "heard_at": _to_epoch(node, heard_at) if is_silent and heard_at is not None else None,
         "if_dies": if_dies.get(name, ""),
         "ui": ui_address(member["api_url"]),
     }
 
 
-def _moment(node: Node, at: float) -> float | None:
+def _to_epoch(node: Node, at: float) -> float | None:
     """Convert a time on the core's clock to seconds since the epoch; None for "never"."""
     state = node.state
     return round(state.epoch - (state.now - at), 1) if at > float("-inf") else None

@@ -12,9 +12,14 @@ from pgregent.adapters.postgres import preflight
 from pgregent.adapters.postgres.conf import log_files
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.agent.settings import custom_conf_of, dcs_of_new_cluster, lacks_watchdog, server_of
+from pgregent.agent.settings import (
+    build_server_config,
+    initial_dynamic_config,
+    load_custom_conf,
+    watchdog_error,
+)
 from pgregent.config.initdb_hba import initdb_hba
-from pgregent.config.load import Read, read
+from pgregent.config.load import ParsedConfig, read
 from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.base import NO_EFFECT
 from pgregent.config.yaml_document import Document, Finding, Keys
@@ -27,76 +32,84 @@ _KEY = re.compile(r"^postgresql\.\w+")
 
 
 @dataclass(frozen=True, slots=True)
-class Examined:
+class CheckResult:
     """The result of checking one member's configuration file."""
 
-    found: Read
-    mistakes: tuple[Finding, ...]
-    remarks: tuple[Finding, ...]
-    unknown: frozenset[str]
+    parsed: ParsedConfig
+    errors: tuple[Finding, ...]
+    warnings: tuple[Finding, ...]
+    unknown_parameters: frozenset[str]
     """The parameters that the installed PostgreSQL does not recognize."""
-    tried: str  # Whether PostgreSQL was test-started with the settings, or why not.
+    test_start: str  # Whether PostgreSQL was test-started with the settings, or why not.
 
 
-def examine(file: str, environ: Mapping[str, str]) -> Examined:
+def check_file(file: str, environ: Mapping[str, str]) -> CheckResult:
     """Check the file as an agent does at startup, and continue after errors. Raises Refused if the
     file cannot be read."""
-    found = read(Path(file), environ)
-    mistakes, remarks = list(found.document.mistakes), list(found.warnings)
-    config, tried, unknown = found.right, "", frozenset[str]()
+    parsed = read(Path(file), environ)
+    errors, warnings = list(parsed.document.errors), list(parsed.warnings)
+    config, test_start, unknown = parsed.valid_part, "", frozenset[str]()
     if config is not None:
         try:
-            server, on_its_host, tried = _server(config)
-            said = asyncio.run(preflight.complaints(server, on_its_host=on_its_host))
+            server, on_its_host, test_start = _server_to_test(config)
+            messages = asyncio.run(preflight.collect_errors(server, on_member_host=on_its_host))
             unknown = asyncio.run(preflight.unknown_parameters(server))
-            remarks += (_unknown(found.document, name) for name in sorted(unknown))
-            remarks[:0] = _keeps_members_out(found.document, server)
-            if on_its_host and (lacking := lacks_watchdog(config)):
-                remarks.append(found.document.finding(("watchdog", "device"), lacking))
-            if on_its_host and (why := log_files.unusable(server)):
-                remarks.append(_placed(found.document, why, 0))
+            warnings += (
+                _unknown_parameter_warning(parsed.document, name) for name in sorted(unknown)
+            )
+            warnings[:0] = _hba_warnings(parsed.document, server)
+            if on_its_host and (lacking := watchdog_error(config)):
+                warnings.append(parsed.document.finding(("watchdog", "device"), lacking))
+            if on_its_host and (why := log_files.collector_problem(server)):
+                warnings.append(_locate(parsed.document, why, 0))
         except Refused as refused:
-            said = str(refused).splitlines()
-        before = len(initdb_hba(())) if config.uses_initdb_hba else 0
-        mistakes += (_placed(found.document, text, before) for text in said)
-    return Examined(found, tuple(mistakes), tuple(remarks), unknown, tried)
+            messages = str(refused).splitlines()
+        initdb_lines = len(initdb_hba(())) if config.uses_initdb_hba else 0
+        errors += (_locate(parsed.document, text, initdb_lines) for text in messages)
+    return CheckResult(parsed, tuple(errors), tuple(warnings), unknown, test_start)
 
 
-def _server(config: AgentConfig) -> tuple[ServerConfig, bool, str]:
+def _server_to_test(config: AgentConfig) -> tuple[ServerConfig, bool, str]:
     """Return the server settings for a new cluster, whether this is the member's own host, and a
     note on the test start. Raises Refused if custom_conf cannot be read."""
-    dcs, data_dir = dcs_of_new_cluster(config), config.postgresql.data_dir
+    dcs, data_dir = initial_dynamic_config(config), config.postgresql.data_dir
     try:
         bin_dir = installation.find_bin_dir(config.postgresql.bin_dir, data_dir=data_dir)
     except Refused as refused:
-        return server_of(config, dcs, Path("/"), None), False, f"test start skipped: {refused}"
+        return (
+            build_server_config(config, dcs, Path("/"), None),
+            False,
+            f"test start skipped: {refused}",
+        )
     if not os.access(data_dir.parent, os.W_OK | os.X_OK):
-        tried = f"test start skipped: this user cannot write to {data_dir.parent}"
-        return server_of(config, dcs, bin_dir, None), False, tried
-    server = server_of(config, dcs, bin_dir, custom_conf_of(config))
+        test_start = f"test start skipped: this user cannot write to {data_dir.parent}"
+        return build_server_config(config, dcs, bin_dir, None), False, test_start
+    server = build_server_config(config, dcs, bin_dir, load_custom_conf(config))
     return server, True, "would start with these settings"
 
 
-def _keeps_members_out(document: Document, server: ServerConfig) -> Iterator[Finding]:
+def _hba_warnings(document: Document, server: ServerConfig) -> Iterator[Finding]:
     """Warn if pg_hba rejects other members. As in Patroni, this is no error: one member works."""
     try:
         preflight.check_members_login(server)
     except Refused as refused:
-        yield _placed(document, str(refused), 0)
+        yield _locate(document, str(refused), 0)
 
 
-def _unknown(document: Document, name: str) -> Finding:
+def _unknown_parameter_warning(document: Document, name: str) -> Finding:
     text = f"{NO_EFFECT}: the installed PostgreSQL does not recognize this parameter"
-    return document.finding(next(_parameters(document, name), ("postgresql", "parameters")), text)
+    return document.finding(
+        next(_parameter_keys(document, name), ("postgresql", "parameters")), text
+    )
 
 
-def _placed(document: Document, text: str, of_initdb: int) -> Finding:
+def _locate(document: Document, text: str, initdb_lines: int) -> Finding:
     """Attach to an error message the line of the key that it names. `initdb_lines` is the number of
     pg_hba.conf lines that precede those from the file."""
     if named := _PARAMETER.search(text):
-        places = _parameters(document, named[1] or named[2])
+        places = _parameter_keys(document, named[1] or named[2])
     elif entry := _ENTRY.search(text):
-        n = int(entry[1]) - 1 - of_initdb
+        n = int(entry[1]) - 1 - initdb_lines
         places = ((*section, entry[2], n) for section in _SECTIONS)
         places = (keys for keys in places if keys in document.lines)
     elif text.startswith("pg_hba"):
@@ -108,7 +121,7 @@ def _placed(document: Document, text: str, of_initdb: int) -> Finding:
     return replace(document.finding(keys, text), key="")
 
 
-def _parameters(document: Document, name: str) -> Iterator[Keys]:
+def _parameter_keys(document: Document, name: str) -> Iterator[Keys]:
     """Yield the keys at which the file sets the parameter."""
     for section in _SECTIONS:
         given = document.at((*section, "parameters"))

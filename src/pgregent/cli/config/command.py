@@ -8,7 +8,7 @@ import click
 from pgregent.core.errors import Refused
 
 if TYPE_CHECKING:
-    from pgregent.cli.config.check import Examined
+    from pgregent.cli.config.check import CheckResult
     from pgregent.config.schema import AgentConfig
 
 
@@ -30,75 +30,82 @@ def check(files: tuple[str, ...], explain: bool) -> None:
     As for `pgregent agent`, FILE may be a directory, and environment variables override it. Exit
     code 2 if a file has errors, or if two members have the same address.
     """
-    from pgregent.cli.config.check import examine
-    from pgregent.config.addresses import refuse_shared_addresses
-    from pgregent.config.load import all_of
+    from pgregent.cli.config.check import check_file
+    from pgregent.config.addresses import check_distinct_addresses
+    from pgregent.config.load import format_errors
 
-    refusals: list[str] = []
+    errors: list[str] = []
     configs: dict[str, AgentConfig] = {}
     for file in files:
         try:
-            examined = examine(file, os.environ)
+            result = check_file(file, os.environ)
         except Refused as refused:
-            refusals.append(str(refused))
+            errors.append(str(refused))
             continue
-        if examined.mistakes or examined.found.config is None:
-            remarks = (f"warning: {remark.worded(file)}" for remark in examined.remarks)
-            refusals += (all_of(file, examined.mistakes), *remarks)
+        if result.errors or result.parsed.config is None:
+            warnings = (f"warning: {remark.format(file)}" for remark in result.warnings)
+            errors += (format_errors(file, result.errors), *warnings)
         else:
-            configs[file] = examined.found.config
-            _print_summary(file, examined, examined.found.config)
+            configs[file] = result.parsed.config
+            _print_summary(file, result, result.parsed.config)
             if explain:
-                _print_settings(examined, examined.found.config)
+                _print_settings(result, result.parsed.config)
             else:
-                _print_outages(examined.found.config)
+                _print_downtime(result.parsed.config)
     try:
-        refuse_shared_addresses(configs)
+        check_distinct_addresses(configs)
     except Refused as refused:
-        refusals.append(str(refused))
-    if refusals:
-        raise Refused("\n".join(refusals))
+        errors.append(str(refused))
+    if errors:
+        raise Refused("\n".join(errors))
 
 
-def _print_summary(file: str, examined: "Examined", config: "AgentConfig") -> None:
+def _print_summary(file: str, result: "CheckResult", config: "AgentConfig") -> None:
     from pgregent.adapters.postgres import tablespaces
 
     click.echo(f"{file}: member {config.name} of {config.scope}")
-    click.echo(f"  DCS         {_dcs(config)}, keys under {config.namespace}/{config.scope}")
+    click.echo(
+        f"  DCS         {_describe_dcs(config)}, keys under {config.namespace}/{config.scope}"
+    )
     postgresql = config.postgresql
     click.echo(f"  PostgreSQL  {postgresql.address}, data in {postgresql.data_dir}")
-    click.echo(f"              {examined.tried}")
+    click.echo(f"              {result.test_start}")
     click.echo(f"  agent       {config.restapi.address}")
-    click.echo(f"  commits     {_confirmed(config)}")
-    if variables := set(examined.found.document.variables.values()):
+    click.echo(f"  commits     {_describe_commit_mode(config)}")
+    if variables := set(result.parsed.document.variables.values()):
         click.echo(f"  environment {', '.join(sorted(variables))}")
-    for warning in examined.remarks:
-        click.echo(f"  warning: {warning.worded(file)}")
-    if found := tablespaces.irreplaceable(postgresql.data_dir):
+    for warning in result.warnings:
+        click.echo(f"  warning: {warning.format(file)}")
+    if found := tablespaces.mount_point_problem(postgresql.data_dir):
         click.echo(f"  warning: {file}: {found}")
 
 
-def _print_settings(examined: "Examined", config: "AgentConfig") -> None:
+def _print_settings(result: "CheckResult", config: "AgentConfig") -> None:
     from pgregent.cli.config.explain import explain
 
     click.echo(
         "  settings; for an existing cluster's dynamic configuration, run `pgregent show-config`:"
     )
-    for line in explain(examined.found, config, examined.unknown):
+    for line in explain(result.parsed, config, result.unknown_parameters):
         click.echo(f"    {line}")
 
 
-def _print_outages(config: "AgentConfig") -> None:
-    from pgregent.config.downtime import SEED_HAPROXY, TAKEOVER, UNUSED, outages
+def _print_downtime(config: "AgentConfig") -> None:
+    from pgregent.config.downtime import (
+        HAPROXY_NOTE,
+        PATRONI_TIMERS_NOTE,
+        TAKEOVER_NOTE,
+        estimate_downtime,
+    )
 
     click.echo("  typical write downtime with these settings, for one failure at a time:")
-    for outage in outages(config.pgregent, config.bootstrap.dcs):
-        click.echo(f"    {outage.bound:>11}  {outage.fault}: {outage.formula}")
-    for note in (TAKEOVER, SEED_HAPROXY, UNUSED):
+    for outage in estimate_downtime(config.pgregent, config.bootstrap.dcs):
+        click.echo(f"    {outage.estimate:>11}  {outage.fault}: {outage.formula}")
+    for note in (TAKEOVER_NOTE, HAPROXY_NOTE, PATRONI_TIMERS_NOTE):
         click.echo(f"    {note}")
 
 
-def _dcs(config: "AgentConfig") -> str:
+def _describe_dcs(config: "AgentConfig") -> str:
     if config.zookeeper is not None:
         return f"ZooKeeper {config.zookeeper.connect_string}"
     if config.etcd3 is not None:
@@ -106,7 +113,7 @@ def _dcs(config: "AgentConfig") -> str:
     return f"SQLite file {config.local.path}" if config.local is not None else ""
 
 
-def _confirmed(config: "AgentConfig") -> str:
+def _describe_commit_mode(config: "AgentConfig") -> str:
     if config.bootstrap.dcs.synchronous_mode == "off":
         return (
             "asynchronous: the latest commits can be lost if the primary's host fails, which "

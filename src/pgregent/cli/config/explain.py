@@ -11,42 +11,42 @@ from pgregent.adapters.postgres.server_config import (
     DEFAULT_PARAMETERS,
     FIXED_PARAMETERS,
 )
-from pgregent.agent.settings import dcs_of_new_cluster, server_of
-from pgregent.config.load import Read
+from pgregent.agent.settings import build_server_config, initial_dynamic_config
+from pgregent.config.load import ParsedConfig
 from pgregent.config.parameters import CLUSTER_WIDE
-from pgregent.config.redact import HIDDEN, is_secret_name, masked
+from pgregent.config.redact import HIDDEN, is_secret_name, mask_secrets
 from pgregent.config.schema import ANY_OTHER, AgentConfig
 from pgregent.config.sections.base import NO_EFFECT, spellings
 from pgregent.config.yaml_document import Document, Keys, dotted
-from pgregent.ports.postgres import ReplicaMethod, Restoration
+from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 
-_OURS = "pgregent's default"
-_SHARED = "default of the dynamic configuration"
-_ALWAYS = "fixed by pgregent"
+_PGREGENT_DEFAULT = "pgregent's default"
+_DYNAMIC_DEFAULT = "default of the dynamic configuration"
+_FIXED = "fixed by pgregent"
 _DCS: Keys = ("bootstrap", "dcs")
-_LISTS = ("parameters", "pg_hba", "pg_ident")
+_MERGED_KEYS = ("parameters", "pg_hba", "pg_ident")
 """Keys that occur in several sections, and are shown merged as the server gets them."""
 
 
-def explain(found: Read, config: AgentConfig, unknown: Collection[str]) -> Iterator[str]:
+def explain(parsed: ParsedConfig, config: AgentConfig, unknown: Collection[str]) -> Iterator[str]:
     """Yield lines `key: value  # source`, without the parameters in `unknown`."""
     secrets = tuple(_secrets(config))
     settings = (
-        *_settings(found, config, ()),
-        *_parameters(found, config, unknown),
-        *_records(found, config),
+        *_settings(parsed, config, ()),
+        *_parameters(parsed, config, unknown),
+        *_auth_records(parsed, config),
     )
     for keys, value, source in settings:
-        shown = _shown(value)
-        is_free = keys[0] in _FILES or keys[-1] in _FREE or keys[0] == "tags"
+        shown = _format_value(value)
+        is_free = keys[0] in _FILES or keys[-1] in _FREE_TEXT_KEYS or keys[0] == "tags"
         if is_free and is_secret_name(str(keys[-1])):
             shown = HIDDEN
-        shown = masked(shown, secrets if is_free else ())
+        shown = mask_secrets(shown, secrets if is_free else ())
         yield f"{dotted(keys)}: {shown}  # {source}"
 
 
 _FILES = ("postgresql.conf", "pg_hba.conf", "pg_ident.conf")
-_FREE = frozenset(
+_FREE_TEXT_KEYS = frozenset(
     {
         "create_replica_methods",
         "initdb",
@@ -78,49 +78,51 @@ def _secrets(section: BaseModel) -> Iterator[str]:
                 pass
 
 
-def _settings(found: Read, section: BaseModel, around: Keys) -> Iterator[Setting]:
+def _settings(parsed: ParsedConfig, section: BaseModel, parent: Keys) -> Iterator[Setting]:
     for name, info in type(section).model_fields.items():
         value = cast(object, getattr(section, name))
-        names = [(*around, spelling) for spelling in spellings(name, info)]
-        keys = next((keys for keys in names if found.document.has(keys)), names[0])
+        names = [(*parent, spelling) for spelling in spellings(name, info)]
+        keys = next((keys for keys in names if parsed.document.has(keys)), names[0])
         if isinstance(value, BaseModel):
-            yield from _settings(found, value, keys)
-        elif name in _LISTS or (info.description or "").startswith(NO_EFFECT):
+            yield from _settings(parsed, value, keys)
+        elif name in _MERGED_KEYS or (info.description or "").startswith(NO_EFFECT):
             continue
         elif keys[-1] == ANY_OTHER:
             for key, text in cast(Mapping[str, object], value).items():
-                yield (*around, key), text, _source(found, (*around, key), _OURS)
+                yield (*parent, key), text, _source(parsed, (*parent, key), _PGREGENT_DEFAULT)
         elif value not in (None, (), {}):
-            default = _SHARED if keys[:2] == _DCS else _OURS
+            default = _DYNAMIC_DEFAULT if keys[:2] == _DCS else _PGREGENT_DEFAULT
             shown = HIDDEN if name == "set_acls" else value  # May hold password hashes.
-            yield keys, shown, _source(found, keys, default)
+            yield keys, shown, _source(parsed, keys, default)
 
 
-def _source(found: Read, keys: Keys, default: str) -> str:
+def _source(parsed: ParsedConfig, keys: Keys, default: str) -> str:
     """Return where the key's value comes from: a variable, FILE:LINE, or `default`."""
-    if not found.document.has(keys):
+    if not parsed.document.has(keys):
         return default
-    place = found.document.finding(keys, "")
-    return place.variable or f"{Path(place.file or found.where).name}:{place.line}"
+    place = parsed.document.finding(keys, "")
+    return place.variable or f"{Path(place.file or parsed.where).name}:{place.line}"
 
 
-def _parameters(found: Read, config: AgentConfig, unknown: Collection[str]) -> Iterator[Setting]:
+def _parameters(
+    parsed: ParsedConfig, config: AgentConfig, unknown: Collection[str]
+) -> Iterator[Setting]:
     """Yield the server's parameters. A later source overrides an earlier one."""
-    shared, own = dcs_of_new_cluster(config).postgresql.parameters, config.postgresql.parameters
-    every: dict[str, tuple[object, str]] = {}
+    shared, own = initial_dynamic_config(config).postgresql.parameters, config.postgresql.parameters
+    effective: dict[str, tuple[object, str]] = {}
     for parameters in (DEFAULT_PARAMETERS, CLUSTER_PARAMETERS):
-        every |= {name: (value, _OURS) for name, value in parameters.items()}
+        effective |= {name: (value, _PGREGENT_DEFAULT) for name, value in parameters.items()}
     for section, given in (((*_DCS, "postgresql"), shared), (("postgresql",), own)):
         for name, value in given.items():
             if section[0] == "bootstrap" or name not in CLUSTER_WIDE:
-                place = _place(found.document, (*section, "parameters"), name)
-                every[name] = value, _source(found, place, _SHARED)
-    every |= {name: (value, _ALWAYS) for name, value in FIXED_PARAMETERS.items() if value}
-    for name in sorted(every.keys() - unknown):
-        yield ("postgresql.conf", name), *every[name]
+                place = _parameter_key(parsed.document, (*section, "parameters"), name)
+                effective[name] = value, _source(parsed, place, _DYNAMIC_DEFAULT)
+    effective |= {name: (value, _FIXED) for name, value in FIXED_PARAMETERS.items() if value}
+    for name in sorted(effective.keys() - unknown):
+        yield ("postgresql.conf", name), *effective[name]
 
 
-def _place(document: Document, section: Keys, name: str) -> Keys:
+def _parameter_key(document: Document, section: Keys, name: str) -> Keys:
     """Return the key that sets the parameter, ignoring case and accepting wal_keep_segments."""
     given = cast(Mapping[Any, Any], document.at(section) or {})
     lower = {str(key).lower(): key for key in given}
@@ -128,29 +130,31 @@ def _place(document: Document, section: Keys, name: str) -> Keys:
     return (*section, lower.get(name, older))
 
 
-def _records(found: Read, config: AgentConfig) -> Iterator[Setting]:
+def _auth_records(parsed: ParsedConfig, config: AgentConfig) -> Iterator[Setting]:
     """Yield the lines of pg_hba.conf and pg_ident.conf of a new cluster."""
-    server = server_of(config, dcs_of_new_cluster(config), Path("/"), None)
-    yield from _numbered(found, "pg_hba", server.first_hba, len(server.initdb_hba))
-    yield from _numbered(found, "pg_ident", server.pg_ident, 0)
+    server = build_server_config(config, initial_dynamic_config(config), Path("/"), None)
+    yield from _numbered(parsed, "pg_hba", server.initial_hba, len(server.initdb_hba))
+    yield from _numbered(parsed, "pg_ident", server.pg_ident, 0)
 
 
-def _numbered(found: Read, name: str, records: Sequence[str], of_initdb: int) -> Iterator[Setting]:
+def _numbered(
+    parsed: ParsedConfig, name: str, records: Sequence[str], initdb_lines: int
+) -> Iterator[Setting]:
     """Number the records. The first `initdb_lines` come from initdb, the rest from the file."""
     sections: tuple[Keys, ...] = (("postgresql",), (*_DCS, "postgresql"), ("bootstrap",))
     lists = ((*section, name) for section in sections)
-    given = next((keys for keys in lists if found.document.at(keys)), (name,))
+    given = next((keys for keys in lists if parsed.document.at(keys)), (name,))
     for n, record in enumerate(records):
-        source = _source(found, given, _OURS)
-        if n < of_initdb:
+        source = _source(parsed, given, _PGREGENT_DEFAULT)
+        if n < initdb_lines:
             source = "initdb, as in Patroni"
-        elif found.document.has(given):
-            place = found.document.finding((*given, n - of_initdb), "")
+        elif parsed.document.has(given):
+            place = parsed.document.finding((*given, n - initdb_lines), "")
             source = place.variable or f"{source.rpartition(':')[0]}:{place.line}"
         yield (f"{name}.conf", n + 1), record, source
 
 
-def _shown(value: object) -> str:
+def _format_value(value: object) -> str:
     match value:
         case SecretStr():
             return HIDDEN
@@ -163,14 +167,14 @@ def _shown(value: object) -> str:
         case Mapping():
             pairs = cast(Mapping[Any, Any], value).items()
             return ", ".join(
-                f"{key}: {HIDDEN if is_secret_name(str(key)) else _shown(one)}"
+                f"{key}: {HIDDEN if is_secret_name(str(key)) else _format_value(one)}"
                 for key, one in pairs
             )
         case ReplicaMethod(name, command):
             return f"{name}: {' '.join(command)}" if command else name
-        case Restoration(method, recovery):
-            return "; ".join(filter(None, (_shown(method), _shown(recovery))))
+        case BackupBootstrap(method, recovery):
+            return "; ".join(filter(None, (_format_value(method), _format_value(recovery))))
         case tuple():
-            return ", ".join(map(_shown, cast(tuple[object, ...], value)))
+            return ", ".join(map(_format_value, cast(tuple[object, ...], value)))
         case _:
             return str(value)

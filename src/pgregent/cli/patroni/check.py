@@ -8,30 +8,30 @@ import click
 
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.adoption import parameter_changes, patroni_files, standby_lag
-from pgregent.cli.patroni.plan import Planned, planned
-from pgregent.cli.patroni.scope import open_scope, patronis_config
+from pgregent.cli.patroni.plan import AdoptionPlan, plan_adoption
+from pgregent.cli.patroni.scope import load_patroni_config, open_scope
 from pgregent.config.load import read
-from pgregent.core.migration.adoption import Nothing
+from pgregent.core.migration.adoption import NothingToDo
 
 
 async def show_changes(file: str) -> None:
     """Print what adopting this host would change. Raises the same errors as the adoption, except
     that Patroni may be running."""
-    remarks = tuple(remark.worded(file) for remark in read(Path(file), os.environ).warnings)
-    config = patronis_config(file)
+    warnings = tuple(remark.format(file) for remark in read(Path(file), os.environ).warnings)
+    config = load_patroni_config(file)
     async with open_scope(config) as scope:
-        plan = await planned(scope, patroni_runs=True)
-        if isinstance(plan.plan, Nothing):
+        plan = await plan_adoption(scope, patroni_runs=True)
+        if isinstance(plan.plan, NothingToDo):
             click.echo(f"nothing to be done: {plan.plan.why}")
             return
-        changed = await parameter_changes.changes(plan.server)
-        lag = None if plan.maximum_lag is None else await standby_lag.least(plan.server)
+        changed = await parameter_changes.find_changes(plan.server)
+        lag = None if plan.maximum_lag is None else await standby_lag.min_lag(plan.server)
         click.echo(f"{config.name} can be adopted as {plan.role}; nothing was changed")
         for title, lines in {
             "PostgreSQL parameters that will change": _parameters(changed),
-            "lines of this host's pg_hba.conf that will be dropped": _lost(plan),
-            "settings that will be ignored": (*remarks, *plan.warnings),
-            "other changes": _others(plan),
+            "lines of this host's pg_hba.conf that will be dropped": _dropped_hba_lines(plan),
+            "settings that will be ignored": (*warnings, *plan.warnings),
+            "other changes": _other_changes(plan),
         }.items():
             click.echo(f"{title}:")
             for line in tuple(lines) or ("nothing",):
@@ -45,17 +45,17 @@ def _parameters(changed: Mapping[str, tuple[str, str]]) -> Iterator[str]:
         yield f"{name}: {before or 'empty'} -> {after or 'empty'}"
 
 
-def _lost(plan: Planned) -> Iterator[str]:
+def _dropped_hba_lines(plan: AdoptionPlan) -> Iterator[str]:
     server = plan.server
     if not server.pg_hba:
         return  # The file stays as it is.
     kept = {" ".join(line.split()) for line in server.pg_hba}
-    for line in patroni_files.records(server.conf_dir / conf_format.HBA_CONF):
+    for line in patroni_files.read_records(server.conf_dir / conf_format.HBA_CONF):
         if " ".join(line.split()) not in kept:
             yield line
 
 
-def _others(plan: Planned) -> Iterator[str]:
+def _other_changes(plan: AdoptionPlan) -> Iterator[str]:
     yield "PostgreSQL restarts once, when its agent starts"
     yield "a standby restarts once more if it lacks a logical slot of the primary"
     if plan.synchronous:

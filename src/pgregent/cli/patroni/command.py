@@ -29,7 +29,7 @@ def adopt(file: str, check: bool, standalone: bool) -> None:
     If commits could be lost, the command fails and changes nothing. If it is interrupted, run it
     again. To return to Patroni, use `pgregent release`.
     """
-    from pgregent.cli.patroni.scope import member_config, patronis_config
+    from pgregent.cli.patroni.scope import load_member_config, load_patroni_config
 
     if check and standalone:
         raise Refused("--check cannot be used with --standalone: it is for Patroni clusters only")
@@ -40,11 +40,11 @@ def adopt(file: str, check: bool, standalone: bool) -> None:
     elif standalone:
         from pgregent.cli.patroni.standalone import adopt_standalone
 
-        asyncio.run(adopt_standalone(member_config(file)))
+        asyncio.run(adopt_standalone(load_member_config(file)))
     else:
         from pgregent.cli.patroni.adopt import adopt_host
 
-        asyncio.run(adopt_host(patronis_config(file)))
+        asyncio.run(adopt_host(load_patroni_config(file)))
 
 
 @click.command("release")
@@ -60,6 +60,6 @@ def release(file: str) -> None:
     2. If the command is interrupted, run it again. To undo it, use `pgregent adopt`.
     """
     from pgregent.cli.patroni.release import release_host
-    from pgregent.cli.patroni.scope import patronis_config
+    from pgregent.cli.patroni.scope import load_patroni_config
 
-    asyncio.run(release_host(patronis_config(file)))
+    asyncio.run(release_host(load_patroni_config(file)))

@@ -9,13 +9,20 @@ from typing import Any
 from pgregent.adapters.postgres.adoption import unmanaged
 from pgregent.adapters.postgres.preflight import check_data_dir, check_files, check_parameters
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.agent.patroni_keys.reader import word
+from pgregent.agent.patroni_keys.reader import read_patroni_state
 from pgregent.cli.patroni.scope import Scope
-from pgregent.cli.patroni.stale_keys import ended
+from pgregent.cli.patroni.stale_keys import find_stopped_patronis
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.parameters import is_weak_commit
 from pgregent.core.errors import Refused
-from pgregent.core.migration.adoption import DataDir, Join, Nothing, PatronisWord, TakeOver, adopt
+from pgregent.core.migration.adoption import (
+    DataDir,
+    Join,
+    NothingToDo,
+    PatroniState,
+    TakeOver,
+    adopt,
+)
 from pgregent.core.migration.standby_adoption import adopt_standby
 from pgregent.core.types import Durable
 
@@ -23,10 +30,10 @@ UNLIMITED = {"max_slot_wal_keep_size": -1}
 
 
 @dataclass(frozen=True, slots=True)
-class Planned:
+class AdoptionPlan:
     """An adoption that passed all checks, with the data needed to carry it out."""
 
-    plan: TakeOver | Join | Nothing
+    plan: TakeOver | Join | NothingToDo
     server: ServerConfig
     changes: Mapping[str, Any]
     """What changes in the dynamic configuration."""
@@ -34,7 +41,7 @@ class Planned:
     """Warnings about ignored keys in the dynamic configuration."""
     standbys: tuple[str, ...]
     """The members that stream from this server."""
-    ended: frozenset[str]
+    stopped: frozenset[str]
     """The members whose Patroni is stopped, although their keys are still in the DCS."""
     synchronous: bool
     maximum_lag: int | None
@@ -48,62 +55,66 @@ class Planned:
         return "the standby cluster's leader" if self.plan.register.follows else "the primary"
 
 
-async def planned(scope: Scope, *, patroni_runs: bool = False) -> Planned:
+async def plan_adoption(scope: Scope, *, patroni_runs: bool = False) -> AdoptionPlan:
     """Plan the adoption of this host. Raises Unavailable, and Refused, also if Patroni is running,
     unless `patroni_runs` allows that."""
     name = scope.config.name
-    told = word(scope.entries, scope.base, leader_counts=not _in_force(scope))
-    gone = await ended(scope.entries, scope.base, told.running)
-    running = () if patroni_runs else tuple(n for n in told.running if n not in gone)
+    patroni_state = read_patroni_state(
+        scope.entries, scope.base, leader_counts=not _is_register_active(scope)
+    )
+    stopped = await find_stopped_patronis(scope.entries, scope.base, patroni_state.running)
+    running = () if patroni_runs else tuple(n for n in patroni_state.running if n not in stopped)
     before, _ = await scope.dynamic.read()
-    changed = changes(before)
-    dynamic = await scope.dynamic.with_changes(_as_here(scope, changed))
-    server = await examined(scope, dynamic.dcs)
-    seen, own = await unmanaged.look(server), scope.store.load(name)
+    changed = dynamic_config_changes(before)
+    dynamic = await scope.dynamic.preview(_changes_for_this_member(scope, changed))
+    server = await check_server(scope, dynamic.dcs)
+    seen, own = await unmanaged.inspect(server), scope.store.load(name)
     if seen.data.is_standby and own.register is None:
-        await _refuse_namesake(name, server)
-    if _follows(scope, dynamic.dcs):
+        await _check_member_name(name, server)
+    if _is_standby_cluster(scope, dynamic.dcs):
         changed = {**changed, "pause": None}
-    told = replace(told, running=running)
-    plan = _plan(scope, dynamic.dcs, told, seen.data, own, patroni_runs=patroni_runs)
+    patroni_state = replace(patroni_state, running=running)
+    plan = _plan(scope, dynamic.dcs, patroni_state, seen.data, own, patroni_runs=patroni_runs)
     synchronous = dynamic.dcs.synchronous_mode != "off"
-    unlimited = synchronous or _follows(scope, dynamic.dcs)
+    unlimited = synchronous or _is_standby_cluster(scope, dynamic.dcs)
     limit = None if unlimited else dynamic.dcs.maximum_lag_on_failover
-    return Planned(plan, server, changed, dynamic.warnings, seen.standbys, gone, synchronous, limit)
+    return AdoptionPlan(
+        plan, server, changed, dynamic.warnings, seen.standbys, stopped, synchronous, limit
+    )
 
 
-def _in_force(scope: Scope) -> bool:
+def _is_register_active(scope: Scope) -> bool:
     """True if the register exists and has not been released to Patroni."""
-    return scope.register is not None and not scope.register.given_back
+    return scope.register is not None and not scope.register.is_released_to_patroni
 
 
-def _follows(scope: Scope, dynamic: Dynamic) -> bool:
+def _is_standby_cluster(scope: Scope, dynamic: Dynamic) -> bool:
     """True if this is a standby cluster."""
-    if scope.register is not None and _in_force(scope):
+    if scope.register is not None and _is_register_active(scope):
         return scope.register.follows
-    return dynamic.standby_cluster.counts
+    return dynamic.standby_cluster.is_configured
 
 
 def _plan(
     scope: Scope,
     dynamic: Dynamic,
-    told: PatronisWord,
+    patroni_state: PatroniState,
     data: DataDir,
     own: Durable,
     *,
     patroni_runs: bool,
-) -> TakeOver | Join | Nothing:
-    if _follows(scope, dynamic):
-        return adopt_standby(own, data, told, scope.register, now=time.time())
-    if patroni_runs and data.is_standby and not _in_force(scope):
+) -> TakeOver | Join | NothingToDo:
+    if _is_standby_cluster(scope, dynamic):
+        return adopt_standby(own, data, patroni_state, scope.register, now=time.time())
+    if patroni_runs and data.is_standby and not _is_register_active(scope):
         return Join(own)  # Its primary is adopted first.
     strict = dynamic.synchronous_mode_strict
-    return adopt(own, data, told, scope.register, now=time.time(), strict=strict)
+    return adopt(own, data, patroni_state, scope.register, now=time.time(), strict=strict)
 
 
-async def _refuse_namesake(name: str, server: ServerConfig) -> None:
+async def _check_member_name(name: str, server: ServerConfig) -> None:
     """Raise Refused if this standby streams under another member's name."""
-    found = await unmanaged.streams_as(server)
+    found = await unmanaged.read_application_name(server)
     if found not in ("", name):
         raise Refused(
             f"the data directory belongs to member {found}, according to its primary_conninfo: "
@@ -111,7 +122,7 @@ async def _refuse_namesake(name: str, server: ServerConfig) -> None:
         )
 
 
-async def examined(scope: Scope, dynamic: Dynamic) -> ServerConfig:
+async def check_server(scope: Scope, dynamic: Dynamic) -> ServerConfig:
     """Run an agent's startup checks, and return the server's settings. Raises Refused."""
     data_dir = scope.data_dir
     check_data_dir(data_dir, scope.bin_dir, "")
@@ -129,7 +140,7 @@ async def examined(scope: Scope, dynamic: Dynamic) -> ServerConfig:
     return server
 
 
-def changes(before: Mapping[str, Any]) -> Mapping[str, Any]:
+def dynamic_config_changes(before: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the changes to the dynamic configuration `before`: slots keep WAL without a limit, as
     under Patroni, and a weak synchronous_commit is removed. Patroni's pause stays until the
     primary's agent starts; a standby cluster has no primary, so the caller removes it there."""
@@ -141,7 +152,7 @@ def changes(before: Mapping[str, Any]) -> Mapping[str, Any]:
     return {"postgresql": {"parameters": changed}}
 
 
-def _as_here(scope: Scope, changed: Mapping[str, Any]) -> Mapping[str, Any]:
+def _changes_for_this_member(scope: Scope, changed: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the changes as they apply on this member: without Patroni's cluster-wide callbacks if
     its file has its own. The DCS keeps them for a return to Patroni."""
     if not scope.config.postgresql.callbacks.commands:

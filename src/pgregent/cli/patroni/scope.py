@@ -12,8 +12,8 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.agent.dynamic_config import DynamicConfig
 from pgregent.agent.open_dcs import keys, open_dcs
 from pgregent.agent.patroni_keys.reader import Entries
-from pgregent.agent.settings import custom_conf_of, make_dir, server_of
-from pgregent.agent.state_file import Store
+from pgregent.agent.settings import build_server_config, load_custom_conf, make_dir
+from pgregent.agent.state_file import StateFile
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.environment import forget_secrets
 from pgregent.config.load import load
@@ -36,11 +36,11 @@ class Scope:
     bin_dir: Path
     locks: ExitStack = field(default_factory=ExitStack)
     locked: bool = False
-    store: Store = field(init=False)
+    store: StateFile = field(init=False)
     """The agent's state file."""
 
     def __post_init__(self) -> None:
-        self.store = Store(self.state_dir)
+        self.store = StateFile(self.state_dir)
 
     @property
     def base(self) -> str:
@@ -75,7 +75,9 @@ class Scope:
 
     def server(self, dynamic: Dynamic) -> ServerConfig:
         """Return the settings with which the agent would start PostgreSQL."""
-        return server_of(self.config, dynamic, self.bin_dir, custom_conf_of(self.config))
+        return build_server_config(
+            self.config, dynamic, self.bin_dir, load_custom_conf(self.config)
+        )
 
     def lock(self) -> None:
         """Create and lock the state directory, so that no agent starts here. Raises Refused."""
@@ -84,7 +86,7 @@ class Scope:
             self.locks.callback(hold_lock(self.state_dir / "agent.lock").release)
             self.locked = True
 
-    async def exchange(self, expected: int, register: Register) -> None:
+    async def replace_register(self, expected: int, register: Register) -> None:
         """Replace the register whose seq is `expected` (0: none yet). Raises Unavailable."""
         key = self.keys.register
         version = self.entries[key].version if expected else 0
@@ -128,15 +130,15 @@ async def open_scope(config: AgentConfig) -> AsyncGenerator[Scope]:
         await dcs.close()
 
 
-def patronis_config(file: str) -> AgentConfig:
+def load_patroni_config(file: str) -> AgentConfig:
     """Load a member's configuration, whose DCS Patroni must support. Raises Refused."""
-    config = member_config(file)
+    config = load_member_config(file)
     if config.local is not None:
         raise Refused("local: Patroni does not support this DCS; expected `zookeeper` or `etcd3`")
     return config
 
 
-def member_config(file: str) -> AgentConfig:
+def load_member_config(file: str) -> AgentConfig:
     """Load a member's configuration. Raises Refused."""
     config = load(Path(file).absolute(), dict(os.environ)).config
     forget_secrets(os.environ)

@@ -10,26 +10,28 @@ from urllib.parse import urlsplit
 
 from pgregent.agent.patroni_keys.reader import Entries
 
-ANSWER_S = 2.0
+_CONNECT_TIMEOUT_S = 2.0
 
 
-async def ended(entries: Entries, base: str, members: Collection[str]) -> frozenset[str]:
+async def find_stopped_patronis(
+    entries: Entries, base: str, members: Collection[str]
+) -> frozenset[str]:
     """Return the `members` whose hosts refuse connections to Patroni's REST port. A host that does
     not answer proves nothing."""
     keys = {name: f"{base}/members/{name}" for name in members}
-    refused = await asyncio.gather(*(_has_ended(entries, key) for key in keys.values()))
+    refused = await asyncio.gather(*(_is_stopped(entries, key) for key in keys.values()))
     return frozenset(name for name, so in zip(keys, refused, strict=True) if so)
 
 
-async def _has_ended(entries: Entries, key: str) -> bool:
+async def _is_stopped(entries: Entries, key: str) -> bool:
     """True if nothing listens at the REST address in this member key."""
     with suppress(KeyError, ValueError, RecursionError, AttributeError):
-        told = cast(dict[str, Any], json.loads(entries[key].value))
-        rest, postgres = urlsplit(str(told["api_url"])), urlsplit(str(told.get("conn_url")))
+        member = cast(dict[str, Any], json.loads(entries[key].value))
+        rest, postgres = urlsplit(str(member["api_url"])), urlsplit(str(member.get("conn_url")))
         if rest.hostname and rest.port and postgres.hostname:
             # The host may resolve to this machine while Patroni listens on another address.
             here = await _is_loopback(rest.hostname) and not await _is_loopback(postgres.hostname)
-            return not here and await _refuses(rest.hostname, rest.port)
+            return not here and await _is_port_closed(rest.hostname, rest.port)
     return False
 
 
@@ -42,9 +44,9 @@ async def _is_loopback(host: str) -> bool:
     return any(ipaddress.ip_address(str(address[4][0])).is_loopback for address in found)
 
 
-async def _refuses(host: str, port: int) -> bool:
+async def _is_port_closed(host: str, port: int) -> bool:
     try:
-        async with asyncio.timeout(ANSWER_S):
+        async with asyncio.timeout(_CONNECT_TIMEOUT_S):
             _, writer = await asyncio.open_connection(host, port)
     except ConnectionRefusedError:
         return True

@@ -8,49 +8,56 @@ import click
 from pgregent.adapters.postgres.adoption import unmanaged
 from pgregent.adapters.postgres.conf_format import POSTGRESQL_CONF
 from pgregent.adapters.postgres.datadir import roles
-from pgregent.adapters.postgres.server_config import ServerConfig, cluster_wide
+from pgregent.adapters.postgres.server_config import ServerConfig, cluster_wide_parameters
 from pgregent.adapters.postgres.wal.control_file import controldata
-from pgregent.agent.dynamic_config import merged
-from pgregent.agent.patroni_keys.reader import word
-from pgregent.cli.patroni.adopt import introduce, keep_files
-from pgregent.cli.patroni.plan import changes, examined
+from pgregent.agent.dynamic_config import merge_patch
+from pgregent.agent.patroni_keys.reader import read_patroni_state
+from pgregent.cli.patroni.adopt import back_up_files, create_member_keys
+from pgregent.cli.patroni.plan import check_server, dynamic_config_changes
 from pgregent.cli.patroni.scope import open_scope
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.migration.adoption import DataDir, Nothing, first_member
+from pgregent.core.migration.adoption import DataDir, NothingToDo, first_member
 
 
 async def adopt_standalone(config: AgentConfig) -> None:
     """Make this host's server the first member. Raises Refused, Unavailable."""
     async with open_scope(config) as scope:
-        document = merged(scope.dynamic.document, changes(scope.dynamic.document))
-        dynamic = await scope.dynamic.examine(document)
-        server = await examined(scope, dynamic)
-        _find_settings(server)
-        document = merged(_as_it_runs(server), document)
-        data = await _look(server)
-        own, told = scope.store.load(config.name), word(scope.entries, scope.base)
+        document = merge_patch(
+            scope.dynamic.document, dynamic_config_changes(scope.dynamic.document)
+        )
+        dynamic = await scope.dynamic.validate(document)
+        server = await check_server(scope, dynamic)
+        _check_conf_file(server)
+        document = merge_patch(_current_cluster_wide_config(server), document)
+        data = await _inspect_data_dir(server)
+        own, patroni_state = (
+            scope.store.load(config.name),
+            read_patroni_state(scope.entries, scope.base),
+        )
         strict = dynamic.synchronous_mode_strict
-        plan = first_member(own, data, told, scope.register, now=time.time(), strict=strict)
-        if isinstance(plan, Nothing):
+        plan = first_member(
+            own, data, patroni_state, scope.register, now=time.time(), strict=strict
+        )
+        if isinstance(plan, NothingToDo):
             click.echo(f"nothing to be done: {plan.why}")
             return
-        keep_files(scope, server)
-        roles.set_due(server.data_dir, server.owner)
+        back_up_files(scope, server)
+        roles.request_creation(server.data_dir, server.owner)
         scope.store.save(plan.durable)
         await scope.dynamic.replace(document)
         if scope.register != plan.register:
-            await scope.exchange(plan.expected, plan.register)
-        await introduce(scope, own.incarnation, ())
+            await scope.replace_register(plan.expected, plan.register)
+        await create_member_keys(scope, own.incarnation, ())
         # Saved last: once the register is on disk, a repeated command has nothing to do.
         scope.store.save(replace(plan.durable, register=plan.register))
     click.echo(f"{config.name} is the first member of the cluster {config.scope}")
     click.echo("now start its agent, which restarts PostgreSQL, and then the other members' agents")
 
 
-async def _look(server: ServerConfig) -> DataDir:
+async def _inspect_data_dir(server: ServerConfig) -> DataDir:
     try:
-        return (await unmanaged.look(server)).data
+        return (await unmanaged.inspect(server)).data
     except Unavailable as error:
         raise Refused(
             f"{error}; the agent must log in as postgresql.authentication.superuser: correct that "
@@ -58,7 +65,7 @@ async def _look(server: ServerConfig) -> DataDir:
         ) from error
 
 
-def _find_settings(server: ServerConfig) -> None:
+def _check_conf_file(server: ServerConfig) -> None:
     """Raise Refused if the server's postgresql.conf is elsewhere, and would be ignored."""
     if server.custom_conf is None and not server.conf_file.exists():
         raise Refused(
@@ -67,8 +74,8 @@ def _find_settings(server: ServerConfig) -> None:
         )
 
 
-def _as_it_runs(server: ServerConfig) -> dict[str, object]:
+def _current_cluster_wide_config(server: ServerConfig) -> dict[str, object]:
     """Return a dynamic configuration with the server's current values of the cluster-wide
     parameters, for which its own files will have no effect."""
     control = controldata(server.bin_dir, server.data_dir)
-    return {"postgresql": {"parameters": cluster_wide(control)}}
+    return {"postgresql": {"parameters": cluster_wide_parameters(control)}}

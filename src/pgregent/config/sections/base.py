@@ -71,7 +71,7 @@ def section_in(info: FieldInfo) -> type[BaseModel] | None:
     return kind if isinstance(kind, type) and issubclass(kind, BaseModel) else None
 
 
-def waits_for_restart(info: FieldInfo) -> bool:
+def needs_restart(info: FieldInfo) -> bool:
     """True if a change has an effect, but only after a restart of the agent."""
     return RELOADED not in info.metadata and not (info.description or "").startswith(NO_EFFECT)
 
@@ -107,7 +107,7 @@ def unknown_keys(section: type[BaseModel], given: object) -> Iterator[Keys]:
             yield from ((name, *keys) for keys in unknown_keys(inner, value))
 
 
-def mistake(key: str | tuple[str, ...], expected: str) -> PydanticCustomError:
+def config_error(key: str | tuple[str, ...], expected: str) -> PydanticCustomError:
     """Return an error that involves several keys, located at `key` of the raising section."""
     keys = (key,) if isinstance(key, str) else key
     return PydanticCustomError("across_keys", "{expected}", {"keys": keys, "expected": expected})

@@ -5,20 +5,20 @@ from datetime import date, datetime
 from typing import Any, cast
 
 from pgregent.config.sections.base import NO_EFFECT
-from pgregent.config.sections.replica_methods import command_words
+from pgregent.config.sections.replica_methods import command_arguments
 from pgregent.config.types import parameter_text
-from pgregent.config.yaml_document import Document, Keys, shown
-from pgregent.ports.postgres import ReplicaMethod, Restoration
+from pgregent.config.yaml_document import Document, Keys, display_value
+from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 
 _KEY: Keys = ("bootstrap", "method")
 _OWN = ("no_params", "keep_existing_recovery_conf", "recovery_conf", "scope", "datadir")
 """Keys of the method's section that are not passed to its command."""
-_COUNTS = frozenset(
+_SUPPORTED = frozenset(
     {"restore_command", "recovery_end_command", "recovery_target", "recovery_target_inclusive"}
     | {"recovery_target_lsn", "recovery_target_name", "recovery_target_time"}
     | {"recovery_target_timeline", "recovery_target_xid"}
 )
-_IN_VAIN = frozenset(
+_IGNORED = frozenset(
     {"archive_cleanup_command", "pause_at_recovery_target", "primary_conninfo", "primary_slot_name"}
     | {"promote_trigger_file", "recovery_min_apply_delay", "recovery_target_action"}
     | {"standby_mode", "trigger_file"}
@@ -26,52 +26,52 @@ _IN_VAIN = frozenset(
 """Recovery parameters that are ignored: the server is always promoted when recovery ends."""
 
 
-def gather(document: Document) -> None:
+def inline_section(document: Document) -> None:
     """Replace the method's name with the content of its section, such as `bootstrap.pgbackrest`. If
     the section has no command, initdb creates the cluster, as in Patroni."""
     if (name := document.at(_KEY)) is None:
         return
     section: Keys = ("bootstrap", str(name))
     if name == "initdb" or document.at((*section, "command")) is None:
-        document.remark(_KEY, f"{NO_EFFECT}: without a `command`, initdb creates the cluster")
-        document.take(_KEY)
+        document.warn(_KEY, f"{NO_EFFECT}: without a `command`, initdb creates the cluster")
+        document.pop(_KEY)
     else:
-        document.put(_KEY, _restoration(document, section), of=_KEY)
-        document.take(section)
+        document.put(_KEY, _restoration(document, section), like=_KEY)
+        document.pop(section)
 
 
-def _restoration(document: Document, section: Keys) -> Restoration:
+def _restoration(document: Document, section: Keys) -> BackupBootstrap:
     options: dict[object, object] = {**document.at(section)}
-    told = not options.get("no_params")
+    with_params = not options.get("no_params")
     try:
-        words = command_words(options.pop("command"), options, left_out=_OWN)
+        words = command_arguments(options.pop("command"), options, left_out=_OWN)
     except ValueError as error:
         words = ()
-        _refuse(document, (*section, "command"), f"a command, as in `/a/script` ({error})")
-    method = ReplicaMethod(str(section[-1]), words, told)
+        _add_error(document, (*section, "command"), f"a command, as in `/a/script` ({error})")
+    method = ReplicaMethod(str(section[-1]), words, with_params)
     recovery = _recovery(document, (*section, "recovery_conf"))
-    return Restoration(method, recovery, bool(options.get("keep_existing_recovery_conf")))
+    return BackupBootstrap(method, recovery, bool(options.get("keep_existing_recovery_conf")))
 
 
 def _recovery(document: Document, section: Keys) -> Mapping[str, str]:
     given = document.at(section)
     if not isinstance(given, dict | None):
-        _refuse(document, section, "a mapping, as in `{restore_command: …}`")
+        _add_error(document, section, "a mapping, as in `{restore_command: …}`")
         return {}
     found: dict[str, str] = {}
     for name, value in cast(dict[Any, Any], given or {}).items():
         key = (*section, name)
-        if name in _IN_VAIN:
+        if name in _IGNORED:
             if (name, value) != ("recovery_target_action", "promote"):
-                document.remark(key, f"{NO_EFFECT}: recovery always ends with a promotion")
-        elif name not in _COUNTS:
+                document.warn(key, f"{NO_EFFECT}: recovery always ends with a promotion")
+        elif name not in _SUPPORTED:
             # A misspelt target would recover the backup to its end.
-            _refuse(document, key, f"one of the keys {', '.join(sorted(_COUNTS))}")
+            _add_error(document, key, f"one of the keys {', '.join(sorted(_SUPPORTED))}")
         elif value is not None:
             try:
                 found[name] = _text(value)
             except ValueError as error:
-                _refuse(document, key, str(error))
+                _add_error(document, key, str(error))
     return found
 
 
@@ -82,6 +82,6 @@ def _text(value: object) -> str:
     return value.isoformat() if isinstance(value, date) else parameter_text(value)
 
 
-def _refuse(document: Document, key: Keys, expected: str) -> None:
-    text = f"found {shown(key, document.at(key))}, expected {expected}"
-    document.mistakes.append(document.finding(key, text))
+def _add_error(document: Document, key: Keys, expected: str) -> None:
+    text = f"found {display_value(key, document.at(key))}, expected {expected}"
+    document.errors.append(document.finding(key, text))

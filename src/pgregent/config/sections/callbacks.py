@@ -7,13 +7,13 @@ from typing import Annotated
 from pydantic import BeforeValidator, Field
 
 from pgregent.config.sections.base import Section
-from pgregent.config.sections.replica_methods import command_words
+from pgregent.config.sections.replica_methods import command_arguments
 
 
 def _command(value: object) -> str:
     expected = "a command, as in `/etc/pgregent/moved.sh --quiet`"
     try:
-        command_words(value, {}, left_out=())
+        command_arguments(value, {}, left_out=())
     except ValueError as error:
         raise ValueError(f"{expected} ({error})") from None
     return str(value)

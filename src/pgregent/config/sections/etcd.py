@@ -5,7 +5,7 @@ from urllib.parse import SplitResult, unquote, urlsplit
 
 from pydantic import Field, model_validator
 
-from pgregent.config.sections.base import AbsolutePath, Secret, Section, Text, mistake
+from pgregent.config.sections.base import AbsolutePath, Secret, Section, Text, config_error
 from pgregent.config.types import ETCD_HOST, ETCD_HOSTS, ETCD_PORT, HostPort, choice
 
 _TLS_ONLY = ("cacert", "cert", "key")
@@ -72,23 +72,25 @@ class Etcd3(Section):
         return ",".join(f"{self.scheme}://{member}" for member in self.members)
 
     @model_validator(mode="after")
-    def _names_members(self) -> Self:
+    def _check_consistency(self) -> Self:
         if not self.hosts and self.host is None and self.url is None:
-            raise mistake("hosts", "etcd's members, as in `[etcd1:2379, etcd2:2379]`")
+            raise config_error("hosts", "etcd's members, as in `[etcd1:2379, etcd2:2379]`")
         if self.url is not None and not _is_usable(self.url.get_secret_value()):
-            raise mistake("url", _URL)
+            raise config_error("url", _URL)
         in_url = self.url is not None and "@" in self.url.get_secret_value()
         for name in ("username", "password"):
             if in_url and getattr(self, name) is not None:
-                raise mistake(name, "only one user name and password, but url also contains them")
+                raise config_error(
+                    name, "only one user name and password, but url also contains them"
+                )
         if (self.username is None) != (self.password is None):
             absent = "username" if self.username is None else "password"
-            raise mistake(absent, "username and password together")
+            raise config_error(absent, "username and password together")
         for name in _TLS_ONLY:
             if getattr(self, name) is not None and self.scheme != "https":
-                raise mistake(name, f"`protocol: https` as well, or no {name}")
+                raise config_error(name, f"`protocol: https` as well, or no {name}")
         if self.key is not None and self.cert is None:
-            raise mistake("cert", "the certificate that key belongs to")
+            raise config_error("cert", "the certificate that key belongs to")
         return self
 
 

@@ -7,8 +7,8 @@ from typing import Annotated, Literal, Self, cast
 
 from pydantic import Field, PlainValidator, model_validator
 
-from pgregent.config.sections.base import NO_EFFECT, AbsolutePath, Flag, Section, mistake
-from pgregent.config.types import SCALAR, Expecting, Scalar, choice, integer
+from pgregent.config.sections.base import NO_EFFECT, AbsolutePath, Flag, Section, config_error
+from pgregent.config.types import SCALAR, DescribedValidator, Scalar, choice, integer
 
 _LEVELS = ("debug", "info", "warning", "error", "critical")
 _MODE_MAX = 0o777
@@ -101,7 +101,7 @@ class Log(Section):
         default=None,
         description="the directory of the log file `pgregent.log`; default: standard error",
     )
-    mode: Annotated[int | None, Expecting(_file_mode, expects="0001 to 0777")] = Field(
+    mode: Annotated[int | None, DescribedValidator(_file_mode, expects="0001 to 0777")] = Field(
         default=None, description="the log file's permissions; by default the umask applies"
     )
     file_num: Annotated[int, integer(0, 100000)] = Field(
@@ -126,5 +126,5 @@ class Log(Section):
     @model_validator(mode="after")
     def _plain_is_text(self) -> Self:
         if self.type == "plain" and isinstance(self.format, tuple):
-            raise mistake("format", "a string, because a list of fields needs `type: json`")
+            raise config_error("format", "a string, because a list of fields needs `type: json`")
         return self

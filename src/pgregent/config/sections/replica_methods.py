@@ -14,13 +14,13 @@ KEY = "create_replica_methods"
 _OWN: Keys = ("postgresql",)
 _SHARED: Keys = ("bootstrap", "dcs", "postgresql")
 _BASEBACKUP = "basebackup"
-_TOLD = ("scope", "role", "datadir", "connstring")
+_STANDARD_PARAMS = ("scope", "role", "datadir", "connstring")
 """The parameters that every command gets, unless `no_params` is set."""
-_NOT_TOLD = ("no_params", "no_leader", "keep_data")
+_CONTROL_KEYS = ("no_params", "no_leader", "keep_data")
 """The keys that Patroni leaves out of a command's parameters where `no_params` is set."""
 
 
-def gather(document: Document) -> None:
+def inline_sections(document: Document) -> None:
     """Pair each method's name with its section, such as `postgresql.pgbackrest`."""
     key = (*_OWN, KEY)
     for section in (_OWN, _SHARED):
@@ -30,21 +30,21 @@ def gather(document: Document) -> None:
     given = document.at(key)
     if isinstance(given, str | list | dict):
         names = cast(list[Any], [given] if isinstance(given, str) else list(cast(Any, given)))
-        document.put(key, [(name, _take_section(document, name)) for name in names], of=key)
+        document.put(key, [(name, _take_section(document, name)) for name in names], like=key)
 
 
 def _take_section(document: Document, name: object) -> object:
     if not isinstance(name, str) or name == _BASEBACKUP:
         return None
-    shared = document.take((*_SHARED, name))
-    return document.take((*_OWN, name)) or shared
+    shared = document.pop((*_SHARED, name))
+    return document.pop((*_OWN, name)) or shared
 
 
-def leave_to_members(document: Document) -> None:
+def remove_replica_methods(document: Document) -> None:
     """Remove the methods from a dynamic configuration that Patroni wrote."""
     if document.has((*_OWN, KEY)):
-        document.remark((*_OWN, KEY), f"{NO_EFFECT}: each member sets this in its own file")
-        document.take((*_OWN, KEY))
+        document.warn((*_OWN, KEY), f"{NO_EFFECT}: each member sets this in its own file")
+        document.pop((*_OWN, KEY))
 
 
 def _methods(value: object) -> tuple[ReplicaMethod, ...]:
@@ -63,15 +63,17 @@ def _method(name: object, section: object) -> ReplicaMethod:
     if not isinstance(section, dict | None):
         raise ValueError(expected)
     options = {**cast(dict[object, object], section or {})}
-    command, told = options.pop("command", name), not options.get("no_params")
+    command, with_params = options.pop("command", name), not options.get("no_params")
     try:
-        words = command_words(command, options, left_out=_TOLD if told else _NOT_TOLD)
+        words = command_arguments(
+            command, options, left_out=_STANDARD_PARAMS if with_params else _CONTROL_KEYS
+        )
     except ValueError as error:
         raise ValueError(f"{expected} ({error})") from None
-    return ReplicaMethod(name, words, told, bool(options.get("no_leader")))
+    return ReplicaMethod(name, words, with_params, bool(options.get("no_leader")))
 
 
-def command_words(
+def command_arguments(
     command: object, options: Mapping[object, object], *, left_out: Collection[str]
 ) -> tuple[str, ...]:
     """Split a command into arguments, and append the other keys of its section as `--key=value`.

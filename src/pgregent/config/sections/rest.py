@@ -16,7 +16,7 @@ from pgregent.config.sections.base import (
     Secret,
     Section,
     Text,
-    mistake,
+    config_error,
 )
 from pgregent.config.types import choice, integer
 
@@ -78,7 +78,7 @@ class BasicAuth(Section):
     @model_validator(mode="after")
     def _has_no_colon(self) -> Self:
         if ":" in self.username:
-            raise mistake("username", "a name without a colon")
+            raise config_error("username", "a name without a colon")
         return self
 
 
@@ -155,15 +155,15 @@ class RestSecurity(Section):
         return "http" if self.certfile is None else "https"
 
     @model_validator(mode="after")
-    def _tls_is_whole(self) -> Self:
+    def _check_tls_keys(self) -> Self:
         if self.certfile is None:
             for name in ("keyfile", "keyfile_password", "ciphers"):
                 if getattr(self, name) is not None:
-                    raise mistake("certfile", f"the certificate that {name} belongs to")
+                    raise config_error("certfile", f"the certificate that {name} belongs to")
             if self.verify_client != "none":
-                raise mistake("certfile", "a certificate, because verify_client needs TLS")
+                raise config_error("certfile", "a certificate, because verify_client needs TLS")
         if self.verify_client != "none" and self.cafile is None:
-            raise mistake("cafile", "a CA file, which verify_client needs to verify clients")
+            raise config_error("cafile", "a CA file, which verify_client needs to verify clients")
         return self
 
 
@@ -192,5 +192,5 @@ class Ctl(Section):
     def _key_has_a_certificate(self) -> Self:
         for name in ("keyfile", "keyfile_password"):
             if getattr(self, name) is not None and self.certfile is None:
-                raise mistake("certfile", f"the certificate that {name} belongs to")
+                raise config_error("certfile", f"the certificate that {name} belongs to")
         return self

@@ -56,8 +56,8 @@ def _ignored(value: object) -> tuple[Mapping[str, str], ...]:
     found: list[Mapping[str, str]] = []
     for item in cast(Iterable[Any], value):
         matches = cast(dict[Any, Any], item) if isinstance(item, dict) else {}
-        right = matches and all(k in _MATCHED and isinstance(v, str) for k, v in matches.items())
-        if not right or matches.get("type") not in (None, "physical", "logical"):
+        valid = matches and all(k in _MATCHED and isinstance(v, str) for k, v in matches.items())
+        if not valid or matches.get("type") not in (None, "physical", "logical"):
             raise ValueError(f"{_IGNORED}; the properties are {', '.join(_MATCHED)}")
         found.append(matches)
     return tuple(found)

@@ -6,7 +6,7 @@ from typing import Annotated, Self
 
 from pydantic import BeforeValidator, Field, model_validator
 
-from pgregent.config.sections.base import Lines, Section, Text, mistake
+from pgregent.config.sections.base import Lines, Section, Text, config_error
 
 _PORTS = re.compile(r"[0-9]{1,5}(,[0-9]{1,5})*")
 _RECOVERY = ("restore_command", "archive_cleanup_command", "recovery_min_apply_delay")
@@ -68,11 +68,11 @@ class StandbyCluster(Section):
     def _each_host_has_a_port(self) -> Self:
         ports = self.port.count(",") + 1
         if ports not in (1, (self.host or "").count(",") + 1):
-            raise mistake("port", "one port, or one for each host")
+            raise config_error("port", "one port, or one for each host")
         return self
 
     @property
-    def counts(self) -> bool:
+    def is_configured(self) -> bool:
         """True if the section names an upstream cluster."""
         return self.host is not None or self.restore_command is not None
 

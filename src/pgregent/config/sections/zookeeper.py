@@ -5,7 +5,7 @@ from typing import Annotated, Self
 
 from pydantic import Field, model_validator
 
-from pgregent.config.sections.base import AbsolutePath, Flag, Secret, Section, Text, mistake
+from pgregent.config.sections.base import AbsolutePath, Flag, Secret, Section, Text, config_error
 from pgregent.config.types import HOSTS, PERMISSIONS, HostPort
 
 _TLS_ONLY = ("cacert", "cert", "key", "key_password")
@@ -47,9 +47,9 @@ class Zookeeper(Section):
     def _tls_keys_have_tls(self) -> Self:
         for name in _TLS_ONLY:
             if getattr(self, name) is not None and not self.use_ssl:
-                raise mistake(name, f"`use_ssl: true` as well, or no {name}")
+                raise config_error(name, f"`use_ssl: true` as well, or no {name}")
         if (self.cert is None) != (self.key is None):
-            raise mistake("key" if self.key is None else "cert", "cert and key together")
+            raise config_error("key" if self.key is None else "cert", "cert and key together")
         if self.key_password is not None and self.key is None:
-            raise mistake("key", "the key that key_password belongs to")
+            raise config_error("key", "the key that key_password belongs to")
         return self

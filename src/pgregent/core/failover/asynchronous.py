@@ -17,8 +17,8 @@ from pgregent.core.types import (
     PgState,
     Record,
     Register,
-    Rule,
     Stage,
+    SyncSet,
     Vote,
 )
 
@@ -36,11 +36,11 @@ COMPLETION_LIMIT = 20.0
 that cannot be the primary."""
 
 
-def note_told(state: State, record: Record) -> None:
+def note_reported_wal_ends(state: State, record: Record) -> None:
     """Record the end of WAL that asynchronous primaries report: the members need it once such a
     primary is silent."""
     register = state.register
-    if register is None or not any(rule.asynchronous for rule in register.rules):
+    if register is None or not any(sync_set.asynchronous for sync_set in register.rules):
         return
     ends = {**record.told}
     if record.position is not None and record.state is PgState.PRIMARY:
@@ -48,7 +48,7 @@ def note_told(state: State, record: Record) -> None:
     elif record.vote is not None:
         ends[record.incarnation.id] = record.vote.position
     for identity, end in ends.items():
-        state.told[identity] = max(end, state.told.get(identity, end))
+        state.reported_wal_ends[identity] = max(end, state.reported_wal_ends.get(identity, end))
 
 
 def votes_from_disk(state: State, register: Register) -> bool:
@@ -60,31 +60,31 @@ def votes_from_disk(state: State, register: Register) -> bool:
     vote = state.server.vote
     # A start that fails takes the vote with it, and `unread`: then the member votes once more.
     voted = vote is not None and vote.round == register.round
-    able = not voted and not state.server.unread
+    able = not voted and not state.server.wal_end_unreadable
     return (early or able) and state.durable.stage is Stage.NONE
 
 
-def _is_writer(state: State, rules: tuple[Rule, ...]) -> bool:
-    return any(rule.asynchronous and rule.writer == state.me for rule in rules)
+def _is_writer(state: State, rules: tuple[SyncSet, ...]) -> bool:
+    return any(sync_set.asynchronous and sync_set.writer == state.me for sync_set in rules)
 
 
-def present(
+def without_silent_primaries(
     state: State, register: Register, cast: Mapping[Incarnation, Vote]
 ) -> Mapping[Incarnation, Vote]:
     """The votes without those of asynchronous primaries that have voted and fallen silent since:
     the others do not need their WAL."""
     writers = {r.writer for r in register.rules if r.asynchronous and r.writer != state.me}
-    silent = {w for w in writers & cast.keys() if state.told_lately(w.name) is None}
+    silent = {w for w in writers & cast.keys() if state.recent_record_or_dcs(w.name) is None}
     return {m: vote for m, vote in cast.items() if m not in silent} if silent else cast
 
 
-def bearable(
+def required_sync_sets(
     state: State, register: Register, cast: Mapping[Incarnation, Vote]
 ) -> tuple[Register, str]:
     """The register with the sync sets that an election must satisfy now: all, except those of
     asynchronous primaries that have certainly stopped. Also why these still count, if they do."""
     lost = tuple(r for r in register.rules if r.lease and r.writer not in cast)
-    began = max((_voted_at(state, rule, cast) for rule in lost), default=float("inf"))
+    began = max((_voted_at(state, sync_set, cast) for sync_set in lost), default=float("inf"))
     if _is_writer(state, lost):
         return register, (
             "this former primary has all commits, and will vote once it has found the end of its "
@@ -92,9 +92,9 @@ def bearable(
         )
     if began == float("inf"):
         return register, ""
-    if why := _may_serve(state, lost, max(began, state.register_seen_at)):
+    if why := _why_wait_for_primary(state, lost, max(began, state.register_seen_at)):
         return register, why
-    behind = lacks(state, register, cast)
+    behind = missing_wal_bytes(state, register, cast)
     if behind > state.settings.maximum_lag:
         return register, (
             f"failover is blocked: the standbys lack {behind} bytes of the WAL of {_names(lost)}, "
@@ -104,39 +104,42 @@ def bearable(
     return replace(register, rules=tuple(r for r in register.rules if r not in lost)), ""
 
 
-def lacks(state: State, register: Register, cast: Mapping[Incarnation, Vote]) -> int:
+def missing_wal_bytes(state: State, register: Register, cast: Mapping[Incarnation, Vote]) -> int:
     """How many bytes of WAL the best voter lacks, judging by the missing primaries' reports."""
-    ends = [v.position for m, v in cast.items() if v.eligible or can_complete(state, m)]
+    ends = [v.position for m, v in cast.items() if v.eligible or can_fetch_from(state, m)]
     missing = {r.writer.id for r in register.rules if r.asynchronous and r.writer not in cast}
-    told = max((end for identity, end in state.told.items() if identity in missing), default=None)
-    if told is None or not ends or max(ends) >= told:
+    reported = max(
+        (end for identity, end in state.reported_wal_ends.items() if identity in missing),
+        default=None,
+    )
+    if reported is None or not ends or max(ends) >= reported:
         return 0
     end = max(ends)
-    if end.timeline == told.timeline:
-        return told.lsn - end.lsn
-    fork = next((t.start for t in register.terms if t.term == told.timeline), end.lsn)
-    return max(0, told.lsn - min(end.lsn, fork))
+    if end.timeline == reported.timeline:
+        return reported.lsn - end.lsn
+    fork = next((t.start for t in register.terms if t.term == reported.timeline), end.lsn)
+    return max(0, reported.lsn - min(end.lsn, fork))
 
 
-def can_complete(state: State, source: Incarnation) -> bool:
+def can_fetch_from(state: State, source: Incarnation) -> bool:
     """Whether a candidate may still get what it lacks from this voter, which cannot be the primary
     itself. Only asynchronous elections have to choose between that and a loss."""
-    heard = source == state.me or state.told_lately(source.name) is not None
+    heard = source == state.me or state.recent_record_or_dcs(source.name) is not None
     return heard and state.now - state.register_seen_at < COMPLETION_LIMIT
 
 
-def _voted_at(state: State, rule: Rule, cast: Mapping[Incarnation, Vote]) -> float:
+def _voted_at(state: State, sync_set: SyncSet, cast: Mapping[Incarnation, Vote]) -> float:
     """Since when a member of the sync set is known to have stopped renewing the writer's lease."""
-    voters = [m for m in rule.members if m in cast]
+    voters = [m for m in sync_set.members if m in cast]
     times = [state.voted_at if m == state.me else state.peer(m.name).voted_at for m in voters]
     return min(times, default=float("inf"))
 
 
-def _may_serve(state: State, lost: tuple[Rule, ...], began: float) -> str:
+def _why_wait_for_primary(state: State, lost: tuple[SyncSet, ...], began: float) -> str:
     """Why a primary of these sync sets may still acknowledge commits, or is to be waited for; empty
     if neither is so."""
-    for writer in (rule.writer for rule in lost):
-        record = state.heard_lately(writer.name)
+    for writer in (sync_set.writer for sync_set in lost):
+        record = state.recent_record(writer.name)
         if record is None or record.incarnation != writer or record.state is PgState.ABSENT:
             continue
         if record.stalled:
@@ -145,19 +148,19 @@ def _may_serve(state: State, lost: tuple[Rule, ...], began: float) -> str:
         limit = state.settings.primary_start_timeout if recovers else VOTE_LIMIT
         if state.now - began < limit:
             return f"waiting for the vote of {writer.name}, which has all commits"
-    over = began + max(rule.lease for rule in lost) * DRIFT + GUARD_TIME
+    over = began + max(sync_set.lease for sync_set in lost) * DRIFT + GUARD_TIME
     if state.now < over:
         return (
             f"waiting for the lease of {_names(lost)} to expire, to prevent split brain "
             "(asynchronous replication)"
         )
-    return next((why for r in lost if (why := _answers(state, r.writer, over))), "")
+    return next((why for r in lost if (why := _probe_old_primary(state, r.writer, over))), "")
 
 
-def _answers(state: State, writer: Incarnation, over: float) -> str:
+def _probe_old_primary(state: State, writer: Incarnation, over: float) -> str:
     """Why this writer's server may still run, though its guard had to stop it before `over`: the
     guard may have died. Empty if the server gives no answer, or if its agent has another one."""
-    record, peer = state.told_lately(writer.name), state.peer(writer.name)
+    record, peer = state.recent_record_or_dcs(writer.name), state.peer(writer.name)
     if record is not None and record.incarnation != writer:
         return ""
     probe(state, writer.name)
@@ -171,5 +174,5 @@ def _answers(state: State, writer: Incarnation, over: float) -> str:
     return ""
 
 
-def _names(lost: tuple[Rule, ...]) -> str:
-    return " and ".join(sorted({rule.writer.name for rule in lost}))
+def _names(lost: tuple[SyncSet, ...]) -> str:
+    return " and ".join(sorted({sync_set.writer.name for sync_set in lost}))

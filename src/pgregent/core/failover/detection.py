@@ -1,16 +1,16 @@
 """Detects that the primary has failed, and begins an election."""
 
 from pgregent.core.failover.election import (
-    elect,
     pre_vote,
     rank,
     suspicion,
     wants_probe,
+    with_election,
 )
 from pgregent.core.failover.voting import (
     TURN,
 )
-from pgregent.core.requests import probe, write
+from pgregent.core.requests import probe, write_register
 from pgregent.core.state import State
 from pgregent.core.types import Register
 
@@ -40,4 +40,4 @@ def watch_primary(state: State, register: Register) -> None:
         return
     turn = rank(state, holders - {register.primary})
     if state.now - state.suspected_at >= TURN * turn:
-        write(state, elect(register, found.why))
+        write_register(state, with_election(register, found.why))

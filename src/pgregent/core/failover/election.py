@@ -3,16 +3,16 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
-from pgregent.core.agent_restart import patience
+from pgregent.core.agent_restart import suspicion_timeouts
 from pgregent.core.health import why_unfit
 from pgregent.core.rejoin import MAX_TERMS, extends
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import (
     can_elect,
-    make_rule,
+    make_sync_set,
     may_count,
     satisfies_all,
-    with_rule,
+    with_sync_set,
 )
 from pgregent.core.types import (
     NOBODY,
@@ -26,7 +26,7 @@ from pgregent.core.types import (
     Term,
     Vote,
 )
-from pgregent.core.wal_high_water import is_short
+from pgregent.core.wal_high_water import has_lost_wal
 
 _NOT_RUNNING = (PgState.STOPPED, PgState.ABSENT, PgState.STARTING)
 STUCK_LIMIT = 3.0
@@ -50,14 +50,14 @@ def suspicion(state: State) -> Suspicion | None:
             return Suspicion(
                 term, True, f"primary {name} came back without its data or state directory"
             )
-        gives_up = _gives_up(register, record)
-        if gives_up and record.state is PgState.PRIMARY:
+        asks = _asks_for_failover(register, record)
+        if asks and record.state is PgState.PRIMARY:
             return Suspicion(
                 term, True, f"primary {name} reports that it cannot accept writes: {record.why}"
             )
-        if gives_up:
+        if asks:
             return Suspicion(term, True, f"primary {name} reports that PostgreSQL is down")
-    if peer.answers_nothing:
+    if peer.is_down:
         why = f"the agent of primary {name} has disconnected, and PostgreSQL does not respond"
         return Suspicion(term, True, why)
     grace = state.started_at + state.settings.startup_grace
@@ -65,10 +65,10 @@ def suspicion(state: State) -> Suspicion | None:
     heard = max(first, state.awake_since)
     answered = peer.probed_ok_at
     silent = state.now - max(heard, answered)
-    answer_limit, word_limit = patience(state)
+    answer_limit, heartbeat_limit = suspicion_timeouts(state)
     if silent >= answer_limit:
         return Suspicion(term, False, f"no response from primary {name} for {silent:.1f} s")
-    if state.now - heard >= word_limit:
+    if state.now - heard >= heartbeat_limit:
         return Suspicion(
             term,
             False,
@@ -79,9 +79,9 @@ def suspicion(state: State) -> Suspicion | None:
     limit = state.settings.primary_start_timeout if restarts else state.settings.startup_grace
     if state.now - since >= limit:
         waited = state.now - since
-        own_word = record is not None and record.state in _NOT_RUNNING
+        reported = record is not None and record.state in _NOT_RUNNING
         return Suspicion(
-            term, own_word, f"{name} has not come up as the primary after {waited:.0f} s"
+            term, reported, f"{name} has not come up as the primary after {waited:.0f} s"
         )
     stuck = record.answered_ago if record is not None and record.serving else 0.0
     limit = max(3 * state.settings.suspect_after, STUCK_LIMIT)
@@ -92,7 +92,7 @@ def suspicion(state: State) -> Suspicion | None:
     return None
 
 
-def _gives_up(register: Register, record: Record) -> bool:
+def _asks_for_failover(register: Register, record: Record) -> bool:
     """Whether the primary asks another member to take over. If it is elected again, its request
     from an earlier term does not count."""
     known = record.register
@@ -125,9 +125,9 @@ def pre_vote(state: State) -> frozenset[Incarnation] | None:
     positive = mine.positive
     eligible = not state.settings.nofailover
     for name in state.peers:
-        record = state.told_lately(name)
+        record = state.recent_record_or_dcs(name)
         is_primary = record is not None and record.incarnation == register.primary
-        if record is not None and is_primary and _gives_up(register, record):
+        if record is not None and is_primary and _asks_for_failover(register, record):
             # It will seal and vote from its disk like the others.
             agree.add(record.incarnation)
             continue
@@ -140,10 +140,10 @@ def pre_vote(state: State) -> frozenset[Incarnation] | None:
     holders = frozenset(agree)
     if not eligible or not can_elect(register, holders):
         return None
-    nodes = {register.primary, *register.rule.members}
+    nodes = {register.primary, *register.sync_set.members}
     decided = positive or len(holders & nodes) * 2 > len(nodes)
-    if register.rule.asynchronous:
-        decided = positive and state.heard_lately(register.primary.name) is not None
+    if register.sync_set.asynchronous:
+        decided = positive and state.recent_record(register.primary.name) is not None
     if not decided and not _beat_stopped(state):
         return None
     return holders
@@ -174,44 +174,46 @@ def votes(state: State, register: Register) -> Mapping[Incarnation, Vote]:
         and peer.record.vote is not None
         and peer.record.vote.round == register.round
         and peer.record.vote.system_id == register.system_id
-        and not is_short(state, peer.record.incarnation, peer.record.vote.position)
+        and not has_lost_wal(state, peer.record.incarnation, peer.record.vote.position)
     }
     if state.server.vote is not None and state.server.vote.round == register.round:
         found[state.me] = state.server.vote
     return found
 
 
-def choose(register: Register, cast: Mapping[Incarnation, Vote]) -> Incarnation | None:
+def choose_winner(register: Register, cast: Mapping[Incarnation, Vote]) -> Incarnation | None:
     """The eligible voter that may become the primary, or None. It must have at least as much WAL as
     a set of voters that satisfies every sync set. The largest such set is all voters that are not
     ahead of it."""
-    return _has_all(register, cast, frozenset(m for m, vote in cast.items() if vote.eligible))
+    return _member_with_all_commits(
+        register, cast, frozenset(m for m, vote in cast.items() if vote.eligible)
+    )
 
 
-def catching_up(
+def catch_up_plan(
     register: Register, cast: Mapping[Incarnation, Vote]
 ) -> tuple[Incarnation, tuple[Incarnation, ...]] | None:
     """Who can fetch WAL from whom, if there are enough votes but no eligible voter has all commits.
     Returns the ineligible voter that has every acknowledged commit, and the eligible voters whose
     WAL is a prefix of that voter's, the most advanced first. None if no catch-up is needed."""
-    source = _has_all(register, cast, frozenset(cast))
+    source = _member_with_all_commits(register, cast, frozenset(cast))
     if source is None or cast[source].eligible:
         return None
-    heirs = [
+    candidates = [
         m
         for m, vote in sorted(cast.items())
         if vote.eligible and extends(register, cast[source].position, vote.position)
     ]
-    return source, tuple(sorted(heirs, key=lambda m: cast[m].position, reverse=True))
+    return source, tuple(sorted(candidates, key=lambda m: cast[m].position, reverse=True))
 
 
-def _has_all(
+def _member_with_all_commits(
     register: Register, cast: Mapping[Incarnation, Vote], among: frozenset[Incarnation]
 ) -> Incarnation | None:
     """The most advanced member of `among` that certainly has every acknowledged commit; among
     equals, an eligible one with the highest priority."""
-    appointed = {t.term for t in register.terms if t.writer != NOBODY}
-    forgotten = min(appointed, default=1)
+    elected = {t.term for t in register.terms if t.writer != NOBODY}
+    forgotten = min(elected, default=1)
 
     def rank(member: Incarnation) -> tuple[Position, bool, int]:
         vote = cast[member]
@@ -220,7 +222,7 @@ def _has_all(
     for winner in sorted(sorted(among), key=rank, reverse=True):
         vote = cast[winner]
         timeline = vote.position.timeline
-        if timeline not in appointed and timeline >= forgotten:
+        if timeline not in elected and timeline >= forgotten:
             continue
         behind = frozenset(m for m, v in cast.items() if v.position <= vote.position)
         if satisfies_all(register, behind):
@@ -228,17 +230,17 @@ def _has_all(
     return None
 
 
-def elect(register: Register, why: str) -> Register:
+def with_election(register: Register, why: str) -> Register:
     """The register with an election begun: the next round."""
     return replace(register, seq=register.seq + 1, round=register.round + 1, electing=True, why=why)
 
 
-def cancel(register: Register, why: str) -> Register:
+def with_election_cancelled(register: Register, why: str) -> Register:
     """The register with its election cancelled; the primary stays."""
     return replace(register, seq=register.seq + 1, electing=False, why=why)
 
 
-def appoint(
+def with_winner(
     state: State,
     register: Register,
     winner: Incarnation,
@@ -259,7 +261,9 @@ def appoint(
         and v.position.lsn <= vote.position.lsn
         and _may_count(state, m)
     )
-    lossy = any(rule.asynchronous and rule.writer not in cast for rule in register.rules)
+    lossy = any(
+        sync_set.asynchronous and sync_set.writer not in cast for sync_set in register.rules
+    )
     start = vote.position
     # The history keeps the cause of the election with its result.
     both = why if why == register.why else f"{register.why}; {why}"
@@ -269,7 +273,7 @@ def appoint(
         seq=register.seq + 1,
         term=term,
         primary=winner,
-        rules=with_rule(register, make_rule(state, winner, followers)),
+        rules=with_sync_set(register, make_sync_set(state, winner, followers)),
         electing=False,
         terms=(*register.terms, entry)[-MAX_TERMS:],
         why=why,

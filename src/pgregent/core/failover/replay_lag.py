@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from pgregent.core.failover.slot_preference import awaited_voters, election_is_young
+from pgregent.core.failover.slot_preference import awaited_voters, can_wait_for_better
 from pgregent.core.state import State
 from pgregent.core.types import Incarnation, Record, Register, Vote
 
@@ -31,9 +31,9 @@ def prefer_replayed(
 ) -> Mapping[Incarnation, Vote]:
     """The votes, with those far behind in replay made ineligible while the election is young. The
     candidate that is ahead then streams the WAL that it lacks."""
-    if not election_is_young(state, register):
+    if not can_wait_for_better(state, register):
         return cast
-    heard = (state.published, *(state.heard_lately(name) for name in state.peers))
+    heard = (state.published, *(state.recent_record(name) for name in state.peers))
     able = [r for r in heard if r and r.incarnation in cast and cast[r.incarnation].eligible]
     rivals = [*able, *awaited_voters(state, cast)]
     behind = {record.incarnation for record in able if is_behind(record, rivals)}

@@ -6,7 +6,7 @@ from dataclasses import replace
 from pgregent.core.state import State
 from pgregent.core.types import Incarnation, PgState, Record, Register, Vote
 
-PATIENCE = 3.0
+PREFERENCE_TIMEOUT = 3.0
 """Seconds, in addition to the lease, for which an election waits for a better candidate."""
 
 
@@ -40,7 +40,7 @@ def prefer_slots(
     """The votes, with those that lack logical slots made ineligible while the election is young and
     another candidate has the slots. That one then streams the WAL that it lacks."""
     lacking = {m for m, vote in cast.items() if vote.eligible and vote.priority == 0}
-    if not lacking or not election_is_young(state, register):
+    if not lacking or not can_wait_for_better(state, register):
         return cast
     voted = any(vote.eligible and vote.priority > 0 for vote in cast.values())
     if not voted and not awaited_voters(state, cast):
@@ -52,9 +52,9 @@ def prefer_slots(
     }
 
 
-def election_is_young(state: State, register: Register) -> bool:
+def can_wait_for_better(state: State, register: Register) -> bool:
     """Whether the election still waits for a better candidate."""
-    limit = PATIENCE + max((rule.lease for rule in register.rules), default=0.0)
+    limit = PREFERENCE_TIMEOUT + max((sync_set.lease for sync_set in register.rules), default=0.0)
     return state.now - state.register_seen_at < limit
 
 
@@ -62,7 +62,7 @@ def awaited_voters(state: State, cast: Mapping[Incarnation, Vote]) -> list[Recor
     """The running, eligible standbys with the slots, perhaps this one, that have yet to vote."""
     return [
         record
-        for record in (state.published, *(state.heard_lately(name) for name in state.peers))
+        for record in (state.published, *(state.recent_record(name) for name in state.peers))
         if record is not None
         and record.incarnation not in cast
         and record.state is PgState.STANDBY
@@ -76,5 +76,5 @@ def awaited_voters(state: State, cast: Mapping[Incarnation, Vote]) -> list[Recor
 def sent_by_earlier_primaries(state: State, timeline: int) -> int:
     """The furthest LSN that the primaries of `timeline`, from which the new one forks, and of later
     ones have reported. Logical consumers may have received WAL up to there."""
-    ends = (peer.wrote for peer in state.peers.values())
+    ends = (peer.primary_wal_end for peer in state.peers.values())
     return max((end.lsn for end in ends if end is not None and end.timeline >= timeline), default=0)

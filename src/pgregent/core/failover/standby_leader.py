@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from pgregent.core.divergence import diverged_at
-from pgregent.core.requests import write
+from pgregent.core.requests import write_register
 from pgregent.core.state import State
 from pgregent.core.types import Incarnation, PgState, Register
 
@@ -13,7 +13,7 @@ CREATE_LIMIT = 30.0
 """Seconds for which the leader may be silent while no member has any data."""
 
 
-def following(state: State, register: Register | None, why: str) -> Register:
+def as_standby_cluster(state: State, register: Register | None, why: str) -> Register:
     """The register of a standby cluster that this member leads."""
     if register is None:
         return led_by(state.me, 1, 0, "", why)
@@ -43,35 +43,35 @@ def led_by(leader: Incarnation, seq: int, election: int, system_id: str, why: st
 def replace_leader(state: State, register: Register) -> None:
     """Replace a failed leader, if this member has the most WAL."""
     name = register.primary.name
-    record, peer = state.told_lately(name), state.peer(name)
+    record, peer = state.recent_record_or_dcs(name), state.peer(name)
     if record is not None and record.state is PgState.STANDBY and not record.leaving:
         state.leader_ran_at = state.now
     ran_at = max(state.leader_ran_at, state.started_at, state.register_seen_at)
     silent_since = max(peer.heard_at, peer.beat_changed_at, state.started_at)
-    logs = logs_of(state)
+    ends = leader_candidates(state)
     if record is not None and not record.leaving:
         # A member that has diverged could not stream from the upstream cluster either.
-        gone = bool(logs) and not diverged_at(state.postgres) and state.now - ran_at >= DOWN_LIMIT
+        gone = bool(ends) and not diverged_at(state.postgres) and state.now - ran_at >= DOWN_LIMIT
     else:
-        limit = state.settings.suspect_after if logs else CREATE_LIMIT
+        limit = state.settings.suspect_after if ends else CREATE_LIMIT
         gone = state.now - silent_since >= limit or (record is not None and record.leaving)
     if not gone or state.settings.paused or state.leaving is not None:
         return
-    others = [n for n in state.peers if n != name and state.told_lately(n) is not None]
-    first = max(sorted(logs), key=lambda n: logs[n]) if logs else min([state.me.name, *others])
+    others = [n for n in state.peers if n != name and state.recent_record_or_dcs(n) is not None]
+    first = max(sorted(ends), key=lambda n: ends[n]) if ends else min([state.me.name, *others])
     if first == state.me.name:
         why = f"{name} has failed: {state.me.name} is the new leader of the standby cluster"
-        write(state, replace(register, seq=register.seq + 1, primary=state.me, why=why))
+        write_register(state, replace(register, seq=register.seq + 1, primary=state.me, why=why))
 
 
-def logs_of(state: State) -> dict[str, tuple[int, int, int]]:
+def leader_candidates(state: State) -> dict[str, tuple[int, int, int]]:
     """The members that could become the leader or be promoted, with end of WAL and priority."""
     found: dict[str, tuple[int, int, int]] = {}
     own, settings = state.postgres, state.settings
     if own.state is PgState.STANDBY and own.position is not None and not settings.nofailover:
         found[state.me.name] = (own.position.timeline, own.position.lsn, state.priority)
     for name in state.peers:
-        record = state.told_lately(name)
+        record = state.recent_record_or_dcs(name)
         if record is None or record.position is None or record.state is not PgState.STANDBY:
             continue
         if record.eligible and not record.leaving:

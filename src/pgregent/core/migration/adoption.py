@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 
 from pgregent.core.errors import Refused
 from pgregent.core.rejoin import MAX_TERMS, fork_is_final
-from pgregent.core.types import Durable, Incarnation, Register, Rule, Stage, Term
+from pgregent.core.types import Durable, Incarnation, Register, Stage, SyncSet, Term
 
 _SHOW_PRIMARY = (
     "start Patroni on all hosts, resume it, and turn on synchronous_mode (`patronictl "
@@ -23,7 +23,7 @@ _SHOW_PRIMARY = (
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class EndedTimeline:
     """A timeline that ended, as Patroni's key `history` or PostgreSQL's own file tells: where (LSN
     in bytes), and, from Patroni, why, when (epoch seconds) and who came next."""
 
@@ -35,16 +35,16 @@ class Ended:
 
 
 @dataclass(frozen=True, slots=True)
-class PatronisWord:
+class PatroniState:
     """What Patroni's keys say. `running`: the members whose keys show that Patroni still runs."""
 
     running: tuple[str, ...] = ()
     system_id: str = ""
     primary: str = ""
     """The leader that the key `sync` names: Patroni keeps one for synchronous replication alone."""
-    log_end: int = 0
+    wal_end: int = 0
     """The LSN that the primary has reached at least."""
-    history: tuple[Ended, ...] = ()
+    history: tuple[EndedTimeline, ...] = ()
     leader: str = ""
     """Who holds the key `leader`. If Patroni ends while it is paused, the key lasts for `ttl`."""
 
@@ -66,8 +66,8 @@ class DataDir:
     system_id: str
     timeline: int
     is_standby: bool
-    log_end: int = 0
-    lineage: tuple[Ended, ...] = ()
+    wal_end: int = 0
+    lineage: tuple[EndedTimeline, ...] = ()
     """The timelines that its own descends from, oldest first."""
     followed: bool = False
     """Whether a standby streams from its server."""
@@ -91,7 +91,7 @@ class Join:
 
 
 @dataclass(frozen=True, slots=True)
-class Nothing:
+class NothingToDo:
     """Nothing needs to be done, and why."""
 
     why: str
@@ -100,35 +100,35 @@ class Nothing:
 def adopt(
     own: Durable,
     data: DataDir,
-    word: PatronisWord,
+    patroni: PatroniState,
     register: Register | None,
     *,
     now: float,
     strict: bool = False,
-) -> TakeOver | Join | Nothing:
+) -> TakeOver | Join | NothingToDo:
     """Decide how this member is adopted at `now` (epoch seconds). `strict`: the primary may never
     acknowledge commits alone. Raises Refused, and then nothing may be changed."""
-    in_force = check_scope(own, data, word, register)
+    in_force = check_scope(own, data, patroni, register)
     if in_force is not None:
-        return _beside(own, data, in_force)
-    _check_last_primary(own.incarnation.name, data, word)
+        return _join_existing(own, data, in_force)
+    _check_last_primary(own.incarnation.name, data, patroni)
     why = f"{own.incarnation.name} was adopted from Patroni"
-    return _take_over(own, data, word, register, now=now, strict=strict, why=why)
+    return _take_over(own, data, patroni, register, now=now, strict=strict, why=why)
 
 
 def check_scope(
-    own: Durable, data: DataDir, word: PatronisWord, register: Register | None
+    own: Durable, data: DataDir, patroni: PatroniState, register: Register | None
 ) -> Register | None:
     """The register, if agents act on it. Raises Refused if Patroni still runs, or this member's
     data or state belongs to another cluster."""
-    if word.running:
+    if patroni.running:
         raise Refused(
-            f"Patroni still runs in this scope: found the keys of {', '.join(word.running)}; "
+            f"Patroni still runs in this scope: found the keys of {', '.join(patroni.running)}; "
             "pause it, stop it on all hosts, and wait until the keys expire (`ttl`, 30 s by "
             "default)"
         )
-    in_force = register if register is not None and not register.given_back else None
-    expected = in_force.system_id if in_force is not None else word.system_id
+    in_force = register if register is not None and not register.is_released_to_patroni else None
+    expected = in_force.system_id if in_force is not None else patroni.system_id
     if not expected:
         raise Refused("this scope has no Patroni cluster: the key `initialize` is missing")
     if data.system_id != expected:
@@ -138,7 +138,7 @@ def check_scope(
             "data_dir"
         )
     known = register or own.register
-    if known is not None and (why := overtaken(known, word)):
+    if known is not None and (why := why_superseded(known, patroni)):
         raise Refused(why)
     if in_force is None and own.register is not None:
         raise Refused(
@@ -153,13 +153,15 @@ def check_scope(
     return in_force
 
 
-def _beside(own: Durable, data: DataDir, register: Register) -> TakeOver | Join | Nothing:
+def _join_existing(
+    own: Durable, data: DataDir, register: Register
+) -> TakeOver | Join | NothingToDo:
     """Decide how a host is adopted if the cluster already has a register."""
     me, primary = own.incarnation, register.primary
     if primary.name == me.name:
-        return _again(own, register)
+        return _resume_adoption(own, register)
     if own.register is not None:
-        return member_already(me)
+        return already_member(me)
     if not data.is_standby:
         raise Refused(
             f"the data directory is a primary's, on timeline {data.timeline}, but the cluster's "
@@ -171,7 +173,7 @@ def _beside(own: Durable, data: DataDir, register: Register) -> TakeOver | Join 
             f"the data directory is on timeline {data.timeline}, past the primary's timeline "
             f"{register.term}, so it was promoted: move it away so that the agent clones it"
         )
-    if _is_anothers(data, register):
+    if _has_foreign_timeline(data, register):
         raise Refused(
             f"this host's timeline {data.timeline} is not the primary's: it forks from timeline "
             f"{data.lineage[-1].timeline} at another LSN, because two hosts were promoted to the "
@@ -180,12 +182,12 @@ def _beside(own: Durable, data: DataDir, register: Register) -> TakeOver | Join 
     return Join(own)
 
 
-def member_already(me: Incarnation) -> Nothing:
+def already_member(me: Incarnation) -> NothingToDo:
     """Nothing is left to be done for a member that agents know."""
-    return Nothing(f"{me.name} is already a member of this pgregent cluster")
+    return NothingToDo(f"{me.name} is already a member of this pgregent cluster")
 
 
-def _again(own: Durable, register: Register) -> TakeOver | Nothing:
+def _resume_adoption(own: Durable, register: Register) -> TakeOver | NothingToDo:
     """How the adoption of the register's primary goes on, if it was interrupted."""
     me = own.incarnation
     if register.primary != me:
@@ -195,28 +197,28 @@ def _again(own: Durable, register: Register) -> TakeOver | Nothing:
         )
     if own.register is None:
         return TakeOver(own, register.seq, register)
-    return Nothing(f"{me.name} is already the primary of this pgregent cluster")
+    return NothingToDo(f"{me.name} is already the primary of this pgregent cluster")
 
 
 def first_member(
     own: Durable,
     data: DataDir,
-    word: PatronisWord,
+    patroni: PatroniState,
     register: Register | None,
     *,
     now: float,
     strict: bool = False,
-) -> TakeOver | Nothing:
+) -> TakeOver | NothingToDo:
     """How a server that runs alone becomes the first member of a new cluster; see `adopt`."""
     name = own.incarnation.name
     if register is not None and not register.released:
         if (register.primary.name, register.system_id) == (name, data.system_id):
-            return _again(own, register)
+            return _resume_adoption(own, register)
         raise Refused(
             "this scope already has a pgregent cluster, with the primary "
             f"{register.primary.name}: choose another scope"
         )
-    if register is not None or word != PatronisWord():
+    if register is not None or patroni != PatroniState():
         raise Refused(
             "this scope has the keys of a Patroni cluster: to adopt that cluster, run `pgregent "
             "adopt` without --standalone; for a new cluster choose another scope"
@@ -234,10 +236,10 @@ def first_member(
         )
     _check_end(data)
     why = f"{name} was adopted as a standalone server"
-    return _take_over(own, data, word, None, now=now, strict=strict, why=why)
+    return _take_over(own, data, patroni, None, now=now, strict=strict, why=why)
 
 
-def _is_anothers(data: DataDir, register: Register) -> bool:
+def _has_foreign_timeline(data: DataDir, register: Register) -> bool:
     """Whether somebody else than the term's primary began this timeline. Such a standby would take
     the primary's WAL, and acknowledge it, after records that the primary does not have."""
     term = next((t for t in register.terms if t.term == data.timeline), None)
@@ -249,12 +251,14 @@ def _is_anothers(data: DataDir, register: Register) -> bool:
     return (begun.timeline, begun.at_lsn) != (term.parent, term.start)
 
 
-def _check_last_primary(name: str, data: DataDir, word: PatronisWord) -> None:
+def _check_last_primary(name: str, data: DataDir, patroni: PatroniState) -> None:
     if data.is_standby:
-        who = word.last_primary
+        who = patroni.last_primary
         found = f"it is {who}" if who and who != name else "see `patronictl list` or `history`"
         raise Refused(f"the data directory is a standby's: adopt the primary first: {found}")
-    named = {key: who for key, who in (("leader", word.leader), ("sync", word.primary)) if who}
+    named = {
+        key: who for key, who in (("leader", patroni.leader), ("sync", patroni.primary)) if who
+    }
     if not named:
         # The key `history` may show a promotion only after many commits.
         raise Refused(
@@ -266,28 +270,28 @@ def _check_last_primary(name: str, data: DataDir, word: PatronisWord) -> None:
             raise Refused(
                 f"Patroni's last primary is {who} (key `{key}`), not {name}: adopt that host first"
             )
-    if not word.primary and not data.followed:
+    if not patroni.primary and not data.followed:
         # While Patroni is paused, a former primary that still runs gets the key `leader`, too.
         raise Refused(
             "no standby streams from this server, so another host may have been promoted since: "
             f"{_SHOW_PRIMARY}"
         )
-    if data.timeline < word.timeline:
+    if data.timeline < patroni.timeline:
         raise Refused(
             f"the data directory is on timeline {data.timeline}, but Patroni's key `history` "
-            f"shows timeline {word.timeline}: another host has newer commits; adopt the last "
+            f"shows timeline {patroni.timeline}: another host has newer commits; adopt the last "
             "primary"
         )
     _check_end(data)
-    if data.log_end < word.log_end:
+    if data.wal_end < patroni.wal_end:
         raise Refused(
-            f"this host's WAL ends {word.log_end - data.log_end} bytes before the position in "
+            f"this host's WAL ends {patroni.wal_end - data.wal_end} bytes before the position in "
             "Patroni's key `status`: commits are missing here; adopt the last primary"
         )
 
 
 def _check_end(data: DataDir) -> None:
-    if not data.log_end:
+    if not data.wal_end:
         raise Refused(
             "cannot find the end of WAL, because PostgreSQL is neither running nor shut down "
             "cleanly: start it (pg_ctl start), and run this command again"
@@ -297,7 +301,7 @@ def _check_end(data: DataDir) -> None:
 def _take_over(
     own: Durable,
     data: DataDir,
-    word: PatronisWord,
+    patroni: PatroniState,
     released: Register | None,
     *,
     now: float,
@@ -306,17 +310,17 @@ def _take_over(
 ) -> TakeOver:
     fresh = fresh_number(released, now)
     me = own.incarnation
-    parent = data.lineage[-1] if data.lineage else Ended(0, 0)
+    parent = data.lineage[-1] if data.lineage else EndedTimeline(0, 0)
     last = Term(data.timeline, me, parent.timeline, parent.at_lsn, why, now)
     register = Register(
         seq=fresh,
         round=fresh,
         term=data.timeline,
         primary=me,
-        rules=(Rule(me, 0, (), strict),),
+        rules=(SyncSet(me, 0, (), strict),),
         electing=False,
         system_id=data.system_id,
-        terms=(*_past(data.lineage, word.history), last)[-MAX_TERMS:],
+        terms=(*_past_terms(data.lineage, patroni.history), last)[-MAX_TERMS:],
         why=why,
         plain_slots=True,
     )
@@ -341,7 +345,7 @@ def is_untouched(register: Register) -> bool:
     return (last.term, last.why) == (register.term, register.why)
 
 
-def overtaken(register: Register, word: PatronisWord, promoted: int = 0) -> str:
+def why_superseded(register: Register, patroni: PatroniState, promoted: int = 0) -> str:
     """Why another host must have newer commits, since Patroni made it the primary after the
     register was written; empty if it did not. `promoted`: the last term that this member began.
 
@@ -349,33 +353,35 @@ def overtaken(register: Register, word: PatronisWord, promoted: int = 0) -> str:
     no timeline in them is newer than the register's term.
     """
     name, term = register.primary.name, register.term
-    if register.follows and word.history and word.timeline > promoted:
+    if register.follows and patroni.history and patroni.timeline > promoted:
         # The agent of a standby cluster's leader empties the key `history`. Patroni fills it for a
         # primary alone.
-        return _go_back(f"{name} became the leader of this standby cluster", word)
+        return _superseded_message(f"{name} became the leader of this standby cluster", patroni)
     # `adopt` has put this member into `sync`. An asynchronous Patroni removes that key before it
     # promotes.
-    has_keys = word.primary or word.system_id
-    succeeded = is_untouched(register) and word.primary != name and has_keys
-    if not term or not (succeeded or word.timeline > term):
+    has_keys = patroni.primary or patroni.system_id
+    succeeded = is_untouched(register) and patroni.primary != name and has_keys
+    if not term or not (succeeded or patroni.timeline > term):
         return ""
-    return _go_back(f"{name} became the primary of term {term}", word)
+    return _superseded_message(f"{name} became the primary of term {term}", patroni)
 
 
-def _go_back(before: str, word: PatronisWord) -> str:
-    who = word.last_primary or "another host"
+def _superseded_message(before: str, patroni: PatroniState) -> str:
+    who = patroni.last_primary or "another host"
     return (
         f"Patroni was started again after {before}, and its keys show that it has promoted {who} "
         f"since: stop the agents, run `pgregent release` on all hosts, and adopt {who} first"
     )
 
 
-def _past(lineage: tuple[Ended, ...], told: tuple[Ended, ...]) -> tuple[Term, ...]:
+def _past_terms(
+    lineage: tuple[EndedTimeline, ...], history: tuple[EndedTimeline, ...]
+) -> tuple[Term, ...]:
     """The terms before the last one, so that WAL that ends in one of them is told from one that has
     diverged. Their writers are names only: none of those incarnations is a member."""
-    by_timeline = {ended.timeline: ended for ended in told}
+    by_timeline = {ended.timeline: ended for ended in history}
     found: list[Term] = []
-    before = Ended(0, 0)
+    before = EndedTimeline(0, 0)
     for ended in lineage:
         begun = by_timeline.get(before.timeline, before)
         writer = Incarnation(begun.successor or "unknown", "")

@@ -11,7 +11,7 @@ server that runs is Patroni's.
 from dataclasses import dataclass
 
 from pgregent.core.errors import Refused
-from pgregent.core.migration.adoption import PatronisWord, is_untouched, overtaken
+from pgregent.core.migration.adoption import PatroniState, is_untouched, why_superseded
 from pgregent.core.types import NOBODY, Durable, Register
 
 
@@ -25,13 +25,13 @@ class Stopped:
 
 
 @dataclass(frozen=True, slots=True)
-class GiveBack:
+class Release:
     """Replace the register with the seq `expected` (0: none) by `register`. `is_last_primary`: no
     other member can have newer commits."""
 
     expected: int
     register: Register
-    in_office: bool
+    is_last_primary: bool
 
 
 def release(
@@ -40,8 +40,8 @@ def release(
     register: Register | None,
     *,
     live: tuple[str, ...],
-    word: PatronisWord,
-) -> GiveBack | None:
+    patroni: PatroniState,
+) -> Release | None:
     """What is written before this member's files are released to Patroni; None: the register is
     released already. `live`: members whose agents run. Raises Refused: then nothing may be
     touched."""
@@ -50,29 +50,31 @@ def release(
             f"agents of this cluster still run: {', '.join(live)}; stop all of them first, and if "
             "one was killed, wait until its key expires (10 s)"
         )
-    if register is not None and register.given_back:
+    if register is not None and register.is_released_to_patroni:
         return None
     known = register or own.register
-    late = known is not None and bool(overtaken(known, word))
+    late = known is not None and bool(why_superseded(known, patroni))
     if known is None or (register is None and not late):
         raise Refused(
             "the DCS has no register of this cluster, so there is nothing to release; if the DCS "
             "was emptied, start the agents, which restore the register"
         )
-    in_office = not late and not known.follows and not is_untouched(known)
-    if in_office:
-        _check_in_office(own, data, known, word)
+    is_last_primary = not late and not known.follows and not is_untouched(known)
+    if is_last_primary:
+        _check_last_primary(own, data, known, patroni)
     # If Patroni has a newer primary, any host may do it: that primary may be all that is left. In a
     # standby cluster, no host has commits that the others could lack.
     elif not late and not known.follows and own.incarnation != known.primary:
         raise Refused(f"release the primary, {known.primary.name}, first")
     expected = register.seq if register is not None else 0
-    return GiveBack(expected, _released(own.incarnation.name, known), in_office)
+    return Release(expected, _released(own.incarnation.name, known), is_last_primary)
 
 
-def _check_in_office(own: Durable, data: Stopped, register: Register, word: PatronisWord) -> None:
-    if word.running:
-        running = ", ".join(word.running)
+def _check_last_primary(
+    own: Durable, data: Stopped, register: Register, patroni: PatroniState
+) -> None:
+    if patroni.running:
+        running = ", ".join(patroni.running)
         raise Refused(
             f"Patroni already runs in this scope: {running}; stop it first (if it was killed, its "
             "keys in the DCS last for `ttl`)"

@@ -6,25 +6,25 @@ from pgregent.core.failover.standby_leader import led_by
 from pgregent.core.migration.adoption import (
     DataDir,
     Join,
-    Nothing,
-    PatronisWord,
+    NothingToDo,
+    PatroniState,
     TakeOver,
+    already_member,
     check_scope,
     fresh_number,
-    member_already,
 )
 from pgregent.core.types import Durable, Register
 
 
 def adopt_standby(
-    own: Durable, data: DataDir, word: PatronisWord, register: Register | None, *, now: float
-) -> TakeOver | Join | Nothing:
+    own: Durable, data: DataDir, patroni: PatroniState, register: Register | None, *, now: float
+) -> TakeOver | Join | NothingToDo:
     """How this member's data directory comes under pgregent at `now` (epoch seconds). Raises
     Refused: then nothing may be touched."""
     me = own.incarnation
-    in_force = check_scope(own, data, word, register)
+    in_force = check_scope(own, data, patroni, register)
     if own.register is not None:
-        return member_already(me)
+        return already_member(me)
     if not data.is_standby:
         raise Refused(
             f"the data directory is a primary's, on timeline {data.timeline}, and the dynamic "

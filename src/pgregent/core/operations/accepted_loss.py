@@ -25,23 +25,29 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from pgregent.core.events import AcceptLoss
-from pgregent.core.failover.election import appoint, choose, elect, vote_is_eligible, votes
-from pgregent.core.operations.switchover import dcs_is_away
+from pgregent.core.failover.election import (
+    choose_winner,
+    vote_is_eligible,
+    votes,
+    with_election,
+    with_winner,
+)
+from pgregent.core.operations.switchover import why_dcs_unavailable
 from pgregent.core.rejoin import accepted_loss
-from pgregent.core.requests import write
+from pgregent.core.requests import write_register
 from pgregent.core.running import AcceptingLoss
 from pgregent.core.state import State
-from pgregent.core.synchronous_standbys import make_rule
-from pgregent.core.types import PgState, Position, Record, Register, Rule
+from pgregent.core.synchronous_standbys import make_sync_set
+from pgregent.core.types import PgState, Position, Record, Register, SyncSet
 
 OBJECTION_TIME = 3.0
 """Seconds between the start and the end of the election: a live primary reads the DCS every
 second."""
-WORD_HOLDS = 30.0
+REQUEST_TIMEOUT = 30.0
 """Seconds for which the operator's assurance counts that the missing members are stopped."""
 HEARD_WITHIN = 2.0
 """Seconds after its last heartbeat for which a member counts as reachable."""
-SIGN_OF_LIFE = 6.0
+ALIVE_WITHIN = 6.0
 """Seconds after its last heartbeat for which a member counts as running: a live one that the others
 cannot reach writes to the DCS every 5 s."""
 
@@ -67,7 +73,7 @@ def missing_members(state: State, register: Register) -> tuple[Missing, ...]:
 
 
 def _answering(state: State, name: str) -> Record | None:
-    return state.heard_lately(name, HEARD_WITHIN)
+    return state.recent_record(name, HEARD_WITHIN)
 
 
 def _missing(state: State, name: str) -> Missing:
@@ -105,12 +111,12 @@ def why_no_loss(state: State) -> str:
         return "there is no cluster yet"
     if state.is_primary:
         return f"{state.me.name} is already the primary: {state.why}"
-    if state.withdraws:
+    if state.is_withdrawing:
         return "the member is shutting down or being reinitialized"
     eligible, reason = vote_is_eligible(state)
     if not eligible:
         return f"{state.me.name} cannot be promoted: {reason}"
-    return dcs_is_away(state) or _objection(state, register)
+    return why_dcs_unavailable(state) or _objection(state, register)
 
 
 def _objection(state: State, register: Register) -> str:
@@ -120,18 +126,18 @@ def _objection(state: State, register: Register) -> str:
         return f"{state.me.name} has not found the end of its WAL yet: run the command again"
     answering = [r for n in sorted(state.peers) if (r := _answering(state, n)) is not None]
     for record in answering:
-        if why := _has_more(record, mine):
+        if why := _why_other_is_better(record, mine):
             return why
-    if not unsatisfied_rules(state, register):
+    if not unsatisfied_sync_sets(state, register):
         when = "once the cluster is resumed" if state.settings.paused else "automatically"
         return (
             "no commits need to be lost: the reachable members have all of them, and will elect "
             f"a primary {when}"
         )
-    return _sign_of_life(state, (m.name for m in missing_members(state, register)))
+    return _why_still_alive(state, (m.name for m in missing_members(state, register)))
 
 
-def unsatisfied_rules(state: State, register: Register) -> tuple[Rule, ...]:
+def unsatisfied_sync_sets(state: State, register: Register) -> tuple[SyncSet, ...]:
     """The sync sets under which commits may have been acknowledged that no answering member has."""
     records = (_answering(state, name) for name in state.peers)
     standbys = (r.incarnation for r in records if r is not None and r.state is PgState.STANDBY)
@@ -139,7 +145,7 @@ def unsatisfied_rules(state: State, register: Register) -> tuple[Rule, ...]:
     return tuple(r for r in register.rules if not r.satisfied_by(holders))
 
 
-def _has_more(record: Record, mine: Position) -> str:
+def _why_other_is_better(record: Record, mine: Position) -> str:
     name = record.incarnation.name
     if record.state is PgState.ABSENT:
         return ""
@@ -155,25 +161,25 @@ def _has_more(record: Record, mine: Position) -> str:
     return ""
 
 
-def _sign_of_life(state: State, missing: Iterable[str]) -> str:
+def _why_still_alive(state: State, missing: Iterable[str]) -> str:
     for name in missing:
         peer = state.peers.get(name)
         if peer is None:
             continue
         ago = state.now - max(peer.beat_changed_at, peer.probed_ok_at)
-        if ago < SIGN_OF_LIFE:
+        if ago < ALIVE_WITHIN:
             return f"{name} was still alive {ago:.0f} s ago: stop it, then run the command again"
     return ""
 
 
 def begin_accepted_loss(state: State, asked: AcceptLoss) -> None:
     """Begin to make this member the primary, or announce why not."""
-    state.loss_given_up = refusal = loss_refusal(state, asked)
+    state.accepted_loss_failure = refusal = loss_refusal(state, asked)
     if refusal:
         state.announce("refused", f"failover: {refusal}")
         return
     state.accepted_loss = AcceptingLoss(state.now, asked)
-    state.announce("failover", f"{_because(asked)}; this member will be promoted")
+    state.announce("failover", f"{_describe_loss(asked)}; this member will be promoted")
 
 
 def plan_accepted_loss(state: State) -> None:
@@ -186,45 +192,45 @@ def plan_accepted_loss(state: State) -> None:
         state.accepted_loss = None
         return
     if register.seq > asked.seq + 1 or (register.seq > asked.seq and not register.electing):
-        _give_up(state, f"the cluster's state has changed: {register.why}")
-    elif state.now - operation.since > WORD_HOLDS:
-        _give_up(state, f"not finished within {WORD_HOLDS:.0f} s: {state.why}")
+        _cancel(state, f"the cluster's state has changed: {register.why}")
+    elif state.now - operation.since > REQUEST_TIMEOUT:
+        _cancel(state, f"not finished within {REQUEST_TIMEOUT:.0f} s: {state.why}")
     elif not register.electing:
         if why := why_no_loss(state):
-            _give_up(state, why)
+            _cancel(state, why)
             return
         state.why = (
             "failover with accepted loss: starting an election, which a live primary can cancel"
         )
-        write(state, elect(register, _because(asked)))
+        write_register(state, with_election(register, _describe_loss(asked)))
     elif state.server.vote is not None and state.server.vote.round == register.round:
-        _appoint(state, register, asked)
+        _elect_self(state, register, asked)
 
 
-def _because(asked: AcceptLoss) -> str:
+def _describe_loss(asked: AcceptLoss) -> str:
     names = ", ".join(asked.missing)
     lost = f"commits that only {names} has" if names else "commits that no member has any more"
     return f"the operator accepts the loss of {lost}"
 
 
-def _appoint(state: State, register: Register, asked: AcceptLoss) -> None:
+def _elect_self(state: State, register: Register, asked: AcceptLoss) -> None:
     if why := _why_not_best(state, register) or _objection(state, register):
-        _give_up(state, why)
+        _cancel(state, why)
         return
     left = state.register_seen_at + OBJECTION_TIME - state.now
     if left > 0:
         state.why = (
             "failover with accepted loss: waiting in case a live primary cancels the election"
         )
-    elif choose(register, votes(state, register)) is None:
-        write(state, appointed_with_loss(state, register, _because(asked)))
+    elif choose_winner(register, votes(state, register)) is None:
+        write_register(state, with_winner_after_loss(state, register, _describe_loss(asked)))
 
 
 def _why_not_best(state: State, register: Register) -> str:
     """Why this member should not be the primary, by the WAL of all voters; empty if it should."""
     assert state.server.vote is not None
-    only_mine = replace(register, rules=(make_rule(state, state.me, ()),))
-    best = choose(only_mine, votes(state, register))
+    only_mine = replace(register, rules=(make_sync_set(state, state.me, ()),))
+    best = choose_winner(only_mine, votes(state, register))
     if best is None:
         return (
             state.server.vote.reason
@@ -233,12 +239,12 @@ def _why_not_best(state: State, register: Register) -> str:
     return "" if best == state.me else f"{best.name} has more WAL: make {best.name} the primary"
 
 
-def _give_up(state: State, why: str) -> None:
-    state.accepted_loss, state.loss_given_up = None, why
+def _cancel(state: State, why: str) -> None:
+    state.accepted_loss, state.accepted_loss_failure = None, why
     state.announce("refused", f"failover: cancelled: {why}")
 
 
-def appointed_with_loss(state: State, register: Register, why: str) -> Register:
+def with_winner_after_loss(state: State, register: Register, why: str) -> Register:
     """The register with this member as the primary and a term skipped, under two sync sets that
     only it satisfies. The write that drops the first one also records where the new timeline really
     begins."""
@@ -247,6 +253,6 @@ def appointed_with_loss(state: State, register: Register, why: str) -> Register:
     skipped = 1 + max([*known, *(v.newest_history for v in cast.values())])
     mark = accepted_loss(skipped, cast[state.me].position.lsn, f"term skipped: {why}", state.epoch)
     marked = replace(register, terms=(*register.terms, mark))
-    alone = make_rule(state, state.me, ())
+    alone = make_sync_set(state, state.me, ())
     rules = (replace(alone, strict=not alone.strict), alone)
-    return replace(appoint(state, marked, state.me, cast, why), rules=rules)
+    return replace(with_winner(state, marked, state.me, cast, why), rules=rules)

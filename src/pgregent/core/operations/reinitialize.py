@@ -1,15 +1,15 @@
 """Reclones a standby on request (`pgregent reinit`)."""
 
-from pgregent.core.clone import copied
+from pgregent.core.clone import ensure_clone
 from pgregent.core.effects import Clone, Rewind, Stop
 from pgregent.core.operations.restart import end_restart
-from pgregent.core.operations.switchover import still_counted
-from pgregent.core.requests import do
+from pgregent.core.operations.switchover import is_still_in_sync_set
+from pgregent.core.requests import request
 from pgregent.core.running import Reinitializing
 from pgregent.core.standby import can_be_spared, primary_serves
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Register
-from pgregent.core.upstream import origin_is_away
+from pgregent.core.upstream import why_upstream_unavailable
 
 
 def reinitialize_refusal(state: State) -> str:
@@ -21,18 +21,18 @@ def reinitialize_refusal(state: State) -> str:
         return f"{state.me.name} is the primary, and only a standby can be reinitialized"
     if state.leaving is not None:
         return "the member is shutting down"
-    if state.is_strangers:
+    if state.has_foreign_data:
         return "the data directory belongs to another cluster: move it away, or correct data_dir"
     if state.reinitializing or isinstance(state.pg, Clone | Rewind):
         return "a clone or rewind is already in progress"
     if state.restarting is not None and not state.restarting.stopped:
         return "PostgreSQL is being restarted"
-    return _not_now(state, register)
+    return _why_not_now(state, register)
 
 
-def _not_now(state: State, register: Register) -> str:
+def _why_not_now(state: State, register: Register) -> str:
     if register.follows:
-        return origin_is_away(state, register)
+        return why_upstream_unavailable(state, register)
     if register.electing:
         return f"an election is in progress: {register.why}"
     if not primary_serves(state, register):
@@ -69,24 +69,24 @@ def plan_reinitialize(state: State, register: Register) -> bool:
     why = (
         "the member was elected as the new primary"
         if state.is_primary
-        else _not_now(state, register)
+        else _why_not_now(state, register)
     )
-    if why and state.copy is not None and not (state.is_primary or register.electing):
+    if why and state.clone_in_progress is not None and not (state.is_primary or register.electing):
         return False  # The copy may take hours, and goes on while the primary is not heard.
     if why:
         state.announce("refused", f"reinitialize: cancelled: {why}")
         state.reinitializing = None
         return False
-    if state.postgres.state is not PgState.ABSENT and not copied(state, register):
+    if state.postgres.state is not PgState.ABSENT and not ensure_clone(state, register):
         # The member serves, votes and confirms commits until the copy is complete.
         reinit.since = state.now
         return False
-    if still_counted(state, register, reinit.since):
+    if is_still_in_sync_set(state, register, reinit.since):
         state.why = "reinitializing: waiting to be removed from the synchronous standbys"
         return True
-    state.let_start(True)
+    state.allow_start(True)
     if state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
         return False
     state.why = "reinitializing: stopping PostgreSQL"
-    do(state, Stop(immediate=False), preempt=True)
+    request(state, Stop(immediate=False), preempt=True)
     return True

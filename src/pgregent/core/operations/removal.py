@@ -10,8 +10,8 @@ from dataclasses import replace
 
 from pgregent.core.effects import RemoveMember
 from pgregent.core.events import Remove
-from pgregent.core.operations.accepted_loss import SIGN_OF_LIFE
-from pgregent.core.operations.switchover import dcs_is_away
+from pgregent.core.operations.accepted_loss import ALIVE_WITHIN
+from pgregent.core.operations.switchover import why_dcs_unavailable
 from pgregent.core.publish import serving
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import streaming_members
@@ -37,21 +37,21 @@ def removal_refusal(state: State, asked: Remove) -> str:
     peer = state.peers.get(name)
     if peer is None or peer.record is None:
         return f"{state.me.name} knows no member {name!r}"
-    if why := _runs(state, name):
+    if why := _why_still_running(state, name):
         return why
     if peer.record.beat != asked.beat:
         return f"{name} has sent a heartbeat in the meantime: check that it is stopped"
-    return dcs_is_away(state) or _needed(state, register, name)
+    return why_dcs_unavailable(state) or _why_needed(state, register, name)
 
 
-def _runs(state: State, name: str) -> str:
+def _why_still_running(state: State, name: str) -> str:
     peer = state.peer(name)
     assert peer.record is not None
     names = {peer.record.incarnation.label.lower(), name.lower()}
     if any(w.application_name.lower() in names for w in state.postgres.walsenders):
         return f"PostgreSQL on {name} is still streaming: stop it first"
     last = max(peer.heard_at, peer.beat_changed_at, peer.probed_ok_at)
-    if state.now - last < SIGN_OF_LIFE:
+    if state.now - last < ALIVE_WITHIN:
         return (
             f"{name} was still alive {state.now - last:.0f} s ago: stop its agent, then run the "
             "command again"
@@ -59,7 +59,7 @@ def _runs(state: State, name: str) -> str:
     return ""
 
 
-def _needed(state: State, register: Register, name: str) -> str:
+def _why_needed(state: State, register: Register, name: str) -> str:
     if not is_named(register, name):
         return ""
     if len(register.rules) > 1:
@@ -114,7 +114,7 @@ def forget_removed(state: State, shown: Collection[str]) -> None:
     if register is None or register.term == 0 or state.register_lost or state.dcs_foreign:
         return
     for name, peer in [*state.peers.items()]:
-        silent = peer.closed or state.now - peer.heard_at > SIGN_OF_LIFE
+        silent = peer.closed or state.now - peer.heard_at > ALIVE_WITHIN
         if peer.record is None or name in shown or not silent or is_named(register, name):
             continue
         state.announce("removed", f"{name} is no longer a member: it has no key in the DCS")

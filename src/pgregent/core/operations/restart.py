@@ -5,13 +5,13 @@ any stop, it first confirms in the DCS that it is still the primary.
 """
 
 from pgregent.core.effects import Checkpoint, Clone, Rewind, Stop
-from pgregent.core.operations.switchover import dcs_is_away
-from pgregent.core.requests import do
+from pgregent.core.operations.switchover import why_dcs_unavailable
+from pgregent.core.requests import request
 from pgregent.core.running import Restarting
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Register, Stage
 
-_CAN = (PgState.PRIMARY, PgState.STANDBY, PgState.STOPPED)
+_RESTARTABLE = (PgState.PRIMARY, PgState.STANDBY, PgState.STOPPED)
 
 
 def restart_refusal(state: State) -> str:
@@ -28,11 +28,11 @@ def restart_refusal(state: State) -> str:
     if register.electing:
         return f"an election is in progress: {register.why}"
     unusable = state.durable.stage is not Stage.NONE or isinstance(state.pg, Clone | Rewind)
-    if unusable or state.postgres.state not in _CAN:
+    if unusable or state.postgres.state not in _RESTARTABLE:
         return f"not possible in this state: {state.why}"
     if state.is_primary and state.running and not state.server.opened:
         return f"not possible in this state: {state.why}"
-    return dcs_is_away(state) if state.is_primary else ""
+    return why_dcs_unavailable(state) if state.is_primary else ""
 
 
 def begin_restart(state: State, why: str) -> None:
@@ -44,7 +44,7 @@ def begin_restart(state: State, why: str) -> None:
     state.suspicion, state.put_at = None, float("-inf")
     state.restarting = Restarting(state.now, stopped=not state.running)
     if not state.running:
-        state.let_start(True)
+        state.allow_start(True)
 
 
 def plan_restart(state: State, register: Register, restart: Restarting) -> bool:
@@ -60,10 +60,10 @@ def plan_restart(state: State, register: Register, restart: Restarting) -> bool:
         return False
     if state.running and not restart.checkpointed:
         # This makes the shutdown short. It may take long itself, and the primary serves meanwhile.
-        do(state, Checkpoint())
+        request(state, Checkpoint())
     elif state.running or isinstance(state.pg, Stop):
         state.why, restart.holding = "restarting: stopping PostgreSQL", True
-        do(state, Stop(immediate=False), preempt=True)
+        request(state, Stop(immediate=False), preempt=True)
         return True
     elif not isinstance(state.pg, Checkpoint):
         end_restart(state, state.why)
@@ -75,7 +75,9 @@ def _why_not_to_stop(state: State) -> str:
     if not state.is_primary or isinstance(state.pg, Stop):
         return ""
     return (
-        dcs_is_away(state) if state.server.opened else "the member was elected as the new primary"
+        why_dcs_unavailable(state)
+        if state.server.opened
+        else "the member was elected as the new primary"
     )
 
 

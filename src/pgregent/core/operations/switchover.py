@@ -7,17 +7,17 @@ from pgregent.core.events import Switchover
 from pgregent.core.failover.election import renew_eligibility
 from pgregent.core.failover.replay_lag import is_behind
 from pgregent.core.failover.slot_preference import missing_slots, slots_refusal
-from pgregent.core.failover.standby_leader import logs_of
+from pgregent.core.failover.standby_leader import leader_candidates
 from pgregent.core.rejoin import MAX_TERMS
-from pgregent.core.requests import do, write
+from pgregent.core.requests import request, write_register
 from pgregent.core.running import Leaving, Shutdown, SwitchingOver
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import (
     is_outranked,
-    make_rule,
+    make_sync_set,
     reserves,
     streaming_members,
-    with_rule,
+    with_sync_set,
 )
 from pgregent.core.types import Incarnation, PgState, Record, Register, Term
 
@@ -50,7 +50,7 @@ def plan_leaving(state: State, leaving: Leaving) -> None:
     register = state.register
     idle = state.pg is None or isinstance(state.pg, Clone | Rewind | Initdb)
     if state.postgres.state in (PgState.STOPPED, PgState.ABSENT) and idle:
-        hands_over = state.is_primary and not state.hands_off
+        hands_over = state.is_primary and not state.stays_stopped
         if hands_over and register is not None and _hand_over(state, register, leaving):
             return
         state.why = "shutting down: PostgreSQL is stopped"
@@ -60,21 +60,21 @@ def plan_leaving(state: State, leaving: Leaving) -> None:
     since = max(leaving.since, state.postgres.answered_at)
     if state.postgres.state is PgState.UNKNOWN and state.now - since > LEAVE_LIMIT:
         state.why = "shutting down: PostgreSQL does not respond, stopping it immediately"
-        do(state, Stop(immediate=True), preempt=True)
+        request(state, Stop(immediate=True), preempt=True)
         return
     if register is None or leaving.cluster or not state.is_primary:
-        if register is not None and still_counted(state, register, leaving.since):
+        if register is not None and is_still_in_sync_set(state, register, leaving.since):
             state.why = "shutting down: waiting to be removed from the synchronous standbys"
             return
         if register is not None and _is_voter(state, register, leaving):
             state.why = "shutting down: waiting for the election, which may need this member's vote"
             return
         state.why = "shutting down: stopping PostgreSQL"
-        do(state, Stop(immediate=False), preempt=True)
+        request(state, Stop(immediate=False), preempt=True)
         return
     if candidate(state) is None:
         state.why = "shutting down: no standby can take over, stopping PostgreSQL"
-        do(state, Stop(immediate=False), preempt=True)
+        request(state, Stop(immediate=False), preempt=True)
     else:
         stop_to_hand_over(state, leaving, "shutting down")
 
@@ -89,14 +89,14 @@ def _cluster_stops(state: State) -> bool:
     return state.leaving is not None and state.leaving.cluster
 
 
-def still_counted(state: State, register: Register, since: float) -> bool:
+def is_still_in_sync_set(state: State, register: Register, since: float) -> bool:
     """Whether the primary is about to take this member, which withdraws since `since`, out of the
     sync set."""
-    record = state.heard_lately(register.primary.name)
+    record = state.recent_record(register.primary.name)
     if _cluster_stops(state) or record is None or record.leaving or not register.rules:
         return False
-    kept = len(register.rule.members) <= state.settings.minimum_k
-    counted = not kept and any(state.me in rule.members for rule in register.rules)
+    kept = len(register.sync_set.members) <= state.settings.minimum_k
+    counted = not kept and any(state.me in sync_set.members for sync_set in register.rules)
     return counted and state.now - since < LEAVE_LIMIT
 
 
@@ -105,46 +105,49 @@ def candidate(state: State, asked: Switchover | None = None) -> Record | None:
     highest priority, then the most WAL. In a switchover it has to be the requested one, if any, and
     have the logical slots; at a shutdown the slots are only preferred."""
     asked = asked or (state.switchover.request if state.switchover else None)
-    able = _able(state)
+    able = _possible_candidates(state)
     if asked is not None:
         named = (r for r in able if asked.candidate in ("", r.incarnation.name))
         able = [r for r in named if r.dcs_ok and not missing_slots(state, r)]
-    return max(able, key=lambda record: _merit(state, record, able), default=None)
+    return max(able, key=lambda record: _candidate_rank(state, record, able), default=None)
 
 
-def _able(state: State) -> list[Record]:
+def _possible_candidates(state: State) -> list[Record]:
     """The standbys that could take over: eligible, staying, and in the sync set. In asynchronous
     mode they may stream from another standby instead."""
     register = state.register
     if register is None or not register.rules:
         return []
-    records = (state.heard_lately(name) for name in sorted(state.peers))
+    records = (state.recent_record(name) for name in sorted(state.peers))
     return [
         record
         for record in records
         if record is not None
-        and (record.incarnation in register.rule.members or _relayed(state, register, record))
+        and (
+            record.incarnation in register.sync_set.members
+            or _is_async_cascading(state, register, record)
+        )
         and record.eligible
         and record.state is PgState.STANDBY
         and not record.leaving
     ]
 
 
-def _relayed(state: State, register: Register, record: Record) -> bool:
+def _is_async_cascading(state: State, register: Register, record: Record) -> bool:
     streams = record.streaming and record.upstream_timeline == register.term
     return streams and not state.settings.synchronous
 
 
-def _merit(state: State, record: Record, able: list[Record]) -> tuple[int, ...]:
+def _candidate_rank(state: State, record: Record, able: list[Record]) -> tuple[int, ...]:
     """Rank a candidate. Under load the reported LSNs differ by chance, so priority comes first."""
     waits = state.running or state.now - state.exited_at < PRIORITY_WAIT
     keeps_up = waits or record.replay_lsn > state.postgres.checkpoint_lsn
     missing = len(missing_slots(state, record))
     fit = record.dcs_ok, -missing, record.priority > 0, not is_behind(record, able), keeps_up
-    return *fit, record.priority if keeps_up else 0, _log_end(record)
+    return *fit, record.priority if keeps_up else 0, _wal_end(record)
 
 
-def _log_end(record: Record) -> int:
+def _wal_end(record: Record) -> int:
     return record.position.lsn if record.position is not None else 0
 
 
@@ -152,11 +155,11 @@ def stop_to_hand_over(state: State, operation: Shutdown, doing: str) -> None:
     """Shut the primary down after a checkpoint; the entry point holds new sessions meanwhile."""
     if not operation.checkpointed:
         state.why = f"{doing}: running a checkpoint to shorten the shutdown"
-        do(state, Checkpoint())
+        request(state, Checkpoint())
     else:
         state.why = f"{doing}: holding new connections at the entry point and stopping PostgreSQL"
         operation.holding = True
-        do(state, Stop(immediate=False), preempt=True)
+        request(state, Stop(immediate=False), preempt=True)
 
 
 def switchover_refusal(state: State, asked: Switchover) -> str:
@@ -178,13 +181,13 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
         return "a switchover is already in progress"
     if state.restarting is not None:
         return "PostgreSQL is being restarted"
-    if why := dcs_is_away(state):
+    if why := why_dcs_unavailable(state):
         return why
-    named = state.heard_lately(asked.candidate)
+    named = state.recent_record(asked.candidate)
     if _has_to_join(state, register, asked.candidate):
         return slots_refusal(state, [named] if named else [])
-    able = [record.incarnation.name for record in _able(state)]
-    members = [m.name for m in register.rule.members]
+    able = [record.incarnation.name for record in _possible_candidates(state)]
+    members = [m.name for m in register.sync_set.members]
     if asked.candidate and asked.candidate not in members + able:
         could = ", ".join(able) or "nobody"
         return (
@@ -192,7 +195,9 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
             "could take over"
         )
     if candidate(state, asked) is None:
-        others = [r for r in _able(state) if asked.candidate in ("", r.incarnation.name)]
+        others = [
+            r for r in _possible_candidates(state) if asked.candidate in ("", r.incarnation.name)
+        ]
         if why := slots_refusal(state, [r for r in others if r.dcs_ok]):
             return why
         who = f"{asked.candidate} cannot" if asked.candidate else "no standby can"
@@ -206,17 +211,17 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
 def _has_to_join(state: State, register: Register, name: str) -> bool:
     """Whether only its low sync_priority keeps this standby from taking over. The primary adds such
     a candidate to the sync set before the switchover."""
-    record = state.heard_lately(name)
+    record = state.recent_record(name)
     if record is None or not (record.eligible and record.dcs_ok):
         return False
     member, streaming = record.incarnation, streaming_members(state)
-    joined = len(register.rules) == 1 and member in register.rule.members
+    joined = len(register.rules) == 1 and member in register.sync_set.members
     return not joined and member in streaming and is_outranked(state, member, streaming)
 
 
 def _lead_refusal(state: State, register: Register, asked: Switchover) -> str:
     """Why this member of a standby cluster does not hand over; empty if it does."""
-    if not state.leads:
+    if not state.is_standby_leader:
         return (
             f"{state.me.name} is not the leader of this standby cluster, {register.primary.name} is"
         )
@@ -224,22 +229,22 @@ def _lead_refusal(state: State, register: Register, asked: Switchover) -> str:
         return f"not possible in this state: {state.why}"
     if state.switchover is not None:
         return "a switchover is already in progress"
-    if why := dcs_is_away(state):
+    if why := why_dcs_unavailable(state):
         return why
-    able = sorted(logs_of(state).keys() - {state.me.name})
+    able = sorted(leader_candidates(state).keys() - {state.me.name})
     if not able or (asked.candidate and asked.candidate not in able):
         could = ", ".join(able) or "nobody"
         return f"the new leader must be a running, eligible standby; {could} could take over"
     return ""
 
 
-def dcs_is_away(state: State) -> str:
+def why_dcs_unavailable(state: State) -> str:
     """Why the DCS does not count as reachable; empty if it does. Without the DCS, no member can
     become the primary, and a stopped primary cannot start again."""
     if state.register_lost:
         return "the DCS lost data, so no member can become the primary"
     if not state.dcs_ok or state.now - state.read_at > DCS_FRESH:
-        why = state.dcs_why or f"no response for {state.now - state.read_at:.0f} s"
+        why = state.dcs_error or f"no response for {state.now - state.read_at:.0f} s"
         return f"the DCS is unavailable ({why}), so no member can become the primary"
     return ""
 
@@ -266,7 +271,11 @@ def plan_switchover(state: State, switchover: SwitchingOver) -> bool:
     if register.electing:
         return end_switchover(state, "an election has started")
     stopping = isinstance(state.pg, Stop)
-    if state.postgres.state is PgState.PRIMARY and not stopping and (why := dcs_is_away(state)):
+    if (
+        state.postgres.state is PgState.PRIMARY
+        and not stopping
+        and (why := why_dcs_unavailable(state))
+    ):
         return end_switchover(state, why)
     joins = not switchover.holding and _has_to_join(state, register, asked.candidate)
     match state.postgres.state:
@@ -316,37 +325,41 @@ def _hand_over(state: State, register: Register, operation: Shutdown) -> bool:
         return False
     if postgres.disk_timeline == 0:
         return True
-    heir = candidate(state)
-    whole = postgres.clean and postgres.checkpoint_lsn and postgres.disk_timeline == register.term
-    if not whole or heir is None:
+    target = candidate(state)
+    complete = (
+        postgres.clean and postgres.checkpoint_lsn and postgres.disk_timeline == register.term
+    )
+    if not complete or target is None:
         return False
-    state.why = f"waiting for {heir.incarnation.name} to replay the shutdown checkpoint"
-    if heir.replay_lsn > postgres.checkpoint_lsn:
+    state.why = f"waiting for {target.incarnation.name} to replay the shutdown checkpoint"
+    if target.replay_lsn > postgres.checkpoint_lsn:
         if state.durable.handing != register.seq:
             # The write may take effect without an answer.
             state.durable = replace(state.durable, handing=register.seq)
-        write(state, handed_over(state, register, heir.incarnation, postgres.checkpoint_lsn))
+        write_register(
+            state, with_switchover(state, register, target.incarnation, postgres.checkpoint_lsn)
+        )
     return True
 
 
-def handed_over(state: State, register: Register, heir: Incarnation, end: int) -> Register:
+def with_switchover(state: State, register: Register, target: Incarnation, end: int) -> Register:
     """The register with `target` as the primary. The old sync sets stay until its first barrier."""
     newest = max([register.term, *(t.term for t in register.terms)])
     term = 1 + max(newest, state.postgres.newest_history)
-    why = f"switchover from {state.me.name} to {heir.name}"
+    why = f"switchover from {state.me.name} to {target.name}"
     if state.switchover is None:
         why += f", because {state.me.name} is shutting down"
-    others = tuple(m for m in register.rule.members if m != heir and _stays(state, m))
+    others = tuple(m for m in register.sync_set.members if m != target and _stays(state, m))
     spare = (r.incarnation for r in reserves(state, register) if _has_followed(r, register))
-    others += tuple(m for m in spare if m != heir)
+    others += tuple(m for m in spare if m != target)
     # The shutdown checkpoint is the last record; the candidate's promotion will tell its exact end.
-    entry = Term(term, heir, register.term, end + SHUTDOWN_RECORD_SIZE, why, state.epoch)
+    entry = Term(term, target, register.term, end + SHUTDOWN_RECORD_SIZE, why, state.epoch)
     return replace(
         register,
         seq=register.seq + 1,
         term=term,
-        primary=heir,
-        rules=with_rule(register, make_rule(state, heir, others)),
+        primary=target,
+        rules=with_sync_set(register, make_sync_set(state, target, others)),
         terms=(*register.terms, entry)[-MAX_TERMS:],
         why=why,
     )
@@ -359,5 +372,5 @@ def _has_followed(record: Record, register: Register) -> bool:
 
 
 def _stays(state: State, member: Incarnation) -> bool:
-    record = state.heard_lately(member.name)
+    record = state.recent_record(member.name)
     return record is not None and record.incarnation == member and not record.leaving

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from pgregent.adapters.dcs.etcd.connection import Link, Message
-from pgregent.adapters.dcs.etcd.versions import Moment
+from pgregent.adapters.dcs.etcd.versions import Position
 
 
 @dataclass(frozen=True, slots=True)
@@ -12,8 +12,8 @@ class Call:
 
     link: Link
     deadline: float
-    sent: Moment
+    before: Position
 
-    async def ask(self, path: str, message: Message, *, once: bool = False) -> Message:
+    async def request(self, path: str, message: Message, *, once: bool = False) -> Message:
         """Return etcd's response. Raises Unavailable or OutcomeUnknown."""
-        return await self.link.ask(path, message, self.deadline, once=once)
+        return await self.link.request(path, message, self.deadline, once=once)

@@ -20,11 +20,11 @@ from pgregent.adapters.dcs.address import host_of
 from pgregent.adapters.dcs.etcd.options import Login
 from pgregent.adapters.dcs.network import (
     CALL_TIMEOUT_S,
+    CLOSE_TIMEOUT_S,
     CONNECT_TIMEOUT_S,
-    FAREWELL_S,
-    QUIET_S,
+    IO_TIMEOUT_S,
     RETRY_S,
-    Unsure,
+    OutcomeUnknown,
 )
 from pgregent.core.errors import Unavailable
 
@@ -39,25 +39,25 @@ Message = Mapping[str, Any]
 
 # gRPC codes of the errors that etcd raises before it writes anything.
 _INVALID, _NOT_FOUND, _DENIED, _PRECONDITION, _UNAUTHENTICATED = 3, 5, 7, 9, 16
-_NOT_DONE = frozenset({_INVALID, _NOT_FOUND, _DENIED, _PRECONDITION, _UNAUTHENTICATED})
+_NO_EFFECT = frozenset({_INVALID, _NOT_FOUND, _DENIED, _PRECONDITION, _UNAUTHENTICATED})
 # Not in _NO_EFFECT: etcd returns this code for the write that fills its quota, but stores it.
 _EXHAUSTED = 8
-_NO_TOKEN = (
+_INVALID_TOKEN = (
     "etcdserver: invalid auth token",
     "etcdserver: revision of auth store is old",
     "etcdserver: user name is empty",
 )
-_NO_AUTH = "etcdserver: authentication is not enabled"
+_AUTH_DISABLED = "etcdserver: authentication is not enabled"
 _NO_PERMISSION = "etcdserver: permission denied"
 _WRONG_PASSWORD = "etcdserver: authentication failed"
 
 
-class Declined(Unavailable):
+class Rejected(Unavailable):
     """etcd rejected a request without effect. `etcd_error` is its text, `advice` is for users."""
 
-    def __init__(self, url: str, said: str, advice: str) -> None:
+    def __init__(self, url: str, etcd_error: str, advice: str) -> None:
         super().__init__("dcs", f"etcd {url}: {advice}")
-        self.said = said
+        self.etcd_error = etcd_error
         self.advice = advice
 
 
@@ -91,25 +91,25 @@ class Link:
         """
         try:
             # After this timeout the lookup continues, while other members are tried.
-            await dns.addresses(host_of(self.url), first_s=QUIET_S)
+            await dns.addresses(host_of(self.url), first_s=IO_TIMEOUT_S)
         except OSError as error:
             self.end(error.strerror or str(error))
         deadline = time.monotonic() + CONNECT_TIMEOUT_S
         try:
             if self._login is not None:
                 await self._authenticate("", deadline)
-            await self.ask("kv/range", {"key": encoded("/"), "keys_only": True}, deadline)
-        except Declined as declined:
-            if declined.said.startswith((*_NO_TOKEN, _WRONG_PASSWORD)):
+            await self.request("kv/range", {"key": to_base64("/"), "keys_only": True}, deadline)
+        except Rejected as rejected:
+            if rejected.etcd_error.startswith((*_INVALID_TOKEN, _WRONG_PASSWORD)):
                 self.retry_s = LOGIN_RETRY_S
-            if not declined.said.startswith(_NO_PERMISSION):
-                self.end(declined.advice)
-        except Unsure:
+            if not rejected.etcd_error.startswith(_NO_PERMISSION):
+                self.end(rejected.advice)
+        except OutcomeUnknown:
             pass
         if self.ended.is_set():
             raise Unavailable("dcs", self.why)
 
-    async def ask(
+    async def request(
         self, path: str, message: Message, deadline: float, *, once: bool = False
     ) -> Message:
         """Return the member's linearizable response; `deadline` is in time.monotonic() seconds.
@@ -121,12 +121,12 @@ class Link:
         token = self._token
         try:
             return await self._post(path, message, deadline)
-        except Declined as declined:
-            if self._login is None or not declined.said.startswith(_NO_TOKEN):
+        except Rejected as rejected:
+            if self._login is None or not rejected.etcd_error.startswith(_INVALID_TOKEN):
                 raise
             try:
                 await self._authenticate(token, deadline)
-            except Unsure as error:
+            except OutcomeUnknown as error:
                 raise Unavailable("dcs", f"could not renew the auth token: {error}") from None
             if once:
                 raise
@@ -135,12 +135,12 @@ class Link:
     @asynccontextmanager
     async def stream(self, path: str, body: bytes) -> AsyncGenerator[AsyncIterator[Message]]:
         """Send a request whose response is a stream of messages. Raises OutcomeUnknown."""
-        timeout = aiohttp.ClientTimeout(total=None, connect=QUIET_S)
+        timeout = aiohttp.ClientTimeout(total=None, connect=IO_TIMEOUT_S)
         try:
-            async with self._request(path, body, timeout) as response:
+            async with self._http_post(path, body, timeout) as response:
                 yield _messages(response)
         except (aiohttp.ClientError, OSError, RuntimeError, ValueError) as error:
-            raise Unsure(_worded(error)) from None
+            raise OutcomeUnknown(_error_text(error)) from None
 
     def end(self, why: str) -> None:
         """Drop all connections; nothing more is sent."""
@@ -153,12 +153,12 @@ class Link:
         """End the link, within CLOSE_TIMEOUT_S."""
         self.end("closed")
         if self._closing is not None:
-            await asyncio.wait([self._closing], timeout=FAREWELL_S)
+            await asyncio.wait([self._closing], timeout=CLOSE_TIMEOUT_S)
 
     # --- one request ---------------------------------------------------------------------------
 
     @asynccontextmanager
-    async def _request(
+    async def _http_post(
         self, path: str, body: bytes, timeout: aiohttp.ClientTimeout
     ) -> AsyncGenerator[aiohttp.ClientResponse]:
         try:
@@ -180,75 +180,75 @@ class Link:
         if self.ended.is_set():
             raise Unavailable("dcs", self.why)
         left = max(0.01, deadline - time.monotonic())
-        timeout = aiohttp.ClientTimeout(total=left, connect=min(left, QUIET_S))
+        timeout = aiohttp.ClientTimeout(total=left, connect=min(left, IO_TIMEOUT_S))
         try:
-            async with self._request(path, json.dumps(message).encode(), timeout) as response:
+            async with self._http_post(path, json.dumps(message).encode(), timeout) as response:
                 status, body = response.status, await response.read()
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
             # Without a connection the request cannot have been sent.
-            self.end(_worded(error))
+            self.end(_error_text(error))
             raise Unavailable("dcs", self.why) from None
         except TimeoutError:
             self.end(f"no answer within {CALL_TIMEOUT_S:g} s")
-            raise Unsure(self.why) from None
+            raise OutcomeUnknown(self.why) from None
         except (aiohttp.ClientError, OSError, RuntimeError) as error:
-            self.end(_worded(error))
-            raise Unsure(self.why) from None
-        return self._answer(status, body)
+            self.end(_error_text(error))
+            raise OutcomeUnknown(self.why) from None
+        return self._parse_response(status, body)
 
-    def _answer(self, status: int, body: bytes) -> Message:
+    def _parse_response(self, status: int, body: bytes) -> Message:
         """Parse a response. Raises Rejected or OutcomeUnknown."""
         try:
             answer: Any = json.loads(body)
         except ValueError:
             answer = None
-        found: Message = cast(Message, answer) if isinstance(answer, dict) else {}
+        message: Message = cast(Message, answer) if isinstance(answer, dict) else {}
         # A streamed response nests its first message, or an error, one level down.
         for part in ("result", "error"):
-            if isinstance(found.get(part), dict):
-                found = found[part]
-        if status == 200 and "header" in found:
-            return found
-        said = str(found.get("message") or found.get("error") or "")
+            if isinstance(message.get(part), dict):
+                message = message[part]
+        if status == 200 and "header" in message:
+            return message
+        etcd_error = str(message.get("message") or message.get("error") or "")
         # Before etcd 3.6 the error of a stream has its code under "grpc_code".
-        code = found.get("code", found.get("grpc_code"))
-        if status == 404 and not found:
+        code = message.get("code", message.get("grpc_code"))
+        if status == 404 and not message:
             text = (
                 "no JSON gateway under /v3: expected etcd 3.4 or newer, and in its configuration "
                 "file, if it has one, enable-grpc-gateway: true"
             )
-            raise Declined(self.url, "", text)
-        if code in _NOT_DONE:
-            raise Declined(self.url, said, self._advice(said))
+            raise Rejected(self.url, "", text)
+        if code in _NO_EFFECT:
+            raise Rejected(self.url, etcd_error, self._advice(etcd_error))
         if code == _EXHAUSTED:
-            raise Unsure(f"{self.name}: {said}")
-        self.end(said or f"not an etcd response (HTTP status {status}{_first_line(body)})")
-        raise Unsure(self.why)
+            raise OutcomeUnknown(f"{self.name}: {etcd_error}")
+        self.end(etcd_error or f"not an etcd response (HTTP status {status}{_first_line(body)})")
+        raise OutcomeUnknown(self.why)
 
-    def _advice(self, said: str) -> str:
-        if said.startswith(_WRONG_PASSWORD):
+    def _advice(self, etcd_error: str) -> str:
+        if etcd_error.startswith(_WRONG_PASSWORD):
             return "authentication failed: check etcd3.username and etcd3.password"
-        if said.startswith(_NO_TOKEN) and self._login is None:
+        if etcd_error.startswith(_INVALID_TOKEN) and self._login is None:
             return "authentication is required: set etcd3.username and etcd3.password"
-        if said.startswith(_NO_TOKEN):
+        if etcd_error.startswith(_INVALID_TOKEN):
             return "the auth token had expired"
-        if said.startswith(_NO_PERMISSION) and self._login is not None:
+        if etcd_error.startswith(_NO_PERMISSION) and self._login is not None:
             return f"permission denied: {self._login.username} needs readwrite on the namespace"
-        return said
+        return etcd_error
 
-    async def _authenticate(self, refused: str, deadline: float) -> None:
+    async def _authenticate(self, rejected_token: str, deadline: float) -> None:
         """Get a new token to replace `rejected_token`. Raises the same errors as `request`."""
         assert self._login is not None
         async with self._authenticating:
-            if self._token != refused:
+            if self._token != rejected_token:
                 return
             self._token = ""
             user = {"name": self._login.username, "password": self._login.password}
             try:
                 answer = await self._post("auth/authenticate", user, deadline)
-            except Declined as declined:
+            except Rejected as rejected:
                 # Like Patroni, continue without a token: authentication may be enabled later.
-                if declined.said.startswith(_NO_AUTH):
+                if rejected.etcd_error.startswith(_AUTH_DISABLED):
                     return
                 raise
             self._token = str(answer.get("token", ""))
@@ -274,7 +274,7 @@ async def _messages(response: aiohttp.ClientResponse) -> AsyncIterator[Message]:
             raise ValueError("a message is larger than 64 MB")
 
 
-def _worded(error: Exception) -> str:
+def _error_text(error: Exception) -> str:
     match error:
         case aiohttp.ClientConnectorCertificateError():
             return f"could not verify the server certificate: {error.certificate_error}"
@@ -283,19 +283,19 @@ def _worded(error: Exception) -> str:
             number, text = error.os_error.errno, error.os_error.strerror
             return os.strerror(number) if number and number > 0 else text or str(error.os_error)
         case aiohttp.ConnectionTimeoutError():
-            return f"no connection within {QUIET_S:g} s"
+            return f"no connection within {IO_TIMEOUT_S:g} s"
         case aiohttp.ServerDisconnectedError():
             return "the server closed the connection"
         case _:
             return str(error) or type(error).__name__
 
 
-def encoded(text: str | bytes) -> str:
+def to_base64(text: str | bytes) -> str:
     """Return the text or bytes in base64, as the gateway expects them."""
     data = text if isinstance(text, bytes) else text.encode()
     return base64.b64encode(data).decode()
 
 
-def decoded(text: Any) -> bytes:
+def from_base64(text: Any) -> bytes:
     """Decode the gateway's base64; an omitted field is empty."""
     return base64.b64decode(text or "")

@@ -5,8 +5,8 @@ from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager
 
 from pgregent.adapters.dcs.etcd.call import Call
-from pgregent.adapters.dcs.etcd.connection import Declined, Message, decoded, encoded
-from pgregent.ports.patroni_keys import Found, Guard
+from pgregent.adapters.dcs.etcd.connection import Message, Rejected, from_base64, to_base64
+from pgregent.ports.patroni_keys import Precondition, StoredKey
 
 _NO_LEASE = "etcdserver: requested lease not found"
 
@@ -30,52 +30,54 @@ class EtcdKeys:
         self._lease = ""
         self._renewed_at = 0.0
 
-    async def read(self, keys: Collection[str]) -> dict[str, Found]:
-        found: dict[str, Found] = {}
+    async def read(self, keys: Collection[str]) -> dict[str, StoredKey]:
+        found: dict[str, StoredKey] = {}
         await self._keep_alive()
         with self._call() as call:
-            looks = [{"request_range": {"key": encoded(key)}} for key in keys]
-            answer = await self._ask(call, "kv/txn", {"success": looks})
+            reads = [{"request_range": {"key": to_base64(key)}} for key in keys]
+            answer = await self._request(call, "kv/txn", {"success": reads})
             for key, part in zip(keys, answer.get("responses", []), strict=True):
                 for kv in part.get("response_range", {}).get("kvs", []):
                     held = bool(self._lease) and kv.get("lease") == self._lease
-                    found[key] = Found(decoded(kv.get("value")), int(kv["mod_revision"]), held)
+                    found[key] = StoredKey(
+                        from_base64(kv.get("value")), int(kv["mod_revision"]), held
+                    )
         return found
 
     async def put(
         self,
         key: str,
         value: bytes,
-        found: Found | None,
+        found: StoredKey | None,
         *,
         ephemeral: bool = False,
-        guard: Guard | None = None,
+        guard: Precondition | None = None,
     ) -> bool:
-        lease = (self._lease or await self._grant()) if ephemeral else ""
+        lease = (self._lease or await self._grant_lease()) if ephemeral else ""
         with self._call() as call:
-            compare = [_unchanged(key, found)]
+            compare = [_unchanged_condition(key, found)]
             if guard:
                 known = self._comparison(guard.key, guard.version)
                 if known is None:
                     return False
                 compare += known
-            put: dict[str, str] = {"key": encoded(key), "value": encoded(value)}
+            put: dict[str, str] = {"key": to_base64(key), "value": to_base64(value)}
             if ephemeral:
                 put["lease"] = lease
             message = {"compare": compare, "success": [{"request_put": put}]}
-            return bool((await self._ask(call, "kv/txn", message)).get("succeeded"))
+            return bool((await self._request(call, "kv/txn", message)).get("succeeded"))
 
-    async def remove(self, key: str, found: Found) -> bool:
+    async def remove(self, key: str, found: StoredKey) -> bool:
         with self._call() as call:
-            delete = {"request_delete_range": {"key": encoded(key)}}
-            message = {"compare": [_unchanged(key, found)], "success": [delete]}
-            return bool((await self._ask(call, "kv/txn", message)).get("succeeded"))
+            delete = {"request_delete_range": {"key": to_base64(key)}}
+            message = {"compare": [_unchanged_condition(key, found)], "success": [delete]}
+            return bool((await self._request(call, "kv/txn", message)).get("succeeded"))
 
     # Each request is a separate call: with a shared deadline, a slow link would be dropped.
 
-    async def _grant(self) -> str:
+    async def _grant_lease(self) -> str:
         with self._call() as call:
-            answer = await self._ask(call, "lease/grant", {"TTL": str(self._ttl)})
+            answer = await self._request(call, "lease/grant", {"TTL": str(self._ttl)})
         self._lease, self._renewed_at = str(answer["ID"]), time.monotonic()
         return self._lease
 
@@ -83,23 +85,23 @@ class EtcdKeys:
         if not self._lease or time.monotonic() - self._renewed_at < self._ttl / 4:
             return
         with self._call() as call:
-            answer = await self._ask(call, "lease/keepalive", {"ID": self._lease})
+            answer = await self._request(call, "lease/keepalive", {"ID": self._lease})
         self._renewed_at = time.monotonic()
         if not int(answer.get("TTL", 0)):
             self._lease = ""
 
-    async def _ask(self, call: Call, path: str, message: Message) -> Message:
+    async def _request(self, call: Call, path: str, message: Message) -> Message:
         """Return the response, or {} if the lease expired and nothing was written."""
         try:
-            return await call.ask(path, message)
-        except Declined as declined:
-            if not declined.said.startswith(_NO_LEASE):
+            return await call.request(path, message)
+        except Rejected as rejected:
+            if not rejected.etcd_error.startswith(_NO_LEASE):
                 raise
             self._lease = ""
             return {}
 
 
-def _unchanged(key: str, found: Found | None) -> Message:
+def _unchanged_condition(key: str, found: StoredKey | None) -> Message:
     if found is None:
-        return {"key": encoded(key), "target": "CREATE", "create_revision": "0"}
-    return {"key": encoded(key), "target": "MOD", "mod_revision": str(found.version)}
+        return {"key": to_base64(key), "target": "CREATE", "create_revision": "0"}
+    return {"key": to_base64(key), "target": "MOD", "mod_revision": str(found.version)}

@@ -10,10 +10,10 @@ from typing import Self
 
 from pgregent.adapters.dcs.etcd import options as etcd_options
 from pgregent.adapters.dcs.etcd.call import Call
-from pgregent.adapters.dcs.etcd.connection import Link, Message, decoded, encoded
+from pgregent.adapters.dcs.etcd.connection import Link, Message, from_base64, to_base64
 from pgregent.adapters.dcs.etcd.options import EtcdOptions
 from pgregent.adapters.dcs.etcd.patroni_keys import EtcdKeys
-from pgregent.adapters.dcs.etcd.versions import Shown, Versions
+from pgregent.adapters.dcs.etcd.versions import Entry, Versions
 from pgregent.adapters.dcs.etcd.watch import Watcher, ranges
 from pgregent.adapters.dcs.network import NetworkDcs, version_number
 from pgregent.core.errors import Unavailable
@@ -35,7 +35,7 @@ class EtcdDcs(NetworkDcs[Link, Call]):
         return await cls(options, client)._await_connection()
 
     def _new_call(self, link: Link, deadline: float) -> Call:
-        return Call(link, deadline, self._versions.now())
+        return Call(link, deadline, self._versions.position())
 
     def _new_watcher(self, prefix: str) -> Watcher:
         return Watcher(prefix)
@@ -43,35 +43,37 @@ class EtcdDcs(NetworkDcs[Link, Call]):
     async def read(self, prefix: str) -> Mapping[str, Versioned]:
         with self._call() as call:
             reads = [{"request_range": range_} for range_ in ranges(prefix)]
-            answer = await call.ask("kv/txn", {"success": reads})
-            shown = _shown(answer)
-            if not self._versions.answered(call.sent, _revision(answer), shown):
+            answer = await call.request("kv/txn", {"success": reads})
+            entries = _entries(answer)
+            if not self._versions.record_response(call.before, _revision(answer), entries):
                 raise Unavailable("dcs", "etcd was emptied or restored during the read")
-            return self._found(prefix, shown, _revision(answer))
+            return self._record_read(prefix, entries, _revision(answer))
 
     async def _cas(self, call: Call, key: str, expected_version: int, value: bytes) -> CasResult:
         compare = self._comparison(key, expected_version)
         if compare is None:
             return CasConflict()
-        put = {"request_put": {"key": encoded(key), "value": encoded(value)}}
-        answer = await call.ask("kv/txn", {"compare": compare, "success": [put]}, once=True)
-        is_comparable = self._versions.answered(call.sent, _revision(answer))
+        put = {"request_put": {"key": to_base64(key), "value": to_base64(value)}}
+        answer = await call.request("kv/txn", {"compare": compare, "success": [put]}, once=True)
+        is_comparable = self._versions.record_response(call.before, _revision(answer))
         if not answer.get("succeeded"):
             return CasConflict()
         if is_comparable:
-            return CasDone(self._versions.note(key, _revision(answer), value))
+            return CasDone(self._versions.record_key(key, _revision(answer), value))
         # etcd may have been restored meanwhile: return a version that matches no later read.
-        return CasDone(version_number(call.sent.lives, _revision(answer)))
+        return CasDone(version_number(call.before.generation, _revision(answer)))
 
     async def put(self, key: str, value: bytes) -> None:
         with self._call() as call:
-            answer = await call.ask("kv/put", {"key": encoded(key), "value": encoded(value)})
-            self._versions.answered(call.sent, _revision(answer))
+            answer = await call.request(
+                "kv/put", {"key": to_base64(key), "value": to_base64(value)}
+            )
+            self._versions.record_response(call.before, _revision(answer))
 
     async def remove(self, key: str) -> None:
         with self._call() as call:
-            answer = await call.ask("kv/deleterange", {"key": encoded(key)})
-            self._versions.answered(call.sent, _revision(answer))
+            answer = await call.request("kv/deleterange", {"key": to_base64(key)})
+            self._versions.record_response(call.before, _revision(answer))
 
     def patroni_keys(self, ttl: int) -> EtcdKeys:
         return EtcdKeys(self._call, self._comparison, ttl)
@@ -79,32 +81,32 @@ class EtcdDcs(NetworkDcs[Link, Call]):
     def _comparison(self, key: str, expected_version: int) -> list[Message] | None:
         """Return etcd's conditions for a CAS; None if this is not the last version seen."""
         if expected_version == 0:
-            return [{"key": encoded(key), "target": "CREATE", "create_revision": "0"}]
+            return [{"key": to_base64(key), "target": "CREATE", "create_revision": "0"}]
         known = self._versions.known(key, expected_version)
         if known is None:
             return None
         return [
-            {"key": encoded(key), "target": "MOD", "mod_revision": str(known.revision)},
-            {"key": encoded(key), "target": "VALUE", "value": encoded(known.value)},
+            {"key": to_base64(key), "target": "MOD", "mod_revision": str(known.revision)},
+            {"key": to_base64(key), "target": "VALUE", "value": to_base64(known.value)},
         ]
 
-    def _found(
-        self, prefix: str, shown: Mapping[str, Shown], revision: int
+    def _record_read(
+        self, prefix: str, entries: Mapping[str, Entry], revision: int
     ) -> dict[str, Versioned]:
-        note = self._versions.note
+        note = self._versions.record_key
         found = {
             key: Versioned(now.value, note(key, now.revision, now.value))
-            for key, now in shown.items()
+            for key, now in entries.items()
         }
         path = prefix.rstrip("/")
         self._versions.forget(lambda key: key not in found and _is_under(key, path), revision)
         return found
 
 
-def _shown(answer: Message) -> dict[str, Shown]:
+def _entries(answer: Message) -> dict[str, Entry]:
     return {
-        decoded(kv["key"]).decode(errors="replace"): Shown(
-            int(kv["mod_revision"]), decoded(kv.get("value"))
+        from_base64(kv["key"]).decode(errors="replace"): Entry(
+            int(kv["mod_revision"]), from_base64(kv.get("value"))
         )
         for part in answer.get("responses", [])
         for kv in part.get("response_range", {}).get("kvs", [])

@@ -7,7 +7,7 @@ from pgregent.adapters.dcs.network import version_number
 
 
 @dataclass(frozen=True, slots=True)
-class Known:
+class KnownKey:
     """The last seen state of a key, with its version."""
 
     version: int
@@ -16,7 +16,7 @@ class Known:
 
 
 @dataclass(frozen=True, slots=True)
-class Shown:
+class Entry:
     """A key in a response; `revision` is the one that wrote the value."""
 
     revision: int
@@ -24,10 +24,10 @@ class Shown:
 
 
 @dataclass(frozen=True, slots=True)
-class Moment:
+class Position:
     """The generation and the highest revision seen when a request was sent."""
 
-    lives: int
+    generation: int
     revision: int
 
 
@@ -44,51 +44,51 @@ class Versions:
     """
 
     def __init__(self) -> None:
-        self._lives = 0
+        self._generation = 0
         self._revision = 0
-        self._known: dict[str, Known] = {}
+        self._known: dict[str, KnownKey] = {}
 
-    def now(self) -> Moment:
+    def position(self) -> Position:
         """Return the position; take it before a request, and pass it to `record_response`."""
-        return Moment(self._lives, self._revision)
+        return Position(self._generation, self._revision)
 
-    def answered(
-        self, sent: Moment, revision: int, shown: Mapping[str, Shown] | None = None
+    def record_response(
+        self, before: Position, revision: int, entries: Mapping[str, Entry] | None = None
     ) -> bool:
         """Record a response's revision. False if it may be from an earlier generation.
 
         `entries`: the keys in the response, as of that revision.
         """
-        if sent.lives != self._lives:
+        if before.generation != self._generation:
             return False
-        if revision < sent.revision or self._is_another_life(revision, shown or {}):
-            self._lives += 1
+        if revision < before.revision or self._is_new_generation(revision, entries or {}):
+            self._generation += 1
             self._revision = revision
             self._known.clear()
         self._revision = max(self._revision, revision)
         return True
 
-    def _is_another_life(self, revision: int, shown: Mapping[str, Shown]) -> bool:
-        for key, now in shown.items():
+    def _is_new_generation(self, revision: int, entries: Mapping[str, Entry]) -> bool:
+        for key, entry in entries.items():
             known = self._known.get(key)
             # A later reply can overtake that of a read, whose revision is then below the known one.
-            if known is None or revision < known.revision or now.revision > known.revision:
+            if known is None or revision < known.revision or entry.revision > known.revision:
                 continue
-            if now.revision < known.revision or now.value != known.value:
+            if entry.revision < known.revision or entry.value != known.value:
                 return True
         return False
 
-    def known(self, key: str, version: int) -> Known | None:
+    def known(self, key: str, version: int) -> KnownKey | None:
         """Return the key's state if `version` is the last one seen."""
         known = self._known.get(key)
         return known if known is not None and known.version == version else None
 
-    def note(self, key: str, revision: int, value: bytes) -> int:
+    def record_key(self, key: str, revision: int, value: bytes) -> int:
         """Record a key of the current generation, and return its version."""
-        version, known = version_number(self._lives, revision), self._known.get(key)
+        version, known = version_number(self._generation, revision), self._known.get(key)
         # Replies can overtake each other: an older one must not replace what is known.
         if known is None or known.revision < revision:
-            self._known[key] = Known(version, revision, value)
+            self._known[key] = KnownKey(version, revision, value)
         return version
 
     def forget(self, is_gone: Callable[[str], bool], revision: int) -> None:

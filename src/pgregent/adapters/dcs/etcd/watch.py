@@ -13,12 +13,12 @@ from collections.abc import Mapping
 from typing import Any, cast
 
 from pgregent.adapters.dcs import network
-from pgregent.adapters.dcs.etcd.connection import Link, Message, encoded
-from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, Unsure
+from pgregent.adapters.dcs.etcd.connection import Link, Message, to_base64
+from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
 from pgregent.core.errors import Unavailable
 
-PULSE_S = 1.0
-PAUSE_S = 0.2
+POLL_S = 1.0
+RESTART_DELAY_S = 0.2
 
 log = logging.getLogger("pgregent")
 
@@ -27,8 +27,8 @@ def ranges(prefix: str) -> list[dict[str, Any]]:
     """Return etcd's ranges for the key `prefix` and for all keys below that path."""
     path = prefix.rstrip("/")
     # "0" comes after "/".
-    below = {"key": encoded(f"{path}/"), "range_end": encoded(f"{path}0")}
-    return [{"key": encoded(path)}, below] if path else [below]
+    below = {"key": to_base64(f"{path}/"), "range_end": to_base64(f"{path}0")}
+    return [{"key": to_base64(path)}, below] if path else [below]
 
 
 class Watcher(network.Watcher[Link]):
@@ -42,23 +42,23 @@ class Watcher(network.Watcher[Link]):
         super().__init__()
         self._prefix = prefix
         self._ranges = ranges(prefix)
-        self._since = 0
-        self._heard = 0
-        self._following: asyncio.Task[None] | None = None
+        self._start_revision = 0
+        self._event_count = 0
+        self._task: asyncio.Task[None] | None = None
 
-    def begin(self, link: Link) -> None:
+    def start(self, link: Link) -> None:
         self.stop()
         self.complete.clear()
-        self._following = asyncio.create_task(self._follow(link))
+        self._task = asyncio.create_task(self._follow(link))
 
     def stop(self) -> None:
-        if self._following is not None:
-            self._following.cancel()
+        if self._task is not None:
+            self._task.cancel()
 
     async def _follow(self, link: Link) -> None:
         while not link.ended.is_set():
             self.complete.clear()
-            tasks = [asyncio.create_task(t) for t in (self._listen(link), self._look(link))]
+            tasks = [asyncio.create_task(t) for t in (self._listen(link), self._poll(link))]
             try:
                 done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             finally:
@@ -70,75 +70,75 @@ class Watcher(network.Watcher[Link]):
             why = repr(error) if (error := ended.exception()) else ended.result()
             if not link.ended.is_set():
                 log.warning("restarting the watch of %s on %s: %s", self._prefix, link.name, why)
-                await asyncio.sleep(PAUSE_S)
+                await asyncio.sleep(RESTART_DELAY_S)
 
     async def _listen(self, link: Link) -> str:
         """Read one stream until it ends or fails, and return the reason."""
         try:
             # Renews the token, which a stream cannot, and ends the link if the member is gone.
-            await self._newest(link)
-        except (Unavailable, Unsure) as error:
+            await self._read_newest(link)
+        except (Unavailable, OutcomeUnknown) as error:
             return str(error)
         body = "\n".join(json.dumps({"create_request": range_}) for range_ in self._ranges)
         created = 0
         try:
             async with (
-                asyncio.timeout(CALL_TIMEOUT_S) as bound,
+                asyncio.timeout(CALL_TIMEOUT_S) as timeout,
                 link.stream("watch", body.encode()) as messages,
             ):
                 async for message in messages:
                     result = message.get("result")
                     if result is None or result.get("canceled"):
-                        return _reason(message)
+                        return _cancel_reason(message)
                     if result.get("created"):
                         created += 1
-                        self._since = int(result["header"]["revision"])
+                        self._start_revision = int(result["header"]["revision"])
                         if created == len(self._ranges):
-                            bound.reschedule(None)
+                            timeout.reschedule(None)
                             self.complete.set()
                             self.changed.set()
                     if events := result.get("events"):
-                        self._heard += len(events)
+                        self._event_count += len(events)
                         self.changed.set()
         except TimeoutError:
             link.end(f"no answer to a watch within {CALL_TIMEOUT_S:g} s")
-        except Unsure as error:
+        except OutcomeUnknown as error:
             return str(error)
         return "the stream was closed"
 
-    async def _look(self, link: Link) -> str:
+    async def _poll(self, link: Link) -> str:
         """Poll until the stream misses a change or the link fails, and return the reason."""
         await self.complete.wait()
         before: tuple[int, int] | None = None
-        heard_before, due = self._heard, None
+        events_before, must_exceed = self._event_count, None
         while True:
-            heard = self._heard
+            events = self._event_count
             try:
-                now = await self._newest(link)
-            except (Unavailable, Unsure) as error:
+                now = await self._read_newest(link)
+            except (Unavailable, OutcomeUnknown) as error:
                 return str(error)
-            if due is not None and self._heard <= due:
+            if must_exceed is not None and self._event_count <= must_exceed:
                 return "the stream missed a change"
-            has_changed = now[0] > self._since if before is None else now != before
-            due = heard_before if has_changed else None
-            before, heard_before = now, heard
-            await asyncio.sleep(PULSE_S)
+            has_changed = now[0] > self._start_revision if before is None else now != before
+            must_exceed = events_before if has_changed else None
+            before, events_before = now, events
+            await asyncio.sleep(POLL_S)
 
-    async def _newest(self, link: Link) -> tuple[int, int]:
+    async def _read_newest(self, link: Link) -> tuple[int, int]:
         """Return the highest revision of the keys, and how many there are."""
         order = {"sort_order": "DESCEND", "sort_target": "MOD", "limit": 1, "keys_only": True}
-        looks = [{"request_range": {**range_, **order}} for range_ in self._ranges]
+        reads = [{"request_range": {**range_, **order}} for range_ in self._ranges]
         deadline = time.monotonic() + CALL_TIMEOUT_S
-        answer = await link.ask("kv/txn", {"success": looks}, deadline)
+        answer = await link.request("kv/txn", {"success": reads}, deadline)
         found = [part.get("response_range", {}) for part in answer.get("responses", [])]
         newest = [int(kv["mod_revision"]) for part in found for kv in part.get("kvs", [])]
         return max(newest, default=0), sum(int(part.get("count", 0)) for part in found)
 
 
-def _reason(message: Message) -> str:
+def _cancel_reason(message: Message) -> str:
     result: Message = message.get("result") or {}
     if int(result.get("compact_revision", 0)):
         return "the stream fell behind, and the missed revisions were compacted"
     error: Any = message.get("error") or message
-    said = cast(Message, error).get("message") if isinstance(error, Mapping) else error
-    return str(result.get("cancel_reason") or said or "etcd canceled the stream")
+    text = cast(Message, error).get("message") if isinstance(error, Mapping) else error
+    return str(result.get("cancel_reason") or text or "etcd canceled the stream")

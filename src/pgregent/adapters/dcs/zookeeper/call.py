@@ -18,14 +18,14 @@ from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
     ThrottledOpError,
 )
 
-from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, Unsure
+from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
 from pgregent.adapters.dcs.zookeeper.connection import Answer, Link, Request
 from pgregent.core.errors import Unavailable
 
 # Errors after which the server has changed nothing. Those in REJECTED do not depend on the contents
 # of the keys.
-REFUSED = (InvalidACLError, NoAuthError, QuotaExceededError, ThrottledOpError)
-NOT_DONE = (BadVersionError, NodeExistsError, NoNodeError, *REFUSED)
+REJECTED = (InvalidACLError, NoAuthError, QuotaExceededError, ThrottledOpError)
+NO_EFFECT = (BadVersionError, NodeExistsError, NoNodeError, *REJECTED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,27 +35,27 @@ class Call:
     link: Link
     deadline: float
 
-    async def answers(self, *requests: Request) -> list[Answer]:
+    async def send(self, *requests: Request) -> list[Answer]:
         """Send all requests, and return for each kazoo's result or an error in NO_EFFECT.
 
         Raises OutcomeUnknown if a reply is missing, and ends a connection that misses the deadline.
         """
-        futures = [self.link.ask(request) for request in requests]
+        futures = [self.link.send(request) for request in requests]
         if futures:
             remaining = max(0.0, self.deadline - time.monotonic())
             await asyncio.wait(futures, timeout=remaining)
         if not all(future.done() for future in futures):
             self.link.end(f"no answer within {CALL_TIMEOUT_S:g} s")
-            raise Unsure(self.link.why)
+            raise OutcomeUnknown(self.link.why)
         answers = [future.result() for future in futures]
         for answer in answers:
-            for part in parts(answer):
-                if isinstance(part, Exception) and not isinstance(part, NOT_DONE):
-                    raise Unsure(f"{type(part).__name__}, {self.link.why}")
+            for part in results_of(answer):
+                if isinstance(part, Exception) and not isinstance(part, NO_EFFECT):
+                    raise OutcomeUnknown(f"{type(part).__name__}, {self.link.why}")
         return answers
 
 
-def parts(answer: Answer) -> list[Any]:
+def results_of(answer: Answer) -> list[Any]:
     """Return a transaction's results; if it failed, only the errors that caused the failure."""
     if not isinstance(answer, list):
         return [answer]
@@ -65,7 +65,7 @@ def parts(answer: Answer) -> list[Any]:
     return reasons or failed or parts
 
 
-def done(answer: Answer, path: str) -> Any:
+def check_answer(answer: Answer, path: str) -> Any:
     """Return the answer, or raise Unavailable if it is an error."""
     match answer:
         case NoAuthError():
@@ -83,7 +83,7 @@ def done(answer: Answer, path: str) -> Any:
     raise Unavailable("dcs", reason)
 
 
-def creation(path: str, value: bytes | None) -> Request:
+def create_request(path: str, value: bytes | None) -> Request:
     """Return the request that creates the znode."""
     return lambda client: client.create_async(path, value)
 

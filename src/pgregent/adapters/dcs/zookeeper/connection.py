@@ -29,7 +29,7 @@ from kazoo.protocol.states import KazooState  # pyright: ignore[reportMissingTyp
 from kazoo.retry import KazooRetry  # pyright: ignore[reportMissingTypeStubs]
 
 from pgregent.adapters import dns
-from pgregent.adapters.dcs.network import CONNECT_TIMEOUT_S, FAREWELL_S, QUIET_S, RETRY_S
+from pgregent.adapters.dcs.network import CLOSE_TIMEOUT_S, CONNECT_TIMEOUT_S, IO_TIMEOUT_S, RETRY_S
 from pgregent.adapters.dcs.zookeeper.sasl import Login, NotAuthenticated, authenticate
 from pgregent.core.errors import Unavailable
 
@@ -61,10 +61,10 @@ class Link:
         self._loop = asyncio.get_running_loop()
         self._up_or_ended = asyncio.Event()
         self._reason = ""
-        self._why = _Why()
-        self._handler = _Handler(tls, lambda: self._tell(self._lost))
+        self._last_error = _LastError()
+        self._handler = _Handler(tls, lambda: self._call_on_loop(self._on_lost))
         logger = logging.Logger("pgregent.zookeeper", logging.WARNING)
-        logger.addHandler(self._why)
+        logger.addHandler(self._last_error)
         make: Any = KazooClient
         self._client: Client = make(
             hosts=server,
@@ -81,18 +81,18 @@ class Link:
         address is known."""
         self._client.add_listener(self._on_state)
         try:
-            await self._look_up()
+            await self._resolve_hosts()
             self._client.start_async()
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 await self._up_or_ended.wait()
                 if self._login is not None and not self.ended.is_set():
-                    await authenticate(self._login, self.ask)
+                    await authenticate(self._login, self.send)
                 # kazoo is "connected" before the server has accepted the credentials.
-                answer = await self.ask(lambda client: client.exists_async("/"))
+                answer = await self.send(lambda client: client.exists_async("/"))
         except TimeoutError:
             self.end(f"no connection within {CONNECT_TIMEOUT_S:g} s")
         except NotAuthenticated as error:
-            self._cut(str(error))
+            self._disconnect(str(error))
         except (OSError, RuntimeError) as error:
             # The name does not resolve, or the process is out of file descriptors or threads.
             self.end(str(error))
@@ -104,42 +104,42 @@ class Link:
         if self.ended.is_set():
             raise Unavailable("dcs", self.why)
 
-    async def _look_up(self) -> None:
+    async def _resolve_hosts(self) -> None:
         """Resolve the hosts for kazoo, which would otherwise block on DNS for each connection."""
         found: list[tuple[str, int]] = []
         for host, port in self._client.hosts:
             # After this timeout the lookup continues, while other servers are tried.
-            found += [(one, port) for one in await dns.addresses(host, first_s=QUIET_S)]
+            found += [(one, port) for one in await dns.addresses(host, first_s=IO_TIMEOUT_S)]
             self._handler.hostname = host
         self._client.hosts = found
 
     @property
     def why(self) -> str:
         """The server's name, and why the connection failed or ended."""
-        return f"{self.name}: {self._reason or self._why.text or 'no answer'}"
+        return f"{self.name}: {self._reason or self._last_error.text or 'no answer'}"
 
-    def ask(self, request: Request) -> "asyncio.Future[Answer]":
+    def send(self, request: Request) -> "asyncio.Future[Answer]":
         """Send a request after all earlier ones; the future's result may be an exception.
 
         The future stays pending if kazoo misses the end of the connection: wait with a timeout.
         """
         answer: asyncio.Future[Answer] = self._loop.create_future()
-        request(self._client).rawlink(partial(self._tell, _settle, answer))
+        request(self._client).rawlink(partial(self._call_on_loop, _set_result, answer))
         return answer
 
-    def watcher(self, told: Callable[[Any], None]) -> Callable[[Any], None]:
+    def wrap_callback(self, on_event: Callable[[Any], None]) -> Callable[[Any], None]:
         """Return a callback for kazoo's thread that calls `on_event` on the event loop."""
-        return partial(self._tell, told)
+        return partial(self._call_on_loop, on_event)
 
     def end(self, why: str) -> None:
         """Drop the connection; nothing more is sent."""
         if not self.ended.is_set():
-            self._cut(self._why.text or why)
+            self._disconnect(self._last_error.text or why)
 
-    def _cut(self, reason: str) -> None:
+    def _disconnect(self, reason: str) -> None:
         self._reason = reason
-        self._handler.cut()
-        self._lost()
+        self._handler.disconnect()
+        self._on_lost()
 
     async def close(self) -> None:
         """End the session, waiting at most CLOSE_TIMEOUT_S for the server; then disconnect."""
@@ -147,15 +147,15 @@ class Link:
             return
         self.ended.set()
         stopped = self._dispose()
-        await asyncio.wait([stopped], timeout=FAREWELL_S)
-        self._handler.cut()
-        await asyncio.wait([stopped], timeout=FAREWELL_S)
+        await asyncio.wait([stopped], timeout=CLOSE_TIMEOUT_S)
+        self._handler.disconnect()
+        await asyncio.wait([stopped], timeout=CLOSE_TIMEOUT_S)
 
-    def _lost(self) -> None:
+    def _on_lost(self) -> None:
         if not self.ended.is_set():
             self.ended.set()
             self._up_or_ended.set()
-            self._handler.cut()
+            self._handler.disconnect()
             self._dispose()
 
     def _dispose(self) -> "asyncio.Future[None]":
@@ -166,7 +166,7 @@ class Link:
             with suppress(Exception):
                 self._client.stop()
                 self._client.close()
-            self._tell(lambda: stopped.done() or stopped.set_result(None))
+            self._call_on_loop(lambda: stopped.done() or stopped.set_result(None))
 
         threading.Thread(target=stop, name="zookeeper-stop", daemon=True).start()
         return stopped
@@ -176,19 +176,19 @@ class Link:
         if state == KazooState.CONNECTED:
             # kazoo has the session's id only while it is connected.
             self.session = int(self._client.client_id[0])
-            self._handler.connect_no_more()
-            self._why.text = ""
-            self._tell(self._up_or_ended.set)
+            self._handler.forbid_reconnect()
+            self._last_error.text = ""
+            self._call_on_loop(self._up_or_ended.set)
         else:
-            self._tell(self._lost)
+            self._call_on_loop(self._on_lost)
 
-    def _tell(self, function: Callable[..., object], *args: object) -> None:
+    def _call_on_loop(self, function: Callable[..., object], *args: object) -> None:
         """Call `function` on the event loop; may be used in any thread."""
         with suppress(RuntimeError):  # the loop was closed before the link
             self._loop.call_soon_threadsafe(function, *args)
 
 
-def _settle(answer: "asyncio.Future[Answer]", result: Any) -> None:
+def _set_result(answer: "asyncio.Future[Answer]", result: Any) -> None:
     if not answer.done():
         answer.set_result(result.exception or result.value)
 
@@ -196,7 +196,7 @@ def _settle(answer: "asyncio.Future[Answer]", result: Any) -> None:
 _select = cast(Callable[..., Any], selector_select)
 
 
-class _Why(logging.Handler):
+class _LastError(logging.Handler):
     """Keeps kazoo's last connection error. Its log is discarded: it can contain passwords."""
 
     def __init__(self) -> None:
@@ -215,20 +215,20 @@ class _Handler(SequentialThreadingHandler):
     The connection's own thread delivers replies and events, so they keep the server's order.
     """
 
-    def __init__(self, tls: ssl.SSLContext | None, ended: Callable[[], None]) -> None:
+    def __init__(self, tls: ssl.SSLContext | None, on_end: Callable[[], None]) -> None:
         super().__init__()
         self.hostname = ""
         """The name that the server's certificate has to have."""
         self._tls = tls
-        self._ended = ended
-        self._over = threading.Event()
+        self._on_end = on_end
+        self._no_reconnect = threading.Event()
         self._connection: socket.socket | None = None
 
-    def connect_no_more(self) -> None:
-        self._over.set()
+    def forbid_reconnect(self) -> None:
+        self._no_reconnect.set()
 
-    def cut(self) -> None:
-        self._over.set()
+    def disconnect(self) -> None:
+        self._no_reconnect.set()
         if self._connection is not None:
             with suppress(OSError):
                 self._connection.shutdown(socket.SHUT_RDWR)
@@ -244,7 +244,7 @@ class _Handler(SequentialThreadingHandler):
             # kazoo has already logged whatever it raises here.
             with suppress(Exception):
                 func(*args, **kwargs)
-            self._ended()
+            self._on_end()
 
         thread = threading.Thread(target=run, name="zookeeper", daemon=True)
         thread.start()
@@ -257,9 +257,9 @@ class _Handler(SequentialThreadingHandler):
         return receiver, sender
 
     def create_connection(self, address: tuple[str, int], **_: object) -> socket.socket:
-        if self._over.is_set():
+        if self._no_reconnect.is_set():
             raise OSError("the connection has ended")
-        connection = socket.create_connection(address, QUIET_S)
+        connection = socket.create_connection(address, IO_TIMEOUT_S)
         try:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if self._tls is not None:
@@ -268,9 +268,9 @@ class _Handler(SequentialThreadingHandler):
             connection.close()
             raise
         self._connection = connection
-        if self._over.is_set():
+        if self._no_reconnect.is_set():
             # disconnect() may have been called before the socket existed.
-            self.cut()
+            self.disconnect()
         return connection
 
     def select(
@@ -281,6 +281,6 @@ class _Handler(SequentialThreadingHandler):
         if ready:
             timeout = 0
         elif len(rlist) + len(wlist) == 1:
-            timeout = QUIET_S if timeout is None else min(timeout, QUIET_S)
+            timeout = IO_TIMEOUT_S if timeout is None else min(timeout, IO_TIMEOUT_S)
         found: Any = _select(rlist, wlist, xlist, timeout)
         return [s for s in rlist if s in ready or s in found[0]], found[1], found[2]

@@ -10,13 +10,20 @@ from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
     NoNodeError,
 )
 
-from pgregent.adapters.dcs.zookeeper.call import Call, creation, data_request, done, parents, parts
+from pgregent.adapters.dcs.zookeeper.call import (
+    Call,
+    check_answer,
+    create_request,
+    data_request,
+    parents,
+    results_of,
+)
 from pgregent.adapters.dcs.zookeeper.connection import Client, Request
-from pgregent.adapters.dcs.zookeeper.versions import Known, Versions
+from pgregent.adapters.dcs.zookeeper.versions import KnownKey, Versions
 from pgregent.adapters.dcs.zookeeper.watch import join
-from pgregent.ports.patroni_keys import Found, Guard
+from pgregent.ports.patroni_keys import Precondition, StoredKey
 
-_CHANGED = BadVersionError | NodeExistsError | NoNodeError
+_CONFLICT = BadVersionError | NodeExistsError | NoNodeError
 
 
 class ZookeeperKeys:
@@ -31,65 +38,67 @@ class ZookeeperKeys:
         self._call = call
         self._versions = versions
 
-    async def read(self, keys: Collection[str]) -> dict[str, Found]:
-        found: dict[str, Found] = {}
+    async def read(self, keys: Collection[str]) -> dict[str, StoredKey]:
+        found: dict[str, StoredKey] = {}
         with self._call() as call:
-            answers = await call.answers(*(data_request(key) for key in keys))
+            answers = await call.send(*(data_request(key) for key in keys))
             for key, answer in zip(keys, answers, strict=True):
                 if not isinstance(answer, NoNodeError):
-                    value, stat = done(answer, key)
+                    value, stat = check_answer(answer, key)
                     held = stat.ephemeralOwner == call.link.session
-                    found[key] = Found(value or b"", stat.version, held)
+                    found[key] = StoredKey(value or b"", stat.version, held)
         return found
 
     async def put(
         self,
         key: str,
         value: bytes,
-        found: Found | None,
+        found: StoredKey | None,
         *,
         ephemeral: bool = False,
-        guard: Guard | None = None,
+        guard: Precondition | None = None,
     ) -> bool:
         with self._call() as call:
             known = self._versions.known(call.link, guard.key, guard.version) if guard else None
-            if guard and (known is None or known.mark is None):
+            if guard and (known is None or known.marker is None):
                 return False
 
             def request(client: Client) -> Any:
                 transaction = client.transaction()
                 if guard and known:
-                    _check(transaction, guard.key, known)
-                _write(transaction, key, value, found, ephemeral)
+                    _add_check(transaction, guard.key, known)
+                _add_write(transaction, key, value, found, ephemeral)
                 return transaction.commit_async()
 
-            if await self._is_done(call, key, request):
+            if await self._try_write(call, key, request):
                 return True
             if found is None:
                 # The key's parents may be missing: create them for the caller's next try.
-                await call.answers(*(creation(path, None) for path in parents(key)))
+                await call.send(*(create_request(path, None) for path in parents(key)))
             return False
 
-    async def remove(self, key: str, found: Found) -> bool:
+    async def remove(self, key: str, found: StoredKey) -> bool:
         with self._call() as call:
-            return await self._is_done(call, key, lambda c: c.delete_async(key, found.version))
+            return await self._try_write(call, key, lambda c: c.delete_async(key, found.version))
 
-    async def _is_done(self, call: Call, key: str, request: Request) -> bool:
+    async def _try_write(self, call: Call, key: str, request: Request) -> bool:
         """Send a write. False if a key had changed, so nothing was written. Raises Unavailable."""
-        (answer,) = await call.answers(request)
-        for part in parts(answer):
-            if isinstance(part, _CHANGED):
+        (answer,) = await call.send(request)
+        for part in results_of(answer):
+            if isinstance(part, _CONFLICT):
                 return False
-            done(part, key)
+            check_answer(part, key)
         return True
 
 
-def _check(transaction: Any, key: str, known: Known) -> None:
-    transaction.check(join(key, str(known.mark)), -1)
+def _add_check(transaction: Any, key: str, known: KnownKey) -> None:
+    transaction.check(join(key, str(known.marker)), -1)
     transaction.check(key, known.data_version)
 
 
-def _write(transaction: Any, key: str, value: bytes, found: Found | None, ephemeral: bool) -> None:
+def _add_write(
+    transaction: Any, key: str, value: bytes, found: StoredKey | None, ephemeral: bool
+) -> None:
     if found is None:
         transaction.create(key, value, ephemeral=ephemeral)
     elif found.held or not ephemeral:

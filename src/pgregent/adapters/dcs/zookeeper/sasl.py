@@ -14,7 +14,7 @@ from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
 )
 from kazoo.protocol.serialization import SASL  # pyright: ignore[reportMissingTypeStubs]
 
-REFUSED = "SASL authentication failed: check the user and password in zookeeper.auth_data"
+AUTH_FAILED = "SASL authentication failed: check the user and password in zookeeper.auth_data"
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,14 +29,14 @@ class NotAuthenticated(Exception):
     """Authentication failed; the message gives the reason and contains no credentials."""
 
 
-async def authenticate(login: Login, ask: Callable[[Any], Awaitable[Any]]) -> None:
+async def authenticate(login: Login, send: Callable[[Any], Awaitable[Any]]) -> None:
     """Log in, in two round trips; server and client both prove that they know the password.
 
     `send` sends a request and returns the answer, which may be an exception. Raises
     NotAuthenticated, also when the connection is lost meanwhile.
     """
-    digest = _digest(login)
-    challenge = await _asked(ask, b"")
+    digest = _digest_client(login)
+    challenge = await _exchange(send, b"")
     if not challenge:
         raise NotAuthenticated(
             "the server does not offer SASL: configure it with a JAAS file and authProvider.1="
@@ -44,15 +44,15 @@ async def authenticate(login: Login, ask: Callable[[Any], Awaitable[Any]]) -> No
             "zookeeper.auth_data"
         )
     # The server answers a wrong password with an error, or with nothing.
-    proof = await _asked(ask, _processed(digest, challenge))
+    proof = await _exchange(send, _process_token(digest, challenge))
     if not proof:
-        raise NotAuthenticated(REFUSED)
-    _processed(digest, proof)
+        raise NotAuthenticated(AUTH_FAILED)
+    _process_token(digest, proof)
     if not digest.complete:
-        raise NotAuthenticated(REFUSED)
+        raise NotAuthenticated(AUTH_FAILED)
 
 
-def _digest(login: Login) -> Any:
+def _digest_client(login: Login) -> Any:
     from puresasl.client import SASLClient  # pyright: ignore[reportMissingTypeStubs]
 
     make: Any = SASLClient
@@ -62,11 +62,11 @@ def _digest(login: Login) -> Any:
         service="zookeeper",
         mechanism="DIGEST-MD5",
         username=login.user,
-        password=_hashed(login.password),
+        password=_password_bytes(login.password),
     )
 
 
-def _hashed(password: str) -> bytes:
+def _password_bytes(password: str) -> bytes:
     """Return the password's bytes for the digest: ISO 8859-1 if possible, else UTF-8 (RFC 2831)."""
     try:
         return password.encode("latin-1")
@@ -74,7 +74,7 @@ def _hashed(password: str) -> bytes:
         return password.encode()
 
 
-def _processed(digest: Any, token: bytes) -> bytes:
+def _process_token(digest: Any, token: bytes) -> bytes:
     try:
         return digest.process(token)
     except Exception as error:
@@ -84,16 +84,16 @@ def _processed(digest: Any, token: bytes) -> bytes:
         ) from None
 
 
-async def _asked(ask: Callable[[Any], Awaitable[Any]], token: bytes) -> bytes | None:
+async def _exchange(send: Callable[[Any], Awaitable[Any]], token: bytes) -> bytes | None:
     def request(client: Any) -> Any:
         answer = client.handler.async_result()
         # As kazoo's add_auth_async does; kazoo has no such method for SASL.
         client._call(SASL(token), answer)
         return answer
 
-    match await ask(request):
+    match await send(request):
         case AuthFailedError() | SessionClosedRequireSaslError():
-            raise NotAuthenticated(REFUSED)
+            raise NotAuthenticated(AUTH_FAILED)
         case Exception() as error:
             raise NotAuthenticated(f"SASL authentication failed: {type(error).__name__}")
         case answer:

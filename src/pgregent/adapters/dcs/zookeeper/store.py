@@ -18,22 +18,22 @@ from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
     NoNodeError,
 )
 
-from pgregent.adapters.dcs.network import NetworkDcs, Unsure, version_number
+from pgregent.adapters.dcs.network import NetworkDcs, OutcomeUnknown, version_number
 from pgregent.adapters.dcs.zookeeper import options as zookeeper_options
 from pgregent.adapters.dcs.zookeeper.call import (
-    REFUSED,
+    REJECTED,
     Call,
-    creation,
+    check_answer,
+    create_request,
     data_request,
-    done,
     parents,
-    parts,
+    results_of,
 )
 from pgregent.adapters.dcs.zookeeper.connection import Answer, Client, Link, Request
 from pgregent.adapters.dcs.zookeeper.options import ZookeeperOptions
 from pgregent.adapters.dcs.zookeeper.patroni_keys import ZookeeperKeys
-from pgregent.adapters.dcs.zookeeper.versions import Known, Versions
-from pgregent.adapters.dcs.zookeeper.watch import MARK, Watcher, is_hidden, join
+from pgregent.adapters.dcs.zookeeper.versions import KnownKey, Versions
+from pgregent.adapters.dcs.zookeeper.watch import MARKER_PREFIX, Watcher, is_hidden, join
 from pgregent.core.errors import Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasResult, Versioned
 
@@ -76,17 +76,17 @@ class ZookeeperDcs(NetworkDcs[Link, Call]):
         known = self._versions.known(call.link, key, expected_version)
         if known is None:
             return CasConflict()
-        if known.mark is None:
-            await self._adopt(call, key, known)
+        if known.marker is None:
+            await self._add_marker(call, key, known)
             return CasConflict()
-        return await self._replace(call, key, known, known.mark, value)
+        return await self._replace(call, key, known, known.marker, value)
 
     async def put(self, key: str, value: bytes) -> None:
         with self._call() as call:
             for _ in range(2):
-                (answer,) = await call.answers(lambda client: client.set_async(key, value))
+                (answer,) = await call.send(lambda client: client.set_async(key, value))
                 if not isinstance(answer, NoNodeError):
-                    done(answer, key)
+                    check_answer(answer, key)
                     return
                 if isinstance(await self._create(call, key, value), CasDone):
                     return
@@ -94,14 +94,14 @@ class ZookeeperDcs(NetworkDcs[Link, Call]):
 
     async def remove(self, key: str) -> None:
         with self._call() as call:
-            (names,) = await call.answers(_children(key))
+            (names,) = await call.send(_children_request(key))
             if isinstance(names, NoNodeError):
                 return
             # Delete the marker first: ZooKeeper cannot delete a znode that has children.
-            paths = [*(join(key, name) for name in done(names, key)), key]
-            (answer,) = await call.answers(_deletion(paths))
-            for part in parts(answer):
-                done(part, key)
+            paths = [*(join(key, name) for name in check_answer(names, key)), key]
+            (answer,) = await call.send(_delete_request(paths))
+            for part in results_of(answer):
+                check_answer(part, key)
 
     def patroni_keys(self, ttl: int) -> ZookeeperKeys:
         # Not `ttl`: ZooKeeper keeps a session, and its ephemeral keys, for session_timeout_s.
@@ -117,117 +117,117 @@ class ZookeeperDcs(NetworkDcs[Link, Call]):
         replies include every earlier write.
         """
         level = [_path(prefix)]
-        agreed, *answers = await call.answers(_agreement(level[0]), *_looks(level))
-        if not isinstance(agreed[0], NoNodeError):
-            done(agreed[0], level[0])
+        quorum_check, *answers = await call.send(_quorum_request(level[0]), *_read_requests(level))
+        if not isinstance(quorum_check[0], NoNodeError):
+            check_answer(quorum_check[0], level[0])
         found: dict[str, tuple[bytes, Any]] = {}
         while level:
             below: list[str] = []
             for path, children, data in zip(level, answers[0::2], answers[1::2], strict=True):
                 if isinstance(children, NoNodeError) or isinstance(data, NoNodeError):
                     continue
-                names = done(children, path)
-                value, stat = done(data, path)
+                names = check_answer(children, path)
+                value, stat = check_answer(data, path)
                 below += [join(path, name) for name in names if not is_hidden(path, name)]
                 if value is not None and path != "/":
                     found[path] = value, stat
-                    self._note(call, path, stat, _mark(names))
+                    self._record_key(call, path, stat, _marker_among(names))
             level = below
-            answers = await call.answers(*_looks(level))
+            answers = await call.send(*_read_requests(level))
         if call.link is not self._link:
             # Versions from different connections may not be comparable.
-            raise Unsure(call.link.why)
-        number = self._versions.number
+            raise OutcomeUnknown(call.link.why)
+        number = self._versions.version_of
         return {key: Versioned(value, number(stat.mzxid)) for key, (value, stat) in found.items()}
 
-    def _note(self, call: Call, key: str, stat: Any, mark: str | None) -> None:
+    def _record_key(self, call: Call, key: str, stat: Any, marker: str | None) -> None:
         if call.link is self._link:
-            self._versions.note(call.link, key, stat, mark)
+            self._versions.record_key(call.link, key, stat, marker)
 
     # --- writing -------------------------------------------------------------------------------
 
     async def _create(self, call: Call, key: str, value: bytes) -> CasResult:
         """Create the key, its marker and any missing parents. Raises OutcomeUnknown,
         Unavailable."""
-        mark = f"{MARK}{uuid.uuid4().hex}"
+        marker = f"{MARKER_PREFIX}{uuid.uuid4().hex}"
 
         def request(client: Client) -> Any:
             transaction = client.transaction()
             transaction.create(key, b"")
-            transaction.create(join(key, mark), b"")
+            transaction.create(join(key, marker), b"")
             # set_data, because kazoo does not return the transaction's id for a creation.
             transaction.set_data(key, value, 0)
             return transaction.commit_async()
 
-        result = await self._transact(call, key, mark, request)
+        result = await self._transact(call, key, marker, request)
         if not isinstance(result, NoNodeError):
             return result
         above = parents(key)
-        answers = await self._prepare(call, *(creation(path, None) for path in above))
-        result = await self._transact(call, key, mark, request)
+        answers = await self._prepare(call, *(create_request(path, None) for path in above))
+        result = await self._transact(call, key, marker, request)
         if not isinstance(result, NoNodeError):
             return result
         # Not checked earlier: ZooKeeper may also refuse to create a parent that exists.
         for path, answer in zip(above, answers, strict=True):
             if not isinstance(answer, NodeExistsError):
-                done(answer, path)
+                check_answer(answer, path)
         raise Unavailable("dcs", f"another client keeps deleting the parents of {key}")
 
-    async def _adopt(self, call: Call, key: str, known: Known) -> None:
+    async def _add_marker(self, call: Call, key: str, known: KnownKey) -> None:
         """Add a marker to a manually created key. Raises Unavailable."""
 
         def request(client: Client) -> Any:
             transaction = client.transaction()
             transaction.check(key, known.data_version)
-            transaction.create(join(key, f"{MARK}{uuid.uuid4().hex}"), b"")
+            transaction.create(join(key, f"{MARKER_PREFIX}{uuid.uuid4().hex}"), b"")
             return transaction.commit_async()
 
         (answer,) = await self._prepare(call, request)
-        for part in parts(answer):
-            if isinstance(part, REFUSED):
-                done(part, key)
+        for part in results_of(answer):
+            if isinstance(part, REJECTED):
+                check_answer(part, key)
 
     async def _prepare(self, call: Call, *requests: Request) -> list[Answer]:
         """Send requests that precede a write. Raises Unavailable: the write was not sent."""
         try:
-            return await call.answers(*requests)
-        except Unsure as error:
+            return await call.send(*requests)
+        except OutcomeUnknown as error:
             raise Unavailable("dcs", f"could not prepare a write: {error}") from None
 
     async def _replace(
-        self, call: Call, key: str, known: Known, mark: str, value: bytes
+        self, call: Call, key: str, known: KnownKey, marker: str, value: bytes
     ) -> CasResult:
         def request(client: Client) -> Any:
             transaction = client.transaction()
-            transaction.check(join(key, mark), -1)
+            transaction.check(join(key, marker), -1)
             transaction.set_data(key, value, known.data_version)
             return transaction.commit_async()
 
-        result = await self._transact(call, key, mark, request)
+        result = await self._transact(call, key, marker, request)
         return CasConflict() if isinstance(result, NoNodeError) else result
 
     async def _transact(
-        self, call: Call, key: str, mark: str, request: Request
+        self, call: Call, key: str, marker: str, request: Request
     ) -> CasResult | NoNodeError:
         """Send a transaction that ends by setting the key. Raises OutcomeUnknown, Unavailable."""
-        generation = self._versions.lives
-        (answer,) = await call.answers(request)
-        for part in parts(answer):
+        generation = self._versions.generation
+        (answer,) = await call.send(request)
+        for part in results_of(answer):
             match part:
                 case NoNodeError():
                     return part
                 case NodeExistsError() | BadVersionError():
                     return CasConflict()
                 case Exception():
-                    done(part, key)
+                    check_answer(part, key)
                 case _:
                     pass
         stat = answer[-1]
-        self._note(call, key, stat, mark)
+        self._record_key(call, key, stat, marker)
         return CasDone(version_number(generation, stat.mzxid))
 
 
-def _agreement(path: str) -> Request:
+def _quorum_request(path: str) -> Request:
     """Return a transaction that changes nothing; it needs read permission on `path`."""
 
     def request(client: Client) -> Any:
@@ -238,16 +238,16 @@ def _agreement(path: str) -> Request:
     return request
 
 
-def _looks(paths: list[str]) -> list[Request]:
+def _read_requests(paths: list[str]) -> list[Request]:
     """Return requests for the children and then the data of each path.
 
     The order matters: a CAS with an old marker and a new version fails, as it must, but one with a
     new marker and an old version could succeed.
     """
-    return [read for path in paths for read in (_children(path), data_request(path))]
+    return [read for path in paths for read in (_children_request(path), data_request(path))]
 
 
-def _children(path: str) -> Request:
+def _children_request(path: str) -> Request:
     return lambda client: client.get_children_async(path)
 
 
@@ -255,7 +255,7 @@ def _path(prefix: str) -> str:
     return prefix.rstrip("/") or "/"
 
 
-def _deletion(paths: list[str]) -> Request:
+def _delete_request(paths: list[str]) -> Request:
     def request(client: Client) -> Any:
         transaction = client.transaction()
         for path in paths:
@@ -265,5 +265,5 @@ def _deletion(paths: list[str]) -> Request:
     return request
 
 
-def _mark(names: list[str]) -> str | None:
-    return min((name for name in names if name.startswith(MARK)), default=None)
+def _marker_among(names: list[str]) -> str | None:
+    return min((name for name in names if name.startswith(MARKER_PREFIX)), default=None)

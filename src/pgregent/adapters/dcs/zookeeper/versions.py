@@ -8,13 +8,13 @@ from pgregent.adapters.dcs.zookeeper.connection import Link
 
 
 @dataclass(frozen=True, slots=True)
-class Known:
+class KnownKey:
     """The last seen state of a key. `written` is its (mzxid, czxid, mtime)."""
 
     link: Link
     written: tuple[int, int, int]
     data_version: int
-    mark: str | None
+    marker: str | None
 
 
 class Versions:
@@ -27,32 +27,32 @@ class Versions:
     """
 
     def __init__(self) -> None:
-        self.lives = 0
-        self._known: dict[str, Known] = {}
+        self.generation = 0
+        self._known: dict[str, KnownKey] = {}
 
-    def number(self, mzxid: int) -> int:
-        return version_number(self.lives, mzxid)
+    def version_of(self, mzxid: int) -> int:
+        return version_number(self.generation, mzxid)
 
-    def known(self, link: Link, key: str, version: int) -> Known | None:
+    def known(self, link: Link, key: str, version: int) -> KnownKey | None:
         known = self._known.get(key)
-        if known is None or known.link is not link or self.number(known.written[0]) != version:
+        if known is None or known.link is not link or self.version_of(known.written[0]) != version:
             return None
         return known
 
-    def note(self, link: Link, key: str, stat: Any, mark: str | None) -> None:
+    def record_key(self, link: Link, key: str, stat: Any, marker: str | None) -> None:
         written = (stat.mzxid, stat.czxid, stat.mtime)
-        new, old = Known(link, written, stat.version, mark), self._known.get(key)
+        new, old = KnownKey(link, written, stat.version, marker), self._known.get(key)
         if old is not None and old.link is link and written[0] < old.written[0]:
             # A newer reply overtook this one.
             return
-        if old is not None and old.link is not link and _is_another_life(old, new):
-            self.lives += 1
+        if old is not None and old.link is not link and _is_new_generation(old, new):
+            self.generation += 1
             self._known.clear()
         self._known[key] = new
 
 
-def _is_another_life(old: Known, new: Known) -> bool:
+def _is_new_generation(old: KnownKey, new: KnownKey) -> bool:
     if new.written[0] > old.written[0]:
         return False
-    marks = {old.mark, new.mark} - {None}
+    marks = {old.marker, new.marker} - {None}
     return new.written != old.written or len(marks) > 1

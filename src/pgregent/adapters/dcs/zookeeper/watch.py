@@ -12,7 +12,7 @@ from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
 from pgregent.adapters.dcs import network
 from pgregent.adapters.dcs.zookeeper.connection import Answer, Link
 
-MARK = ".pgregent-"
+MARKER_PREFIX = ".pgregent-"
 
 
 def join(path: str, name: str) -> str:
@@ -20,7 +20,7 @@ def join(path: str, name: str) -> str:
 
 
 def is_hidden(path: str, name: str) -> bool:
-    return name.startswith(MARK) or (path, name) == ("/", "zookeeper")
+    return name.startswith(MARKER_PREFIX) or (path, name) == ("/", "zookeeper")
 
 
 class Watcher(network.Watcher[Link]):
@@ -35,87 +35,89 @@ class Watcher(network.Watcher[Link]):
         self.link: Link | None = None
         self._prefix = prefix
         self._seen: dict[str, int] = {}
-        self._asked = 0
+        self._pending = 0
 
-    def begin(self, link: Link) -> None:
+    def start(self, link: Link) -> None:
         self.link = link
         self.complete.clear()
-        self._seen, self._asked = {}, 0
-        self._event = link.watcher(lambda event: self._happened(link, event))
-        self._look(link, self._prefix)
+        self._seen, self._pending = {}, 0
+        self._callback = link.wrap_callback(lambda event: self._on_event(link, event))
+        self._watch_znode(link, self._prefix)
 
     def stop(self) -> None:
         self.link = None
 
-    def _look(self, link: Link, path: str) -> None:
+    def _watch_znode(self, link: Link, path: str) -> None:
         self._seen[path] = 0
-        self._look_at_data(link, path)
-        self._look_at_children(link, path)
+        self._watch_data(link, path)
+        self._watch_children(link, path)
 
-    def _look_at_data(self, link: Link, path: str) -> None:
+    def _watch_data(self, link: Link, path: str) -> None:
         # exists, because it can also watch for the creation of a znode.
-        answer = link.ask(lambda client: client.exists_async(path, watch=self._event))
-        self._expect(link, path, answer, self._found)
+        answer = link.send(lambda client: client.exists_async(path, watch=self._callback))
+        self._expect(link, path, answer, self._on_stat)
 
-    def _look_at_children(self, link: Link, path: str) -> None:
-        answer = link.ask(lambda client: client.get_children_async(path, watch=self._event))
-        self._expect(link, path, answer, self._listed)
+    def _watch_children(self, link: Link, path: str) -> None:
+        answer = link.send(lambda client: client.get_children_async(path, watch=self._callback))
+        self._expect(link, path, answer, self._on_children)
 
     def _expect(
         self,
         link: Link,
         path: str,
         answer: "asyncio.Future[Answer]",
-        take: Callable[[Link, str, Answer], None],
+        handle: Callable[[Link, str, Answer], None],
     ) -> None:
-        self._asked += 1
-        answer.add_done_callback(lambda answer: self._answered(link, path, answer.result(), take))
+        self._pending += 1
+        answer.add_done_callback(
+            lambda answer: self._on_answer(link, path, answer.result(), handle)
+        )
 
-    def _answered(
-        self, link: Link, path: str, answer: Answer, take: Callable[[Link, str, Answer], None]
+    def _on_answer(
+        self, link: Link, path: str, answer: Answer, handle: Callable[[Link, str, Answer], None]
     ) -> None:
         if link is not self.link:
             return
-        self._asked -= 1
+        self._pending -= 1
         if not isinstance(answer, Exception):
-            take(link, path, answer)
+            handle(link, path, answer)
         elif not isinstance(answer, NoNodeError | NoAuthError):
             # Changes would be missed. (Without permission, reads fail too and report that.)
             link.end(f"could not watch {path}: {type(answer).__name__}")
             return
-        if self._asked == 0 and not self.complete.is_set():
+        if self._pending == 0 and not self.complete.is_set():
             self.complete.set()
             self.changed.set()
 
-    def _found(self, link: Link, path: str, stat: Any) -> None:
+    def _on_stat(self, link: Link, path: str, stat: Any) -> None:
         version = stat.mzxid if stat is not None else 0
         # A reply from before the znode's deletion may be handled after the deletion.
         if path in self._seen and version != self._seen[path]:
             self._seen[path] = version
             self._report()
 
-    def _listed(self, link: Link, path: str, names: list[str]) -> None:
+    def _on_children(self, link: Link, path: str, names: list[str]) -> None:
         for name in names:
             child = join(path, name)
             if child not in self._seen and not is_hidden(path, name):
-                self._look(link, child)
+                self._watch_znode(link, child)
 
     def _report(self) -> None:
         if self.complete.is_set():
             self.changed.set()
 
-    def _happened(self, link: Link, event: Any) -> None:
+    def _on_event(self, link: Link, event: Any) -> None:
         if link is not self.link:
             return
         match event.type:
             case "CHANGED":
-                self._look_at_data(link, event.path)
+                self._watch_data(link, event.path)
             case "CHILD":
-                self._look_at_children(link, event.path)
+                self._watch_children(link, event.path)
             case "CREATED":
-                self._look(link, event.path)
+                self._watch_znode(link, event.path)
             case "DELETED" if event.path == self._prefix:
-                self._look_at_data(link, event.path)
+                self._watch_data(link, event.path)
             case "DELETED":
                 self._seen.pop(event.path, None)
                 self._report()

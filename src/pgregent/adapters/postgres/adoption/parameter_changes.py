@@ -8,14 +8,14 @@ from pgregent.adapters.postgres.adoption import unmanaged
 from pgregent.adapters.postgres.conf import dry_run
 from pgregent.adapters.postgres.server_config import ServerConfig
 
-_OF_ITS_ROLE = frozenset(
+_ROLE_PARAMETERS = frozenset(
     {"primary_conninfo", "primary_slot_name", "restore_command", "synchronous_standby_names"}
 )
-_OF_THIS_PLACE = frozenset(
+_PATH_PARAMETERS = frozenset(
     {"config_file", "data_directory", "hba_file", "ident_file", "unix_socket_directories"}
 )
 
-_LARGER = {"B": "kB", "kB": "MB", "MB": "GB", "GB": "TB"}
+_NEXT_UNIT = {"B": "kB", "kB": "MB", "MB": "GB", "GB": "TB"}
 _BLOCKS = re.compile(r"(\d*)([kM]?B)")
 _PARAMETERS = (
     "SELECT name, setting, unit, source IN ('configuration file', 'command line') AS given "
@@ -23,7 +23,7 @@ _PARAMETERS = (
 )
 
 
-async def changes(config: ServerConfig) -> Mapping[str, tuple[str, str]]:
+async def find_changes(config: ServerConfig) -> Mapping[str, tuple[str, str]]:
     """Return each changing parameter with its current and new value. Raises Refused,
     Unavailable."""
     async with unmanaged.session(config) as conn:
@@ -31,11 +31,13 @@ async def changes(config: ServerConfig) -> Mapping[str, tuple[str, str]]:
     running = {str(row["name"]): str(row["setting"]) for row in rows}
     units = {str(row["name"]): str(row["unit"] or "") for row in rows}
     names = {str(row["name"]) for row in rows if row["given"]}
-    names = (names | config.all_parameters(config.name).keys()) - _OF_ITS_ROLE - _OF_THIS_PLACE
-    then = await dry_run.values(config, sorted(names & running.keys()))
+    names = (
+        (names | config.all_parameters(config.name).keys()) - _ROLE_PARAMETERS - _PATH_PARAMETERS
+    )
+    new_values = await dry_run.effective_values(config, sorted(names & running.keys()))
     return {
         name: (_readable(running[name], units[name]), _readable(new, units[name]))
-        for name, new in then.items()
+        for name, new in new_values.items()
         if running[name] != new
     }
 
@@ -46,6 +48,6 @@ def _readable(value: str, unit: str) -> str:
         return value
     blocks = _BLOCKS.fullmatch(unit)
     size, rest = (int(value) * int(blocks[1] or 1), blocks[2]) if blocks else (int(value), unit)
-    while rest in _LARGER and size % 1024 == 0:
-        size, rest = size // 1024, _LARGER[rest]
+    while rest in _NEXT_UNIT and size % 1024 == 0:
+        size, rest = size // 1024, _NEXT_UNIT[rest]
     return f"{size}{rest}"

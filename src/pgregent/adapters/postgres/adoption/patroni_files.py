@@ -3,44 +3,44 @@
 from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.atomic_files import refusing, remove_file, write_file
+from pgregent.adapters.postgres.atomic_files import file_errors, remove_file, write_file
 from pgregent.adapters.postgres.conf import access_files
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.timelines import remove_late_stubs
+from pgregent.adapters.postgres.wal.timelines import remove_trailing_stubs
 
-KEPT = "patroni"
+BACKUP_DIR = "patroni"
 """The subdirectory of the state directory that holds the backups."""
-ACCESS = (conf_format.HBA_CONF, conf_format.IDENT_CONF)
-RECORDED = "# Written when pgregent gave this data directory back to Patroni.\n"
+ACCESS_FILES = (conf_format.HBA_CONF, conf_format.IDENT_CONF)
+RELEASE_HEADER = "# Written when pgregent gave this data directory back to Patroni.\n"
 
 
-def keep(config: ServerConfig) -> Path:
+def back_up(config: ServerConfig) -> Path:
     """Back up, once, each file that pgregent will overwrite. Return the backup directory. Raises
     Refused."""
-    to = config.state_dir / KEPT
-    with refusing("could not create", to):
-        to.mkdir(mode=0o700, exist_ok=True)
-    found = [config.conf_dir / name for name in (conf_format.POSTGRESQL_CONF, *ACCESS)]
-    for file in (*found, config.data_dir / conf_format.AUTO_CONF):
-        copy = to / file.name
+    backups = config.state_dir / BACKUP_DIR
+    with file_errors("could not create", backups):
+        backups.mkdir(mode=0o700, exist_ok=True)
+    files = [config.conf_dir / name for name in (conf_format.POSTGRESQL_CONF, *ACCESS_FILES)]
+    for file in (*files, config.data_dir / conf_format.AUTO_CONF):
+        copy = backups / file.name
         if copy.exists() or not file.exists():
             continue
-        with refusing("could not read", file):
+        with file_errors("could not read", file):
             content = file.read_bytes()
-        if not _is_ours(content):
+        if not _has_agent_header(content):
             write_file(copy, content)
-    return to
+    return backups
 
 
-def records(file: Path) -> list[str]:
+def read_records(file: Path) -> list[str]:
     """Return the lines of a pg_hba.conf or pg_ident.conf, without comments. Raises Refused."""
-    with refusing("could not read", file):
+    with file_errors("could not read", file):
         text = file.read_text("utf-8", "replace") if file.exists() else ""
     lines = (line.strip() for line in text.splitlines())
     return [line for line in lines if line and not line.startswith("#")]
 
 
-def give_back(config: ServerConfig, custom_conf: Path | None) -> None:
+def restore(config: ServerConfig, custom_conf: Path | None) -> None:
     """Replace pgregent's configuration files, so that Patroni or pg_ctl can start the server. Does
     nothing unless `is_managed`; if so, the server must be stopped.
 
@@ -48,37 +48,39 @@ def give_back(config: ServerConfig, custom_conf: Path | None) -> None:
     pg_ident.conf, the file is restored from its backup or, if pgregent created the data directory,
     gets those lines. Raises Refused.
     """
-    if not in_force(config):
+    if not is_managed(config):
         return
-    kept, folder, owner = config.state_dir / KEPT, config.conf_dir, config.owner
+    backups, folder, owner = config.state_dir / BACKUP_DIR, config.conf_dir, config.owner
     if not config.pg_hba:
         access_files.write_hba(config, open_to_clients=True)
     lines = {conf_format.HBA_CONF: config.pg_hba, conf_format.IDENT_CONF: config.pg_ident}
-    for name in ACCESS:
-        if not lines[name] or not _ours_is_at(folder / name):
+    for name in ACCESS_FILES:
+        if not lines[name] or not _is_written_by_agent(folder / name):
             continue
-        copy = kept / name
-        own = RECORDED + conf_format.lines_conf(lines[name]).removeprefix(conf_format.HEADER)
-        content = copy.read_bytes() if copy.exists() else own
+        copy = backups / name
+        generated = RELEASE_HEADER + conf_format.records_conf(lines[name]).removeprefix(
+            conf_format.HEADER
+        )
+        content = copy.read_bytes() if copy.exists() else generated
         write_file(folder / name, content, owner)
     # A standby does not start with a stub history file above its newest real timeline.
-    remove_late_stubs(config.data_dir)
+    remove_trailing_stubs(config.data_dir)
     include = custom_conf if custom_conf is not None else conf_format.BASE_CONF
-    text = f"{RECORDED}include {conf_format.conf_value(str(include))}\n"
+    text = f"{RELEASE_HEADER}include {conf_format.conf_value(str(include))}\n"
     write_file(config.conf_file, text, owner)
     for name in (conf_format.ROLE_CONF, conf_format.CUSTOM_CONF):
         remove_file(folder / name)
 
 
-def in_force(config: ServerConfig) -> bool:
+def is_managed(config: ServerConfig) -> bool:
     """True if pgregent wrote the server's configuration files. Raises Refused."""
-    return _ours_is_at(config.conf_file)
+    return _is_written_by_agent(config.conf_file)
 
 
-def _ours_is_at(file: Path) -> bool:
-    with refusing("could not read", file):
-        return file.exists() and _is_ours(file.read_bytes())
+def _is_written_by_agent(file: Path) -> bool:
+    with file_errors("could not read", file):
+        return file.exists() and _has_agent_header(file.read_bytes())
 
 
-def _is_ours(content: bytes) -> bool:
+def _has_agent_header(content: bytes) -> bool:
     return content.startswith(conf_format.HEADER.encode())

@@ -4,7 +4,7 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.adoption import unmanaged
 from pgregent.adapters.postgres.server_config import ServerConfig
 
-_LEAST = (
+_MIN_LAG = (
     "SELECT min(pg_current_wal_flush_lsn() - flush_lsn)::bigint AS lag FROM pg_stat_replication s"
     " WHERE NOT pg_is_in_recovery() AND replay_lsn IS NOT NULL AND NOT EXISTS"
     " (SELECT FROM pg_replication_slots WHERE active_pid = s.pid AND slot_type = 'logical')"
@@ -12,11 +12,11 @@ _LEAST = (
 """Excludes pg_receivewal, which replays nothing, and logical consumers: neither can be promoted."""
 
 
-async def least(config: ServerConfig) -> int | None:
+async def min_lag(config: ServerConfig) -> int | None:
     """Return the lag of the most advanced standby, in bytes of WAL. None if no primary runs here,
     or no standby is connected. Raises Refused, Unavailable."""
     if unmanaged.foreign_postmaster(config.data_dir, config.state_dir) is None:
         return None
     async with unmanaged.session(config) as conn:
-        (row,) = await sql.fetch(conn, _LEAST, timeout=5.0)
+        (row,) = await sql.fetch(conn, _MIN_LAG, timeout=5.0)
     return row["lag"]

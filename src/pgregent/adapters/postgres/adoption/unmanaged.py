@@ -15,12 +15,12 @@ from psycopg.conninfo import conninfo_to_dict
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.postmaster import (
     PID_FILE_COPY,
-    empty_data_directory,
+    kill_data_dir_processes,
     pid_file_head,
     postmaster_of,
 )
 from pgregent.adapters.postgres.process import archiver, tools
-from pgregent.adapters.postgres.process.guard_client import guard_runs
+from pgregent.adapters.postgres.process.guard_client import is_guard_running
 from pgregent.adapters.postgres.process.progress import Progress
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import slots as slot_queries
@@ -29,46 +29,48 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.timelines import history_files, parse_history
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.migration.adoption import DataDir, Ended
+from pgregent.core.migration.adoption import DataDir, EndedTimeline
 
 _STANDBYS = (
     "SELECT pid FROM pg_stat_replication WHERE state = 'streaming' AND replay_lsn IS NOT NULL"
 )
 """Excludes pg_receivewal, which replays nothing."""
 POLL_S = 0.01
-ARCHIVER_PATIENCE_S = 0.5
-CHECKPOINT_S = 3600.0
-POSTGRES_S = 10.0
+ARCHIVER_TIMEOUT_S = 0.5
+CHECKPOINT_TIMEOUT_S = 3600.0
+POSTGRES_TIMEOUT_S = 10.0
 
 log = logging.getLogger("pgregent")
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class Inspection:
     """A data directory, and the standbys that stream through slots which pgregent would keep."""
 
     data: DataDir
     standbys: tuple[str, ...] = ()
 
 
-async def look(config: ServerConfig) -> Look:
+async def inspect(config: ServerConfig) -> Inspection:
     """Inspect the data directory: query its server if one runs, else read its files. Raises
     Refused, and Unavailable if the agent could not log in to the server."""
     if foreign_postmaster(config.data_dir, config.state_dir) is None:
-        return Look(_from_disk(config))
+        return Inspection(_inspect_files(config))
     async with session(config) as conn:
         status = await status_queries.observe(conn)
         users = await slot_queries.slot_users(conn)
-        followed = bool(await sql.fetch(conn, _STANDBYS, timeout=1.0))
+        has_standbys = bool(await sql.fetch(conn, _STANDBYS, timeout=1.0))
     data = DataDir(
         str(status.system_identifier),
         status.timeline,
         status.in_recovery,
         status.flush_lsn,
         _lineage(config, status.timeline),
-        followed,
+        has_standbys,
     )
-    return Look(data, tuple(name for slot, name in users.items() if slot == config.slot_of(name)))
+    return Inspection(
+        data, tuple(name for slot, name in users.items() if slot == config.slot_of(name))
+    )
 
 
 def session(
@@ -78,15 +80,15 @@ def session(
     return sql.session(_address(config), config.superuser, timeout=timeout)
 
 
-async def streams_as(config: ServerConfig) -> str:
+async def read_application_name(config: ServerConfig) -> str:
     """Return the application_name in this standby's primary_conninfo, or an empty string. Patroni
     sets it to the member's name."""
-    arguments = ("-C", "primary_conninfo", *config.places)
-    code, said = await tools.run_postgres(
-        config.bin_dir, arguments, config.owner, timeout=POSTGRES_S
+    arguments = ("-C", "primary_conninfo", *config.path_arguments)
+    code, output = await tools.run_postgres(
+        config.bin_dir, arguments, config.owner, timeout=POSTGRES_TIMEOUT_S
     )
     with contextlib.suppress(IndexError, ProgrammingError):
-        return str(conninfo_to_dict(said[-1] if code == 0 else "").get("application_name", ""))
+        return str(conninfo_to_dict(output[-1] if code == 0 else "").get("application_name", ""))
     return ""
 
 
@@ -101,7 +103,7 @@ def _address(config: ServerConfig) -> sql.Server:
     return config.local
 
 
-def _from_disk(config: ServerConfig) -> DataDir:
+def _inspect_files(config: ServerConfig) -> DataDir:
     control = controldata(config.bin_dir, config.data_dir)
     signals = ("standby.signal", "recovery.signal")
     standby = "recovery" in control.state or any((config.data_dir / s).exists() for s in signals)
@@ -115,12 +117,12 @@ def _from_disk(config: ServerConfig) -> DataDir:
     )
 
 
-def _lineage(config: ServerConfig, timeline: int) -> tuple[Ended, ...]:
+def _lineage(config: ServerConfig, timeline: int) -> tuple[EndedTimeline, ...]:
     history = history_files(config.data_dir).get(timeline, b"")
-    return tuple(Ended(e.timeline, e.switch_lsn) for e in parse_history(history))
+    return tuple(EndedTimeline(e.timeline, e.switch_lsn) for e in parse_history(history))
 
 
-async def end(config: ServerConfig) -> None:
+async def shut_down(config: ServerConfig) -> None:
     """Shut down a server that no guard started, so that the guard can start it. Checkpoint first,
     to shorten the shutdown checkpoint, which clients wait for. A shutdown that makes no progress is
     killed before the guard starts. Raises Unavailable."""
@@ -130,11 +132,11 @@ async def end(config: ServerConfig) -> None:
     log.info("shutting down PostgreSQL (process %d), which runs without a guard", postmaster)
     with contextlib.suppress(Unavailable, Refused):
         async with session(config, timeout=2.0) as conn:
-            await promotion_queries.checkpoint(conn, timeout=CHECKPOINT_S)
-    await _shut_down(config, postmaster)
+            await promotion_queries.checkpoint(conn, timeout=CHECKPOINT_TIMEOUT_S)
+    await _fast_shutdown(config, postmaster)
 
 
-async def end_beside_guard(config: ServerConfig) -> int | None:
+async def shut_down_manually_started(config: ServerConfig) -> int | None:
     """Shut down a server that was started manually while the guard runs. Return the pid of its
     postmaster, or None if there is no such server.
 
@@ -145,12 +147,12 @@ async def end_beside_guard(config: ServerConfig) -> int | None:
     if postmaster is None:
         return None
     log.warning("shutting down PostgreSQL (process %d), which the agent did not start", postmaster)
-    await _shut_down(config, postmaster)
-    await empty_data_directory(config.data_dir)
+    await _fast_shutdown(config, postmaster)
+    await kill_data_dir_processes(config.data_dir)
     return postmaster
 
 
-async def _shut_down(config: ServerConfig, postmaster: int) -> None:
+async def _fast_shutdown(config: ServerConfig, postmaster: int) -> None:
     """Request a fast shutdown, and wait for it as long as it makes progress."""
     began, progress = time.monotonic(), Progress(postmaster)
     with contextlib.suppress(ProcessLookupError):
@@ -159,15 +161,15 @@ async def _shut_down(config: ServerConfig, postmaster: int) -> None:
         waited = time.monotonic() - began
         if 0 < config.stop_limit < waited or await progress.idle_for() > config.stop_timeout:
             return
-        if waited > ARCHIVER_PATIENCE_S:
-            await asyncio.to_thread(archiver.end, config, postmaster)
+        if waited > ARCHIVER_TIMEOUT_S:
+            await asyncio.to_thread(archiver.stop, config, postmaster)
         await asyncio.sleep(POLL_S)
 
 
 def foreign_postmaster(data_dir: Path, state_dir: Path) -> int | None:
     """Return the pid of a postmaster in `data_dir` that no guard of `state_dir` started. None if
     there is none, or if a guard is running. Raises Unavailable."""
-    if guard_runs(state_dir) or (pid := postmaster_of(data_dir)) is None:
+    if is_guard_running(state_dir) or (pid := postmaster_of(data_dir)) is None:
         return None
     try:
         ours = (state_dir / PID_FILE_COPY).read_bytes() == pid_file_head(data_dir)

@@ -7,7 +7,7 @@ from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
 
 
-def _mark(config: ServerConfig, name: str, state: str) -> Path:
+def _status_file(config: ServerConfig, name: str, state: str) -> Path:
     return config.data_dir / "pg_wal" / "archive_status" / f"{name}.{state}"
 
 
@@ -16,7 +16,7 @@ def is_segment(name: str) -> bool:
     return "." not in name
 
 
-def waiting(config: ServerConfig) -> list[str]:
+def ready_files(config: ServerConfig) -> list[str]:
     """Return the existing files that are marked .ready, in the order of PostgreSQL's archiver:
     history files first, then the oldest segment."""
     directory = config.data_dir / "pg_wal"
@@ -28,25 +28,28 @@ def waiting(config: ServerConfig) -> list[str]:
 
 def is_done(config: ServerConfig, name: str) -> bool:
     """True if a file is marked .done, or has been removed."""
-    return _mark(config, name, "done").exists() or not (config.data_dir / "pg_wal" / name).exists()
+    return (
+        _status_file(config, name, "done").exists()
+        or not (config.data_dir / "pg_wal" / name).exists()
+    )
 
 
-def offer(config: ServerConfig, *names: str) -> None:
+def mark_ready(config: ServerConfig, *names: str) -> None:
     """Mark files .ready, so that the archiver archives them."""
     for name in names:
         try:
-            _mark(config, name, "done").replace(_mark(config, name, "ready"))
+            _status_file(config, name, "done").replace(_status_file(config, name, "ready"))
         except FileNotFoundError:
-            write_file(_mark(config, name, "ready"), b"", config.owner, durably=False)
+            write_file(_status_file(config, name, "ready"), b"", config.owner, durably=False)
 
 
-def withdraw(config: ServerConfig, name: str) -> None:
+def unmark_ready(config: ServerConfig, name: str) -> None:
     """Make the archiver skip a file. Unlike one marked .done, an unmarked segment is not removed: a
     checkpoint marks it .ready instead (XLogArchiveCheckDone)."""
-    _mark(config, name, "ready").unlink(missing_ok=True)
+    _status_file(config, name, "ready").unlink(missing_ok=True)
 
 
-def finish(config: ServerConfig, name: str) -> None:
+def mark_done(config: ServerConfig, name: str) -> None:
     """Mark a file as archived."""
-    write_file(_mark(config, name, "done"), b"", config.owner, durably=False)
-    withdraw(config, name)
+    write_file(_status_file(config, name, "done"), b"", config.owner, durably=False)
+    unmark_ready(config, name)

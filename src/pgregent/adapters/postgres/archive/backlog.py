@@ -19,9 +19,9 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 
 RETRY_S = 5.0
-PATIENT_AFTER, PATIENT_RETRY_S = 12, 60.0
+SLOW_RETRY_AFTER, SLOW_RETRY_S = 12, 60.0
 """Once every file has failed this many times, wait this many seconds between attempts."""
-MOST_FAILURES = 3
+MAX_FAILURES = 3
 """Failures after which a round ends: the archive may be down."""
 COMMAND_S = 300.0
 
@@ -31,7 +31,7 @@ Connection = Callable[[], AbstractAsyncContextManager[sql.Connection]]
 async def archive(config: ServerConfig, connection: Connection) -> None:
     """Run archive_command for each .ready file, until none is left or the standby is promoted."""
     failures = Counter[str]()
-    while waiting := await asyncio.to_thread(archive_status.waiting, config):
+    while waiting := await asyncio.to_thread(archive_status.ready_files, config):
         with contextlib.suppress(Refused, Unavailable, OSError):
             async with connection() as conn:
                 command = await archive_queries.standbys_archive_command(conn)
@@ -39,8 +39,8 @@ async def archive(config: ServerConfig, connection: Connection) -> None:
                 return
             # A file that is rejected because the archive has it must not block the others.
             await _push(config, command, sorted(waiting, key=failures.__getitem__), failures)
-        hopeless = all(failures[name] >= PATIENT_AFTER for name in waiting)
-        await asyncio.sleep(PATIENT_RETRY_S if hopeless else RETRY_S)
+        keeps_failing = all(failures[name] >= SLOW_RETRY_AFTER for name in waiting)
+        await asyncio.sleep(SLOW_RETRY_S if keeps_failing else RETRY_S)
 
 
 async def _push(
@@ -50,19 +50,19 @@ async def _push(
     failed = 0
     for name in names:
         try:
-            if not await lookup.is_copied(config, command, name):
+            if not await lookup.is_archived_by_cp(config, command, name):
                 await _run(config, command, name)
         except (Refused, Unavailable):
             failures[name] += 1
-            if (failed := failed + 1) == MOST_FAILURES:
+            if (failed := failed + 1) == MAX_FAILURES:
                 return
         else:
-            await asyncio.to_thread(archive_status.finish, config, name)
+            await asyncio.to_thread(archive_status.mark_done, config, name)
 
 
 async def _run(config: ServerConfig, command: str, name: str) -> None:
     """Run archive_command in the data directory, like PostgreSQL. Raises Refused, Unavailable."""
-    argv = tools.in_data_dir(config.data_dir, command, {"p": f"pg_wal/{name}", "f": name})
+    argv = tools.shell_argv(config.data_dir, command, {"p": f"pg_wal/{name}", "f": name})
     env = {"PGPASSFILE": str(config.passfile), "PGDATA": str(config.data_dir.absolute())}
-    words = config.state_dir / "archive_command.out"
-    await tools.run_command(argv, env, config.owner, last_words=words, timeout=COMMAND_S)
+    output = config.state_dir / "archive_command.out"
+    await tools.run_command(argv, env, config.owner, output_file=output, timeout=COMMAND_S)

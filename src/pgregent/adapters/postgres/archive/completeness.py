@@ -7,9 +7,9 @@ from dataclasses import replace
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.archive import archive_status, backlog, saved_state, standby_slot
-from pgregent.adapters.postgres.archive.old_timelines import Inherited
-from pgregent.adapters.postgres.archive.saved_state import Notes
-from pgregent.adapters.postgres.atomic_files import Files
+from pgregent.adapters.postgres.archive.old_timelines import OldTimelineArchiver
+from pgregent.adapters.postgres.archive.saved_state import ArchiveState
+from pgregent.adapters.postgres.atomic_files import FileRunner
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.process import archiver
 from pgregent.adapters.postgres.queries import archive as archive_queries
@@ -58,17 +58,17 @@ log = logging.getLogger("pgregent")
 class Archiving:
     """Runs the archive maintenance for one member's server."""
 
-    def __init__(self, observer: Observer, files: Files) -> None:
+    def __init__(self, observer: Observer, files: FileRunner) -> None:
         self._observer, self._files = observer, files
-        self._passes: _Passes | None = None
+        self._loop: _ArchiveLoop | None = None
         self._task: asyncio.Task[None] | None = None
-        self._pushing: asyncio.Task[None] | None = None
+        self._backlog_task: asyncio.Task[None] | None = None
         self._standby = False
 
     @property
     def problems(self) -> tuple[Problem, ...]:
         """The current archiving problems."""
-        return () if self._passes is None else self._passes.problems
+        return () if self._loop is None else self._loop.problems
 
     def before_start(self, config: ServerConfig, upstream: Upstream | None) -> None:
         """Prepare the files of a stopped server that is about to start. Blocks."""
@@ -80,11 +80,11 @@ class Archiving:
                 # The watermark refers to the WAL from before a clone or rewind.
                 saved_state.write(config.state_dir, replace(notes, watermark=0))
             elif upstream is not None and upstream.name == FOLLOWED:
-                _offer_shutdown_checkpoint(config, notes)
+                _archive_shutdown_checkpoint(config, notes)
         except (Refused, Unavailable, OSError) as error:
             log.warning("could not prepare archiving: %s", error)
 
-    def begin(
+    def start_due_work(
         self, config: ServerConfig, seen: Postgres, upstream: Upstream | None, in_lineage: bool
     ) -> None:
         """Start the work that is due; called after each observation. `upstream` is the primary or,
@@ -92,35 +92,37 @@ class Archiving:
         WAL is known to be a prefix of the upstream's."""
         promoted = self._standby and seen.state is PgState.PRIMARY
         # Keep a loop that has seen the promotion: a new one would mark its files .ready again.
-        unaware = promoted and not (self._passes is not None and self._passes.as_primary)
+        unaware = promoted and not (self._loop is not None and self._loop.has_seen_primary)
         if unaware or self._observer.postmaster is None:
-            self.end()  # A standby's pass may be waiting for its dead upstream.
+            self.stop()  # A standby's pass may be waiting for its dead upstream.
         if self._observer.postmaster is None or seen.state not in _ANSWERING:
             return
-        if self._passes is None:
-            self._passes = _Passes(self._observer, self._files, config)
-            self._task = asyncio.create_task(self._passes.run())
-        self._passes.config, self._passes.upstream = config, upstream
+        if self._loop is None:
+            self._loop = _ArchiveLoop(self._observer, self._files, config)
+            self._task = asyncio.create_task(self._loop.run())
+        self._loop.config, self._loop.upstream = config, upstream
         self._standby = seen.state is PgState.STANDBY
-        leads = upstream is not None and upstream.name == FOLLOWED
+        is_standby_leader = upstream is not None and upstream.name == FOLLOWED
         # The other site may need these files before it can be promoted and followed.
-        swaps = leads and bool(config.restore_command) and not diverged_at(seen)
-        if self._standby and (in_lineage or swaps) and self._pushing is None:
+        may_swap_sites = (
+            is_standby_leader and bool(config.restore_command) and not diverged_at(seen)
+        )
+        if self._standby and (in_lineage or may_swap_sites) and self._backlog_task is None:
             work = backlog.archive(config, self._observer.connection)
-            self._pushing = asyncio.create_task(work)
-        elif self._pushing is not None and diverged_at(seen):
-            self._pushing.cancel()
-            self._pushing = None
+            self._backlog_task = asyncio.create_task(work)
+        elif self._backlog_task is not None and diverged_at(seen):
+            self._backlog_task.cancel()
+            self._backlog_task = None
 
-    def end(self) -> None:
+    def stop(self) -> None:
         """Cancel all work, because the server stops or starts, or the agent shuts down."""
-        for task in (self._task, self._pushing):
+        for task in (self._task, self._backlog_task):
             if task is not None:
                 task.cancel()
-        self._passes = self._task = self._pushing = None
+        self._loop = self._task = self._backlog_task = None
 
 
-def _offer_shutdown_checkpoint(config: ServerConfig, notes: Notes) -> None:
+def _archive_shutdown_checkpoint(config: ServerConfig, notes: ArchiveState) -> None:
     """Mark the last segment of a demoted site's primary .ready. PostgreSQL never archives it, so a
     site that reads only the archive would fork before the end of this server's WAL."""
     control = controldata(config.bin_dir, config.data_dir)
@@ -128,23 +130,23 @@ def _offer_shutdown_checkpoint(config: ServerConfig, notes: Notes) -> None:
     if control.state == "shut down" and control.system_identifier == notes.system_id:
         size = control.wal_segment_size
         name = segment_name(control.timeline, control.checkpoint_lsn // size, size)
-        archive_status.offer(config, name)
+        archive_status.mark_ready(config, name)
 
 
-class _Passes:
+class _ArchiveLoop:
     """Checks the archive periodically, in its own session, as long as one postmaster runs."""
 
-    def __init__(self, observer: Observer, files: Files, config: ServerConfig) -> None:
+    def __init__(self, observer: Observer, files: FileRunner, config: ServerConfig) -> None:
         self._observer, self._files = observer, files
         self.config = config
         self.upstream: Upstream | None = None
         self._conn: sql.Connection | None = None
         self._watermark = standby_slot.Watermark()
-        self._inherited: Inherited | None = None
+        self._inherited: OldTimelineArchiver | None = None
         self._archived_count = -1
         self._progress_at = self._retried_at = time.monotonic()
         self._switched_at = float("-inf")
-        self._told = ""
+        self._last_error = ""
         self._stuck: tuple[Problem, ...] = ()
         self._guessed = False
 
@@ -155,7 +157,7 @@ class _Passes:
         return (*self._stuck, *inherited, *([UNKNOWN] if self._guessed else []))
 
     @property
-    def as_primary(self) -> bool:
+    def has_seen_primary(self) -> bool:
         """True if a pass has found the server to be a primary."""
         return self._inherited is not None
 
@@ -163,11 +165,11 @@ class _Passes:
         """Run until cancelled, or until archive_mode is off, which only a restart can change."""
         try:
             while await self._try_pass():
-                busy = self._inherited is not None and self._inherited.busy
+                busy = self._inherited is not None and self._inherited.is_busy
                 soon = busy and time.monotonic() - self._progress_at < FAILING_AFTER
                 await asyncio.sleep(BUSY_PASS_EVERY if soon else PASS_EVERY)
         finally:
-            await self._hang_up()
+            await self._disconnect()
             await self._watermark.close()
 
     async def _try_pass(self) -> bool:
@@ -177,76 +179,76 @@ class _Passes:
                 self._conn = await sql.connect(
                     config.local, config.superuser, timeout=2.0, superuser=True
                 )
-            archives = await self._pass(config, self._conn)
-            if self._conn.info.dbname == sql.SPARE_DATABASE:
-                await self._hang_up()  # A session in template1 blocks CREATE DATABASE.
+            archives = await self._run_pass(config, self._conn)
+            if self._conn.info.dbname == sql.FALLBACK_DATABASE:
+                await self._disconnect()  # A session in template1 blocks CREATE DATABASE.
         except Unavailable:
-            await self._hang_up()
+            await self._disconnect()
             return True
         except Exception as error:  # If the loop ended, the slot would keep WAL forever.
-            if str(error) != self._told:
-                self._told = str(error)
+            if str(error) != self._last_error:
+                self._last_error = str(error)
                 bug = not isinstance(error, Refused | OSError)
                 log.warning("could not check the WAL archive: %s", error, exc_info=bug)
             return True
         return archives
 
-    async def _hang_up(self) -> None:
+    async def _disconnect(self) -> None:
         conn, self._conn = self._conn, None
         if conn is not None:
             await sql.close(conn)
 
-    async def _pass(self, config: ServerConfig, conn: sql.Connection) -> bool:
+    async def _run_pass(self, config: ServerConfig, conn: sql.Connection) -> bool:
         """Run one pass. Return True if archive_mode is on or always."""
         status = await archive_queries.status(conn)
-        self._stuck = await self._judge(config, status)
+        self._stuck = await self._check_progress(config, status)
         stored = await asyncio.to_thread(saved_state.read, config.state_dir)
-        notes = stored if stored.system_id == status.system_id else Notes(status.system_id)
+        notes = stored if stored.system_id == status.system_id else ArchiveState(status.system_id)
         if status.timeline and status.mode != "off":
-            notes, keep_from = await self._as_primary(config, conn, status, notes)
+            notes, keep_from = await self._run_primary_pass(config, conn, status, notes)
         elif status.mode == "on" and config.nostream and (not self.upstream or self.upstream.host):
             # Restored WAL is archived already. In an election, more may come from a member.
             watermark = notes.watermark or status.lsn // status.segment_size
-            if name := self._observer.restored:
+            if name := self._observer.restored_segment:
                 watermark = segment_number(name, status.segment_size) + 1
             notes, keep_from = replace(notes, watermark=watermark, guessed=False), 0
         elif status.mode == "on":
-            notes = await self._watermark.learn(config, status, self.upstream, notes)
+            notes = await self._watermark.update(config, status, self.upstream, notes)
             keep_from = notes.watermark
         else:
             notes, keep_from = replace(notes, watermark=0, guessed=False), 0
-        self._guessed = notes.guessed and self._watermark.refused
+        self._guessed = notes.guessed and self._watermark.query_failed
         try:
             if notes != stored and (notes.watermark or stored.watermark):
                 await asyncio.to_thread(saved_state.write, config.state_dir, notes)
         except Refused:
             # The disk may be full, and only the slot's advance frees it.
-            await standby_slot.keep(conn, config, status, keep_from)
+            await standby_slot.retain_wal(conn, config, status, keep_from)
             raise
-        await standby_slot.keep(conn, config, status, keep_from)
+        await standby_slot.retain_wal(conn, config, status, keep_from)
         return status.mode != "off"
 
-    async def _as_primary(
-        self, config: ServerConfig, conn: sql.Connection, status: Status, notes: Notes
-    ) -> tuple[Notes, int]:
+    async def _run_primary_pass(
+        self, config: ServerConfig, conn: sql.Connection, status: Status, notes: ArchiveState
+    ) -> tuple[ArchiveState, int]:
         """Return the new state, and the first segment that the slot must keep."""
         await self._watermark.close()
         if self._inherited is None or self._inherited.timeline != status.timeline:
-            self._inherited = Inherited(status.timeline, self._files, self._wake_archiver)
-        notes = await self._inherited.work(config, status, notes)
+            self._inherited = OldTimelineArchiver(status.timeline, self._files, self._wake_archiver)
+        notes = await self._inherited.run_pass(config, status, notes)
         if self._inherited.needs_success and time.monotonic() - self._switched_at > SWITCH_EVERY:
-            idle = not await asyncio.to_thread(archive_status.waiting, config)
+            idle = not await asyncio.to_thread(archive_status.ready_files, config)
             # PostgreSQL 14 counts a success up to half a second late.
             if idle and time.monotonic() - self._progress_at > PASS_EVERY:
                 self._switched_at = time.monotonic()
                 await archive_queries.switch_segment(conn, status.segment_size)
         # A primary keeps .ready segments anyway. The slot shows standbys the unmarked ones.
-        return notes, notes.watermark if self._inherited.holds_segments else 0
+        return notes, notes.watermark if self._inherited.has_pending_segments else 0
 
-    async def _judge(self, config: ServerConfig, status: Status) -> tuple[Problem, ...]:
+    async def _check_progress(self, config: ServerConfig, status: Status) -> tuple[Problem, ...]:
         """Return the problems if the archiver makes no progress, and wake a failing one."""
         runs = status.mode == "always" or (status.mode == "on" and status.timeline > 0)
-        waits = runs and bool(await asyncio.to_thread(archive_status.waiting, config))
+        waits = runs and bool(await asyncio.to_thread(archive_status.ready_files, config))
         busy = self._inherited is not None and self._inherited.needs_success
         now = time.monotonic()
         if status.archived_count != self._archived_count or not (waits or busy):

@@ -51,10 +51,10 @@ def push(archive: str, path: str, system_id: int | None = None) -> str:
             if name.segment:
                 system_id = check_segment(source, name.text, expected).system_id
             else:
-                _check_text(source, path)
-                system_id = _known(expected, path)
+                _check_not_truncated(source, path)
+                system_id = _require_system_id(expected, path)
             folder = _make_folder(archive, system_id)
-            return (_push_history if name.history else _place)(folder, path, name, source)
+            return (_push_history if name.history else _store)(folder, path, name, source)
     except OSError as error:
         raise _refusal(error, f"could not archive {path} in {archive}") from error
 
@@ -79,14 +79,14 @@ def is_standby(path: str) -> bool:
 
 
 def _push_history(folder: str, path: str, name: _Name, source: BinaryIO) -> str:
-    if _names_nobody(source):
+    if _is_stub(source):
         # A stub above the newest real history would keep standbys from starting. The push of a
         # later real history archives the stub, too.
         later = (n for n in _histories(folder) if n.timeline > name.timeline)
-        if not any(_is_real(os.path.join(folder, n.text)) for n in later):
+        if not any(_is_real_history(os.path.join(folder, n.text)) for n in later):
             return ""
-        return _place(folder, path, name, source)
-    notes = [_place(folder, path, name, source)]
+        return _store(folder, path, name, source)
+    notes = [_store(folder, path, name, source)]
     here = os.path.dirname(path)
     for earlier in _histories(here or "."):
         # Recovery searches for history files in order, and stops at the first gap.
@@ -94,8 +94,8 @@ def _push_history(folder: str, path: str, name: _Name, source: BinaryIO) -> str:
         if earlier.timeline < name.timeline and not os.path.exists(target):
             found = os.path.join(here, earlier.text)
             with open(found, "rb", buffering=0) as file:
-                _check_text(file, found)
-                notes.append(_place(folder, found, earlier, file))
+                _check_not_truncated(file, found)
+                notes.append(_store(folder, found, earlier, file))
     return "; ".join(filter(None, notes))
 
 
@@ -104,12 +104,12 @@ def _histories(directory: str) -> list[_Name]:
     return [_parse_name(match[0]) for match in found if match and match["history"]]
 
 
-def _is_real(path: str) -> bool:
+def _is_real_history(path: str) -> bool:
     with open(path, "rb", buffering=0) as file:
-        return not _names_nobody(file)
+        return not _is_stub(file)
 
 
-def _names_nobody(file: BinaryIO) -> bool:
+def _is_stub(file: BinaryIO) -> bool:
     from pgregent.adapters.postgres.wal.timelines import is_stub
 
     file.seek(0)
@@ -119,25 +119,25 @@ def _names_nobody(file: BinaryIO) -> bool:
         return False  # A truncated entry: the history has ancestors, so it is not a stub.
 
 
-def _place(folder: str, path: str, name: _Name, source: BinaryIO) -> str:
+def _store(folder: str, path: str, name: _Name, source: BinaryIO) -> str:
     """Copy `source` into `folder` unless the same file is there. Return a note for the log."""
     target, temporary, note = os.path.join(folder, name.text), "", ""
     try:
         for _ in range(_LINK_TRIES):
-            settled = _settle(target, path, name, source)
-            if settled is None:
+            action = _resolve_existing(target, path, name, source)
+            if action is None:
                 temporary = temporary or _write_temporary(folder, name, source)
                 if _link(temporary, target):
                     break
-            elif settled.replace:
+            elif action.replace:
                 temporary = temporary or _write_temporary(folder, name, source)
                 os.replace(temporary, target)
                 break
-            elif settled.done:
-                note = note or settled.note
+            elif action.done:
+                note = note or action.note
                 break
             else:
-                note = settled.note
+                note = action.note
         else:
             raise Refused(f"{target} keeps changing: find the other program that writes to it")
     finally:
@@ -165,7 +165,7 @@ def _link(temporary: str, target: str) -> bool:
     return True
 
 
-class _Settled(NamedTuple):
+class _Action(NamedTuple):
     """What to do about an existing file in the archive: nothing (`done`), `replace`, or retry."""
 
     done: bool = False
@@ -173,7 +173,7 @@ class _Settled(NamedTuple):
     note: str = ""
 
 
-def _settle(target: str, path: str, name: _Name, source: BinaryIO) -> _Settled | None:
+def _resolve_existing(target: str, path: str, name: _Name, source: BinaryIO) -> _Action | None:
     """Compare `source` with the archive's `target`; None if that does not exist. Raises Refused if
     they differ and neither may replace the other."""
     existing = _open_if_there(target)
@@ -184,15 +184,15 @@ def _settle(target: str, path: str, name: _Name, source: BinaryIO) -> _Settled |
         common = common_length(source, existing)
         if common == ours == theirs:
             os.fsync(existing.fileno())
-            return _Settled(done=True)
-        if name.history and _names_nobody(source):
-            return _Settled(done=True)
-        if name.history and _names_nobody(existing):
-            return _Settled(replace=True)
-        if common == theirs < ours and (name.segment or _is_cut(existing)):
+            return _Action(done=True)
+        if name.history and _is_stub(source):
+            return _Action(done=True)
+        if name.history and _is_stub(existing):
+            return _Action(replace=True)
+        if common == theirs < ours and (name.segment or _is_truncated(existing)):
             return _set_aside(target, os.fstat(existing.fileno()), ours)
-    if ours == theirs and name.segment and (lsn := _left_at(path, name, source, common)):
-        return _Settled(
+    if ours == theirs and name.segment and (lsn := _fork_within(path, name, source, common)):
+        return _Action(
             done=True,
             note=f"{path} and {target} differ after {lsn} only, where timeline {name.timeline} "
             "ended: keeping the archived file",
@@ -204,25 +204,25 @@ def _settle(target: str, path: str, name: _Name, source: BinaryIO) -> _Settled |
     )
 
 
-def _is_cut(file: BinaryIO) -> bool:
+def _is_truncated(file: BinaryIO) -> bool:
     file.seek(0)
     return not file.read().endswith(b"\n")
 
 
-def _set_aside(target: str, short: os.stat_result, expected: int) -> _Settled:
+def _set_aside(target: str, short: os.stat_result, expected: int) -> _Action:
     """Rename `target`, an interrupted copy. A process that is still writing it is not disturbed."""
     when = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
     aside = f"{target}.short-{when}-{os.urandom(4).hex()}"
     try:
         os.rename(target, aside)
     except FileNotFoundError:
-        return _Settled()
+        return _Action()
     moved = os.stat(aside)
     if (moved.st_dev, moved.st_ino) != (short.st_dev, short.st_ino):
         # Another server has replaced the interrupted copy meanwhile: put its file back.
-        _give_back(aside, target)
-        return _Settled()
-    return _Settled(
+        _rename_back(aside, target)
+        return _Action()
+    return _Action(
         note=(
             f"{target} was an interrupted copy ({short.st_size} of {expected} bytes): archived the "
             f"file again; the interrupted copy is now {aside}"
@@ -230,7 +230,7 @@ def _set_aside(target: str, short: os.stat_result, expected: int) -> _Settled:
     )
 
 
-def _give_back(aside: str, target: str) -> None:
+def _rename_back(aside: str, target: str) -> None:
     """Rename `aside` back to `target`, or remove it if `target` is now an identical file."""
     for _ in range(_LINK_TRIES):
         with suppress(FileExistsError):
@@ -250,7 +250,7 @@ def _give_back(aside: str, target: str) -> None:
     os.unlink(aside)
 
 
-def _left_at(path: str, name: _Name, source: BinaryIO, common: int) -> str:
+def _fork_within(path: str, name: _Name, source: BinaryIO, common: int) -> str:
     """Return the LSN at which a later timeline forked from this segment's, if it is within the
     first `common` bytes; otherwise ""."""
     from pathlib import Path
@@ -335,7 +335,7 @@ def _check_archive(archive: str) -> None:
 
 
 def _fetch(archive: str, name: _Name, path: str, system_id: int | None) -> bool:
-    system_id = _known(_system_id(path, system_id), path)
+    system_id = _require_system_id(_system_id(path, system_id), path)
     folder = os.path.join(archive, str(system_id))
     wanted = os.path.join(folder, name.text)
     source = _open_if_there(wanted)
@@ -351,7 +351,7 @@ def _fetch(archive: str, name: _Name, path: str, system_id: int | None) -> bool:
         if name.segment:
             check_segment(source, name.text, system_id)
         else:
-            _check_text(source, wanted)
+            _check_not_truncated(source, wanted)
         # The server asks for one file at a time, so no two processes use this name at once.
         temporary = f"{path}.pgregent"
         _copy(source, temporary, os.O_TRUNC)
@@ -370,8 +370,8 @@ def _parse_name(text: str) -> _Name:
     return _Name(text, int(text[:8], 16), not history and not match["backup"], history)
 
 
-def _check_text(file: BinaryIO, path: str) -> None:
-    if _is_cut(file):
+def _check_not_truncated(file: BinaryIO, path: str) -> None:
+    if _is_truncated(file):
         raise Refused(
             f"{path} does not end with a full line: an interrupted copy; move it away, and archive "
             "it again from a server that has the complete file"
@@ -407,7 +407,7 @@ def _system_id(path: str, given: int | None) -> int | None:
     return system_id
 
 
-def _known(system_id: int | None, path: str) -> int:
+def _require_system_id(system_id: int | None, path: str) -> int:
     if system_id is None:
         raise Refused(
             f"{path} is not in a data directory, nor is the current directory one; specify the "
@@ -417,11 +417,11 @@ def _known(system_id: int | None, path: str) -> int:
 
 
 def _refusal(error: OSError, doing: str) -> Refused:
-    from pgregent.adapters.postgres.atomic_files import refusal
+    from pgregent.adapters.postgres.atomic_files import file_error
 
     # An error from link or rename names both source and target.
     names = (str(name) for name in (error.filename, error.filename2) if name is not None)
-    return refusal(error, ": ".join((doing, *names)))
+    return file_error(error, ": ".join((doing, *names)))
 
 
 def _sync_dir(path: str) -> None:

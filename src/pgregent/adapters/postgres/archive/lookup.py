@@ -7,7 +7,7 @@ import re
 from collections.abc import AsyncGenerator
 from pathlib import Path
 
-from pgregent.adapters.postgres.archive.restore_command import NOTHING_REPLACED, extra_time_for
+from pgregent.adapters.postgres.archive.restore_command import NO_RESTART_POINT, extra_time_for
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.layout import common_length, used_length
@@ -22,7 +22,7 @@ _TOOLS = (
 )
 
 
-def reverse(archive_command: str) -> str:
+def derive_restore_command(archive_command: str) -> str:
     """Return the restore_command for an archive_command of cp, pgBackRest or WAL-G, else ""."""
     if copy := _COPY.search(archive_command):
         return f"cp {copy[1]} %p"
@@ -34,29 +34,31 @@ def reverse(archive_command: str) -> str:
     return ""
 
 
-async def fetch(config: ServerConfig, restore_command: str, name: str) -> bytes | None:
+async def fetch_history(config: ServerConfig, restore_command: str, name: str) -> bytes | None:
     """Return the content of an archived history file; None if the command fails. Raises Unavailable
     if the command hangs."""
     with contextlib.suppress(Refused, OSError):
-        async with _fetched(config, restore_command, name) as path:
+        async with _temporary_copy(config, restore_command, name) as path:
             return await asyncio.to_thread(path.read_bytes)
     return None
 
 
 @contextlib.asynccontextmanager
-async def _fetched(config: ServerConfig, restore_command: str, name: str) -> AsyncGenerator[Path]:
+async def _temporary_copy(
+    config: ServerConfig, restore_command: str, name: str
+) -> AsyncGenerator[Path]:
     """Yield a temporary copy of an archived file. Raises Refused, Unavailable, OSError."""
     if not restore_command:
         raise Refused("restore_command is not set")
     path = config.data_dir.absolute() / "pg_wal" / f"probe.{name}"
-    given = {"f": name, "p": f"pg_wal/{path.name}", "r": NOTHING_REPLACED}
+    given = {"f": name, "p": f"pg_wal/{path.name}", "r": NO_RESTART_POINT}
     try:
         path.unlink(missing_ok=True)
         await tools.run_command(
-            tools.in_data_dir(config.data_dir, restore_command, given),
-            tools.places(config.data_dir),
+            tools.shell_argv(config.data_dir, restore_command, given),
+            tools.data_dir_environment(config.data_dir),
             config.owner,
-            last_words=config.state_dir / "archive_probe.out",
+            output_file=config.state_dir / "archive_probe.out",
             timeout=COMMAND_S + extra_time_for(config.data_dir, name),
         )
         yield path
@@ -65,17 +67,19 @@ async def _fetched(config: ServerConfig, restore_command: str, name: str) -> Asy
             path.unlink()
 
 
-async def is_copied(config: ServerConfig, archive_command: str, name: str) -> bool:
+async def is_archived_by_cp(config: ServerConfig, archive_command: str, name: str) -> bool:
     """True if archive_command is a cp, and its directory has an identical copy of this file. Backup
     tools need no such check: they accept a file that they already have."""
-    return bool(_COPY.search(archive_command)) and await has_same(config, archive_command, name)
+    return bool(_COPY.search(archive_command)) and await has_identical_file(
+        config, archive_command, name
+    )
 
 
-async def has_same(config: ServerConfig, archive_command: str, name: str) -> bool:
+async def has_identical_file(config: ServerConfig, archive_command: str, name: str) -> bool:
     """True if the archive is readable and has an identical copy of this file in pg_wal."""
-    command = reverse(archive_command) or config.restore_command
+    command = derive_restore_command(archive_command) or config.restore_command
     with contextlib.suppress(Refused, Unavailable, OSError):
-        async with _fetched(config, command, name) as path:
+        async with _temporary_copy(config, command, name) as path:
             return await asyncio.to_thread(is_same_wal, path, config.data_dir / "pg_wal" / name)
     return False
 

@@ -14,8 +14,8 @@ from itertools import compress
 
 from pgregent.adapters.postgres import incidents
 from pgregent.adapters.postgres.archive import archive_status, lookup
-from pgregent.adapters.postgres.archive.saved_state import Notes
-from pgregent.adapters.postgres.atomic_files import Files
+from pgregent.adapters.postgres.archive.saved_state import ArchiveState
+from pgregent.adapters.postgres.atomic_files import FileRunner
 from pgregent.adapters.postgres.queries.archive import Status
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import timelines
@@ -25,7 +25,7 @@ from pgregent.adapters.postgres.wal.timelines import STUB, history_name, is_stub
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import ARCHIVE_FAILING, ARCHIVE_GAP, Problem
 
-REFUSALS = 2
+MAX_REJECTIONS = 2
 """A file counts as archived after this many failures, each followed by a success with another."""
 PROBES = 4
 """How many history files are looked up in the archive concurrently."""
@@ -36,52 +36,54 @@ log = logging.getLogger("pgregent")
 
 
 @dataclass(slots=True)
-class _Offer:
+class _PendingFile:
     """A file that is not archived yet."""
 
-    refusals: int = 0
-    withdrawn_at: int | None = None
+    rejections: int = 0
+    skipped_at_count: int | None = None
     """While the archiver skips this file: its archived_count when the skipping began."""
 
 
-class Inherited:
+class OldTimelineArchiver:
     """Archives the files that a primary inherited from earlier timelines. Methods raise OSError,
     Refused or Unavailable, and can then be called again."""
 
-    def __init__(self, timeline: int, files: Files, wake_archiver: Callable[[], None]) -> None:
+    def __init__(self, timeline: int, files: FileRunner, wake_archiver: Callable[[], None]) -> None:
         self.timeline, self._files, self._wake = timeline, files, wake_archiver
-        self._offers: dict[str, _Offer] = {}
-        self._segments_offered = self._history_offered = False
+        self._pending: dict[str, _PendingFile] = {}
+        self._segments_queued = self._history_queued = False
         self._history_due_at = float("-inf")
         self.problems: tuple[Problem, ...] = ()
         self.needs_success = False
         """True if the work can continue only after the archiver has archived another file."""
 
     @property
-    def busy(self) -> bool:
+    def is_busy(self) -> bool:
         """True if work is due."""
-        return bool(self._offers) or self._history_due
+        return bool(self._pending) or self._history_due
 
     @property
     def _history_due(self) -> bool:
-        return not self._history_offered and time.monotonic() >= self._history_due_at
+        return not self._history_queued and time.monotonic() >= self._history_due_at
 
     @property
-    def holds_segments(self) -> bool:
+    def has_pending_segments(self) -> bool:
         """True if an inherited segment is not archived yet."""
-        return any(map(archive_status.is_segment, self._offers))
+        return any(map(archive_status.is_segment, self._pending))
 
-    async def work(self, config: ServerConfig, status: Status, notes: Notes) -> Notes:
+    async def run_pass(
+        self, config: ServerConfig, status: Status, notes: ArchiveState
+    ) -> ArchiveState:
         """Do the work that is due, and return the updated state."""
         self.needs_success = False
-        if not self._segments_offered:
-            await self._offer_segments(config, status, notes)
-            self._segments_offered = True
-        await self._withdraw_refused(config, status)
-        await self._follow_offers(config, status)
+        if not self._segments_queued:
+            await self._queue_segments(config, status, notes)
+            self._segments_queued = True
+        await self._skip_rejected(config, status)
+        await self._update_pending(config, status)
         if self._history_due:
             try:
-                self._history_offered = await self._offer_history(config, status, notes.history)
+                self._history_queued = await self._queue_history(config, status, notes.history)
             except (Refused, Unavailable, OSError) as error:
                 # The watermark must still advance: the slots of all members follow it.
                 self._history_due_at = time.monotonic() + HISTORY_RETRY_S
@@ -90,21 +92,23 @@ class Inherited:
                     f"stop before timeline {self.timeline}: {error}"
                 )
                 self.problems = (Problem(ARCHIVE_FAILING, text),)
-        if self._history_offered and all(map(archive_status.is_segment, self._offers)):
+        if self._history_queued and all(map(archive_status.is_segment, self._pending)):
             notes, self.problems = replace(notes, history=self.timeline), ()
-        left = [*self._offers, *await asyncio.to_thread(archive_status.waiting, config)]
+        left = [*self._pending, *await asyncio.to_thread(archive_status.ready_files, config)]
         size = status.segment_size
         numbers = (segment_number(name, size) for name in left if archive_status.is_segment(name))
         return replace(notes, watermark=min([status.lsn // size, *numbers]), guessed=False)
 
-    async def _offer(self, config: ServerConfig, names: Sequence[str]) -> None:
+    async def _queue(self, config: ServerConfig, names: Sequence[str]) -> None:
         if names:
-            await self._files(archive_status.offer, config, *names)
+            await self._files(archive_status.mark_ready, config, *names)
             for name in names:
-                self._offers.setdefault(name, _Offer()).withdrawn_at = None
+                self._pending.setdefault(name, _PendingFile()).skipped_at_count = None
             self._wake()
 
-    async def _offer_segments(self, config: ServerConfig, status: Status, notes: Notes) -> None:
+    async def _queue_segments(
+        self, config: ServerConfig, status: Status, notes: ArchiveState
+    ) -> None:
         if not (watermark := notes.watermark) or self.timeline == 1:
             return
         if notes.guessed:
@@ -114,7 +118,7 @@ class Inherited:
                 "or take a new base backup"
             )
             await self._files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
-        here, gone = await asyncio.to_thread(self._segments, config, status, watermark)
+        here, gone = await asyncio.to_thread(self._find_segments, config, status, watermark)
         if gone:
             text = (
                 f"WAL segments {gone[0]} to {gone[-1]} may be missing from the archive: the former "
@@ -123,11 +127,11 @@ class Inherited:
             )
             await self._files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
         # The former primary archived in order, and may have got further than this member knows.
-        while here and await lookup.is_copied(config, status.command, here[0]):
-            await self._files(archive_status.finish, config, here.pop(0))
-        await self._offer(config, here)
+        while here and await lookup.is_archived_by_cp(config, status.command, here[0]):
+            await self._files(archive_status.mark_done, config, here.pop(0))
+        await self._queue(config, here)
 
-    def _segments(
+    def _find_segments(
         self, config: ServerConfig, status: Status, watermark: int
     ) -> tuple[list[str], list[str]]:
         """Return the segments from `watermark` to the fork: those in pg_wal, and those missing."""
@@ -136,7 +140,7 @@ class Inherited:
         ends = [entry.switch_lsn // size for entry in timelines.parse_history(history)]
         here, gone = list[str](), list[str]()
         for number in range(watermark, ends[-1] if ends else 0):
-            name = timelines.file_of(history, self.timeline, number, size)
+            name = timelines.segment_in_history(history, self.timeline, number, size)
             try:
                 with open(config.data_dir / "pg_wal" / name, "rb") as file:
                     check_segment(file, name, system_id)
@@ -145,85 +149,87 @@ class Inherited:
                 gone.append(name)
         return here, gone
 
-    async def _offer_history(self, config: ServerConfig, status: Status, done: int) -> bool:
+    async def _queue_history(self, config: ServerConfig, status: Status, done: int) -> bool:
         """Queue the history files above timeline `done`. Return False if it is too early."""
         if self.timeline in (1, done):
             return True
         # Recovery must not find a stub before it can find the real file above.
         own = history_name(self.timeline)
         if not await asyncio.to_thread(archive_status.is_done, config, own):
-            if own not in await asyncio.to_thread(archive_status.waiting, config):
-                await self._files(_offer_unless_done, config, own)  # Archiving was off then.
+            if own not in await asyncio.to_thread(archive_status.ready_files, config):
+                await self._files(_mark_ready_unless_done, config, own)  # Archiving was off then.
                 self._wake()
             return False
         numbers = range(max(2, done + 1) if done < self.timeline else 2, self.timeline)
-        if numbers and (status.failing_on or not status.archived_lately):
+        if numbers and (status.failing_on or not status.archived_recently):
             # A probe cannot tell a missing file from an archive that is down.
             self.needs_success = True
             return False
         history = await asyncio.to_thread((config.data_dir / "pg_wal" / own).read_bytes)
         await self._files(
-            timelines.fill_history, config.data_dir, self.timeline, history, config.owner
+            timelines.write_history_chain, config.data_dir, self.timeline, history, config.owner
         )
         have = await asyncio.to_thread(timelines.history_files, config.data_dir)
         # Highest first, so that recovery finds no stub below a gap. Each batch is queued at once,
         # so that the archiver takes it before this timeline's first segment.
         for top in numbers[::-PROBES]:
             batch = {history_name(n): have[n] for n in numbers if top - PROBES < n <= top}
-            probes = (_lacks(config, status.command, name, own) for name, own in batch.items())
+            probes = (
+                _needs_archiving(config, status.command, name, own) for name, own in batch.items()
+            )
             lacking = [*compress(batch, await asyncio.gather(*probes))]
             if not self.problems and any(is_stub(batch[name]) for name in lacking):
-                await _check_probe(config, status.command, own)
-            await self._offer(config, lacking)
+                await _check_archive_readable(config, status.command, own)
+            await self._queue(config, lacking)
         return True
 
-    async def _withdraw_refused(self, config: ServerConfig, status: Status) -> None:
+    async def _skip_rejected(self, config: ServerConfig, status: Status) -> None:
         """Keep an inherited file from blocking all others: a command like `test ! -f … && cp …`
         fails forever on a file that the archive already has."""
         name = status.failing_on
         if not name or int(name[:8], 16) >= self.timeline:
             return
-        if name not in await asyncio.to_thread(archive_status.waiting, config):
+        if name not in await asyncio.to_thread(archive_status.ready_files, config):
             return
-        offer = self._offers.setdefault(name, _Offer())
-        if await lookup.is_copied(config, status.command, name):
-            await self._files(archive_status.finish, config, name)
+        offer = self._pending.setdefault(name, _PendingFile())
+        if await lookup.is_archived_by_cp(config, status.command, name):
+            await self._files(archive_status.mark_done, config, name)
         else:
-            await self._files(archive_status.withdraw, config, name)
-            offer.withdrawn_at = status.archived_count
+            await self._files(archive_status.unmark_ready, config, name)
+            offer.skipped_at_count = status.archived_count
         self._wake()
 
-    async def _follow_offers(self, config: ServerConfig, status: Status) -> None:
+    async def _update_pending(self, config: ServerConfig, status: Status) -> None:
         """Forget archived files, and queue skipped ones again once another file has succeeded."""
-        names, again = list(self._offers), list[str]()
+        names, again = list(self._pending), list[str]()
         done = (name for name in names if archive_status.is_done(config, name))
         for name in await asyncio.to_thread(list, done):
-            del self._offers[name]
-        for name, offer in list(self._offers.items()):
-            if offer.withdrawn_at is None:
+            del self._pending[name]
+        for name, offer in list(self._pending.items()):
+            if offer.skipped_at_count is None:
                 continue
-            if status.archived_count == offer.withdrawn_at or not status.archived_count:
+            if status.archived_count == offer.skipped_at_count or not status.archived_count:
                 self.needs_success = True
                 continue
-            offer.refusals += 1
+            offer.rejections += 1
             if status.last_archived != name:  # The archiver tries a file three times.
-                if offer.refusals < REFUSALS:
+                if offer.rejections < MAX_REJECTIONS:
                     again.append(name)
                     continue
-                await self._give_up(config, status, name)
-            await self._files(archive_status.finish, config, name)
-            del self._offers[name]
-        await self._offer(config, again)
+                await self._report_rejected(config, status, name)
+            await self._files(archive_status.mark_done, config, name)
+            del self._pending[name]
+        await self._queue(config, again)
 
-    async def _give_up(self, config: ServerConfig, status: Status, name: str) -> None:
+    async def _report_rejected(self, config: ServerConfig, status: Status, name: str) -> None:
         """Report a file that the archive rejects while it accepts others."""
         segment = archive_status.is_segment(name)
-        if segment and not await lookup.has_same(config, status.command, name):
+        if segment and not await lookup.has_identical_file(config, status.command, name):
             text = (
                 f"WAL segment {name} may be missing or incomplete in the archive: archive_command "
                 "fails for it but works for other files; take a new base backup"
             )
-            if not (lookup.reverse(status.command) or config.restore_command):
+            if not (lookup.derive_restore_command(status.command) or config.restore_command):
                 text += ", or check that file; if restore_command is set, the agent checks it"
             await self._files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
         else:
@@ -234,25 +240,29 @@ class Inherited:
             )
 
 
-def _offer_unless_done(config: ServerConfig, name: str) -> None:
+def _mark_ready_unless_done(config: ServerConfig, name: str) -> None:
     if not archive_status.is_done(config, name):
-        archive_status.offer(config, name)
+        archive_status.mark_ready(config, name)
 
 
-async def _check_probe(config: ServerConfig, archive_command: str, archived: str) -> None:
+async def _check_archive_readable(
+    config: ServerConfig, archive_command: str, archived: str
+) -> None:
     """Raise Unavailable if the archive cannot be read right now. Only the first attempt checks
     this: a command that can never read must not keep restores from finding the new timeline."""
-    command = lookup.reverse(archive_command)
-    if command and not await lookup.fetch(config, command, archived):
+    command = lookup.derive_restore_command(archive_command)
+    if command and not await lookup.fetch_history(config, command, archived):
         raise Unavailable("archive", f"{archived} was archived, but could not be read back")
 
 
-async def _lacks(config: ServerConfig, archive_command: str, name: str, own: bytes) -> bool:
+async def _needs_archiving(
+    config: ServerConfig, archive_command: str, name: str, own: bytes
+) -> bool:
     """True if a history file must be archived. Backup tools overwrite a real one with a stub."""
-    if command := lookup.reverse(archive_command):
-        found = await lookup.fetch(config, command, name)
+    if command := lookup.derive_restore_command(archive_command):
+        found = await lookup.fetch_history(config, command, name)
         return not found or (found == STUB and not is_stub(own))
     if not is_stub(own):
         return True
     # restore_command may read another site's archive: a stub there says nothing of this one.
-    return await lookup.fetch(config, config.restore_command, name) in (None, b"", STUB)
+    return await lookup.fetch_history(config, config.restore_command, name) in (None, b"", STUB)

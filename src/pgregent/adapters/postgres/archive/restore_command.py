@@ -20,18 +20,23 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import segments
 from pgregent.adapters.postgres.wal.control_file import backup_start, controldata
 from pgregent.adapters.postgres.wal.segment_files import (
-    PART,
+    MAX_PART,
     NewSegment,
     extra_time,
     install_segment,
 )
 from pgregent.adapters.postgres.wal.segments import format_lsn
-from pgregent.adapters.postgres.wal.timelines import file_of, fill_history, fork_point, is_stub
+from pgregent.adapters.postgres.wal.timelines import (
+    fork_point,
+    is_stub,
+    segment_in_history,
+    write_history_chain,
+)
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import Upstream
 
 COMMAND_S = 300.0
-NOTHING_REPLACED = "0" * 24
+NO_RESTART_POINT = "0" * 24
 """The value of %r. PostgreSQL also passes this name if nothing may be removed from the archive."""
 NOT_FOUND_CODES = (1, 74)
 """The exit codes for a missing file: 1 from cp, pgBackRest and Barman, 74 from WAL-G."""
@@ -50,9 +55,9 @@ class Lineage:
     history: bytes
     segment_size: int
 
-    def file_of(self, number: int) -> str:
+    def segment_name(self, number: int) -> str:
         """Return the name of the file with all WAL of this lineage in segment `number`."""
-        return file_of(self.history, self.timeline, number, self.segment_size)
+        return segment_in_history(self.history, self.timeline, number, self.segment_size)
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,10 +69,10 @@ class Primary(Lineage):
 
 
 @asynccontextmanager
-async def visit(config: ServerConfig, source: Upstream) -> AsyncGenerator[Primary]:
+async def primary_session(config: ServerConfig, source: Upstream) -> AsyncGenerator[Primary]:
     """Connect to `source`. Raises Unavailable, also if it is not a primary."""
     async with sql.session(
-        sql.Server(source.host, source.port), config.visitor, timeout=5.0
+        sql.Server(source.host, source.port), config.remote_role, timeout=5.0
     ) as conn:
         status = await status_queries.observe(conn)
         if status.in_recovery:
@@ -77,17 +82,17 @@ async def visit(config: ServerConfig, source: Upstream) -> AsyncGenerator[Primar
         yield Primary(status.system_identifier, status.timeline, history, size, source.name, conn)
 
 
-async def complete(config: ServerConfig, data_dir: Path, source: Upstream) -> None:
+async def complete_backup(config: ServerConfig, data_dir: Path, source: Upstream) -> None:
     """Add all WAL since the start of the backup in `data_dir`, from the archive or else from
     `source`. Raises Refused, Unavailable."""
-    async with visit(config, source) as primary:
-        number = await asyncio.to_thread(_first_segment, config, data_dir, primary)
+    async with primary_session(config, source) as primary:
+        number = await asyncio.to_thread(_prepare_backup, config, data_dir, primary)
         size = primary.segment_size
         while (end := (await status_queries.observe(primary.conn)).flush_lsn) > number * size:
-            name = primary.file_of(number)
+            name = primary.segment_name(number)
             try:
                 path = await fetch(config, data_dir, name)
-                await asyncio.to_thread(place, config, path, name, primary)
+                await asyncio.to_thread(install, config, path, name, primary)
             except Refused as error:
                 # The primary may still lose WAL that it has not flushed.
                 flushed = min(end - number * size, size)
@@ -103,8 +108,10 @@ async def download(
     Return False if the primary has removed the segment. Raises Refused, Unavailable."""
     name, size = path.name, primary.segment_size
     with await asyncio.to_thread(NewSegment, path, config.owner) as segment:
-        for start in range(0, length, PART):
-            part = await wal_queries.read_wal(primary.conn, name, start, min(PART, length - start))
+        for start in range(0, length, MAX_PART):
+            part = await wal_queries.read_wal(
+                primary.conn, name, start, min(MAX_PART, length - start)
+            )
             if not part:
                 return False
             await asyncio.to_thread(segment.write, start, part)
@@ -112,7 +119,7 @@ async def download(
     return True
 
 
-def beginning(config: ServerConfig, data_dir: Path, system_id: int) -> tuple[int, int]:
+def check_backup(config: ServerConfig, data_dir: Path, system_id: int) -> tuple[int, int]:
     """Return the backup's start LSN and timeline. Raises Refused if it is from another cluster."""
     start = backup_start(data_dir)
     found = controldata(config.bin_dir, data_dir).system_identifier
@@ -124,24 +131,24 @@ def beginning(config: ServerConfig, data_dir: Path, system_id: int) -> tuple[int
     return start
 
 
-def _first_segment(config: ServerConfig, data_dir: Path, primary: Primary) -> int:
+def _prepare_backup(config: ServerConfig, data_dir: Path, primary: Primary) -> int:
     """Write the primary's history files into the backup, and return the backup's first segment.
     Raises Refused if the backup is not on the primary's timeline history."""
-    start, timeline = beginning(config, data_dir, primary.system_id)
+    start, timeline = check_backup(config, data_dir, primary.system_id)
     fork = fork_point(primary.history, timeline)
     if timeline != primary.timeline and (fork is None or start > fork):
         raise Refused(
             f"the backup starts at {format_lsn(start)} on timeline {timeline}, which is not in the "
             f"timeline history of {primary.name}: take a new backup"
         )
-    keep_history(config, data_dir, primary)
+    write_history(config, data_dir, primary)
     return start // primary.segment_size
 
 
-def keep_history(config: ServerConfig, data_dir: Path, lineage: Lineage) -> None:
+def write_history(config: ServerConfig, data_dir: Path, lineage: Lineage) -> None:
     """Write the history files that recovery needs to find the timeline. Raises Refused."""
     if not is_stub(lineage.history):
-        fill_history(data_dir, lineage.timeline, lineage.history, config.owner)
+        write_history_chain(data_dir, lineage.timeline, lineage.history, config.owner)
 
 
 async def fetch(
@@ -152,13 +159,13 @@ async def fetch(
         raise Refused("postgresql.recovery_conf.restore_command is not set")
     path = data_dir.absolute() / "pg_wal" / "RECOVERYXLOG"
     path.unlink(missing_ok=True)
-    given = {"f": name, "p": str(path), "r": NOTHING_REPLACED}
+    placeholders = {"f": name, "p": str(path), "r": NO_RESTART_POINT}
     try:
         await tools.run_command(
-            tools.in_data_dir(data_dir, config.restore_command, given),
-            tools.places(data_dir),
+            tools.shell_argv(data_dir, config.restore_command, placeholders),
+            tools.data_dir_environment(data_dir),
             config.owner,
-            last_words=config.state_dir / "restore_command.out",
+            output_file=config.state_dir / "restore_command.out",
             timeout=timeout + extra_time_for(data_dir, name),
         )
     except Refused as error:
@@ -173,6 +180,6 @@ def extra_time_for(data_dir: Path, name: str) -> float:
     return 0.0 if name.endswith(".history") else extra_time(segments.segment_size(data_dir))
 
 
-def place(config: ServerConfig, path: Path, name: str, lineage: Lineage) -> None:
+def install(config: ServerConfig, path: Path, name: str, lineage: Lineage) -> None:
     """Install the file that was fetched to `path` as the segment `name`. Raises Refused."""
     install_segment(path, path.with_name(name), config.owner, lineage.system_id, archived=True)

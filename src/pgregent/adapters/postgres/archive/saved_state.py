@@ -11,7 +11,7 @@ FILE = "archiving.json"
 
 
 @dataclass(frozen=True, slots=True)
-class Notes:
+class ArchiveState:
     """What is known about the archive of the cluster `system_id`. 0 means unknown."""
 
     system_id: int = 0
@@ -23,16 +23,16 @@ class Notes:
     """True if the upstream could not be queried, so that lower segments may not be archived."""
 
 
-def read(state_dir: Path) -> Notes:
+def read(state_dir: Path) -> ArchiveState:
     """Return the saved state; an empty one if the file is missing or damaged."""
     try:
         found = json.loads((state_dir / FILE).read_bytes())
         numbers = int(found["system_id"]), int(found["watermark"]), int(found["history"])
-        return Notes(*numbers, guessed=bool(found.get("guessed")))
+        return ArchiveState(*numbers, guessed=bool(found.get("guessed")))
     except (OSError, ValueError, KeyError, TypeError):
-        return Notes()
+        return ArchiveState()
 
 
-def write(state_dir: Path, notes: Notes) -> None:
+def write(state_dir: Path, notes: ArchiveState) -> None:
     """Replace the saved state durably. Raises Refused."""
     write_file(state_dir / FILE, json.dumps(asdict(notes)) + "\n")

@@ -5,7 +5,7 @@ import time
 from dataclasses import replace
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.archive.saved_state import Notes
+from pgregent.adapters.postgres.archive.saved_state import ArchiveState
 from pgregent.adapters.postgres.queries import archive as archive_queries
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries.archive import Status
@@ -13,10 +13,10 @@ from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import Upstream
 
-FREE_SLOTS = 4
+MIN_FREE_SLOTS = 4
 """The slot is created only if this many are free: the slots of members and consumers come first."""
-STREAMED_PATIENCE = 60.0
-RESTORED_PATIENCE = 3.0
+STREAMED_TIMEOUT = 60.0
+RESTORED_TIMEOUT = 3.0
 """Seconds without an answer from the upstream after which WAL that still arrives, by streaming or
 from the archive, advances the watermark."""
 
@@ -30,40 +30,45 @@ class Watermark:
         self._answered_at = time.monotonic()
         self._end = 0
         """The segment in which this standby's WAL ended at the last call."""
-        self.refused = False
+        self.query_failed = False
         """True if the upstream did not answer at the last call."""
 
-    async def learn(
-        self, config: ServerConfig, status: Status, upstream: Upstream | None, notes: Notes
-    ) -> Notes:
+    async def update(
+        self, config: ServerConfig, status: Status, upstream: Upstream | None, notes: ArchiveState
+    ) -> ArchiveState:
         """Return the state with the current watermark."""
         before, self._end = self._end, max(status.lsn, status.receive_lsn) // status.segment_size
         if upstream is not None and not upstream.host:
             return replace(notes, watermark=self._end, guessed=False)  # It reads the archive.
-        self.refused = True
+        self.query_failed = True
         if upstream is not None:
             with contextlib.suppress(Refused, Unavailable):
-                if found := await self._ask(config, sql.Server(upstream.host, upstream.port)):
+                if found := await self._query(config, sql.Server(upstream.host, upstream.port)):
                     self._answered_at = time.monotonic()
                     return replace(notes, watermark=found, guessed=False)
-                self.refused = False  # It is a standby that keeps no WAL for the archive itself.
+                self.query_failed = (
+                    False  # It is a standby that keeps no WAL for the archive itself.
+                )
             await self.close()
         # A dead upstream sends no WAL. One that does must not make the slot fill the disk.
         restored = config.restore_command and status.lsn > status.receive_lsn
-        patience = RESTORED_PATIENCE if restored else STREAMED_PATIENCE
-        if 0 < before < self._end and time.monotonic() - self._answered_at > patience:
+        timeout = RESTORED_TIMEOUT if restored else STREAMED_TIMEOUT
+        if 0 < before < self._end and time.monotonic() - self._answered_at > timeout:
             return replace(notes, watermark=self._end, guessed=not restored)
         return replace(notes, watermark=notes.watermark or self._end)
 
-    async def _ask(self, config: ServerConfig, server: sql.Server) -> int:
+    async def _query(self, config: ServerConfig, server: sql.Server) -> int:
         if self._conn is None or server != self._server:
             await self.close()
             self._conn = await sql.connect(
-                server, config.visitor, timeout=2.0, superuser=config.visitor is config.superuser
+                server,
+                config.remote_role,
+                timeout=2.0,
+                superuser=config.remote_role is config.superuser,
             )
             self._server = server
-        found = await archive_queries.watermark(self._conn)
-        if self._conn.info.dbname == sql.SPARE_DATABASE:
+        found = await archive_queries.oldest_unarchived_segment(self._conn)
+        if self._conn.info.dbname == sql.FALLBACK_DATABASE:
             await self.close()  # A session in template1 blocks CREATE DATABASE.
         return found
 
@@ -74,11 +79,13 @@ class Watermark:
             await sql.close(conn)
 
 
-async def keep(conn: sql.Connection, config: ServerConfig, status: Status, watermark: int) -> None:
+async def retain_wal(
+    conn: sql.Connection, config: ServerConfig, status: Status, watermark: int
+) -> None:
     """Keep WAL from the segment `watermark` on; none if that is 0. Raises Refused, Unavailable."""
     wanted = watermark > 0 and config.use_slots
     if status.slot_lsn is None:
-        if wanted and status.free_slots >= FREE_SLOTS:
+        if wanted and status.free_slots >= MIN_FREE_SLOTS:
             await slot_queries.create_slot(conn, ARCHIVE_SLOT)
     elif not wanted or not status.slot_lsn or not status.free_slots:
         await slot_queries.drop_slot(conn, ARCHIVE_SLOT)

@@ -16,7 +16,12 @@ from pathlib import Path
 
 from pgregent.adapters.dns import is_address
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.atomic_files import fsync_dir, group_reads, refusing, write_file
+from pgregent.adapters.postgres.atomic_files import (
+    file_errors,
+    fsync_dir,
+    has_group_access,
+    write_file,
+)
 from pgregent.adapters.postgres.conf import hba
 from pgregent.adapters.postgres.conf_format import HBA_CONF, HEADER, IDENT_CONF
 from pgregent.adapters.postgres.server_config import DEFAULT_HBA, ServerConfig
@@ -38,69 +43,69 @@ def write_hba(config: ServerConfig, *, open_to_clients: bool) -> None:
     Refused."""
     file = config.conf_dir / HBA_CONF
     if config.pg_hba:
-        block = "" if open_to_clients else _block(config, config.pg_hba, "")
-        text = conf_format.lines_conf(config.pg_hba).replace(HEADER, HEADER + block, 1)
-        _keep_operators(config, file)
+        block = "" if open_to_clients else _closing_block(config, config.pg_hba, "")
+        text = conf_format.records_conf(config.pg_hba).replace(HEADER, HEADER + block, 1)
+        _back_up_operator_file(config, file)
         _write(config, file, text, durably=False)
         return
-    with refusing("could not read or write", file):
-        _write_operators(config, file, open_to_clients)
+    with file_errors("could not read or write", file):
+        _update_operator_hba(config, file, open_to_clients)
 
 
-def _keep_operators(config: ServerConfig, file: Path) -> None:
+def _back_up_operator_file(config: ServerConfig, file: Path) -> None:
     """Back up a file that has records and that no agent wrote, as *.base.conf, *.base.2.conf and so
     on. Raises Refused."""
-    with refusing("could not read"):
-        if not file.exists() or conf_format.is_agents(file):
+    with file_errors("could not read"):
+        if not file.exists() or conf_format.is_written_by_agent(file):
             return
-        text = _opened(config, _read(file))
+        text = _without_block(config, _read(file))
         if not any(line.partition("#")[0].strip() for line in text.splitlines()):
             return
         suffixes = (f".base.{n}.conf" if n > 1 else ".base.conf" for n in itertools.count(1))
-        kept = next(
+        backup = next(
             p for p in map(file.with_suffix, suffixes) if not p.exists() or _read(p) == text
         )
-    _write(config, kept, text)
-    log.warning("replacing %s with the configured lines; the old file is %s", file, kept.name)
+    _write(config, backup, text)
+    log.warning("replacing %s with the configured lines; the old file is %s", file, backup.name)
 
 
-def _write_operators(config: ServerConfig, file: Path, open_to_clients: bool) -> None:
+def _update_operator_hba(config: ServerConfig, file: Path, open_to_clients: bool) -> None:
     if not file.exists():
-        _write(config, file, _in_place_of_missing(config))
-    found = _read(file)
-    link = _link(file, found)
-    text = _opened(config, _read(file.parent / link) if link else found)
+        _write(config, file, _default_hba(config))
+    current = _read(file)
+    link = _link_target(file, current)
+    text = _without_block(config, _read(file.parent / link) if link else current)
     _copy_for_clones(config, file, text, linked=bool(link))
     if link and open_to_clients:
         if not file.is_symlink():
-            temporary = _temporary(file)
+            temporary = _clear_temporary(file)
             temporary.symlink_to(link)
             _rename(temporary, file)
         return
     if not open_to_clients:
-        text = _block(config, text.splitlines(), link) + text
-    if text != found:
+        text = _closing_block(config, text.splitlines(), link) + text
+    if text != current:
         _replace(file, text)
 
 
-def _block(config: ServerConfig, lines: Sequence[str], link: str) -> str:
-    records = hba.closing(lines, _roles(config), major=config.major, folder=config.conf_dir)
+def _closing_block(config: ServerConfig, lines: Sequence[str], link: str) -> str:
+    records = hba.closing_records(lines, _roles(config), major=config.major, folder=config.conf_dir)
     return _BEGIN + (f"{_LINK}{link}\n" if link else "") + _text(records) + _END
 
 
 def _roles(config: ServerConfig) -> tuple[str, str]:
-    return config.superuser.user, config.rewinder.user
+    return config.superuser.user, config.rewind_role.user
 
 
-def _opened(config: ServerConfig, text: str) -> str:
+def _without_block(config: ServerConfig, text: str) -> str:
     """Return the text without the closing block and without pgregent's header."""
     own = _BLOCK.sub("", text)
-    if own.startswith(HEADER) and hba.is_closed_whole(own.splitlines(), _roles(config)):
+    if own.startswith(HEADER) and hba.is_legacy_closed_file(own.splitlines(), _roles(config)):
         return _text(config.bootstrap_hba or DEFAULT_HBA)  # What 0.1.0 would have written.
     return own.removeprefix(HEADER)
 
 
-def _link(file: Path, text: str) -> str:
+def _link_target(file: Path, text: str) -> str:
     """Return the target of the symbolic link that the file is, or was before it was closed; empty
     if there is none on this host. The target is never written: it may be shared or read-only."""
     if file.is_symlink():
@@ -109,77 +114,77 @@ def _link(file: Path, text: str) -> str:
     return link if link and (file.parent / link).exists() else ""
 
 
-def _in_place_of_missing(config: ServerConfig) -> str:
+def _default_hba(config: ServerConfig) -> str:
     """Return the content for a missing pg_hba.conf: a new config_dir is empty, and some backups
     omit the file."""
-    if (found := _inherited(config, HBA_CONF)) is not None:
-        return _opened(config, found)
+    if (found := _read_copy(config, HBA_CONF)) is not None:
+        return _without_block(config, found)
     log.warning("%s is missing: creating it as for a new cluster", config.conf_dir / HBA_CONF)
     if config.superuser.password and config.initdb_hba:
         # The operator may have removed initdb's `trust` long ago.
-        asking = [re.sub(" trust$", " scram-sha-256", line) for line in config.initdb_hba]
-        return _text((*asking, *config.first_hba[len(asking) :]))
-    return _text(config.first_hba)
+        with_password = [re.sub(" trust$", " scram-sha-256", line) for line in config.initdb_hba]
+        return _text((*with_password, *config.initial_hba[len(with_password) :]))
+    return _text(config.initial_hba)
 
 
 def write_ident(config: ServerConfig) -> None:
     """Write the configured lines, if any, to pg_ident.conf. Raises Refused."""
     file = config.conf_dir / IDENT_CONF
     if config.pg_ident:
-        _keep_operators(config, file)
-        _write(config, file, conf_format.lines_conf(config.pg_ident))
+        _back_up_operator_file(config, file)
+        _write(config, file, conf_format.records_conf(config.pg_ident))
         return
-    with refusing("could not read or write", file):
+    with file_errors("could not read or write", file):
         if not file.exists():
-            _write(config, file, _inherited(config, IDENT_CONF) or "")
-        if (found := _read(file)).startswith(HEADER):
-            _replace(file, found.removeprefix(HEADER))
-        _copy_for_clones(config, file, found, linked=file.is_symlink())
+            _write(config, file, _read_copy(config, IDENT_CONF) or "")
+        if (current := _read(file)).startswith(HEADER):
+            _replace(file, current.removeprefix(HEADER))
+        _copy_for_clones(config, file, current, linked=file.is_symlink())
 
 
-def begin(config: ServerConfig, fresh: Path) -> None:
+def write_first_hba(config: ServerConfig, fresh: Path) -> None:
     """Write the first pg_hba.conf of a new cluster, whose data directory is still at `fresh`. As in
     Patroni, a backup's file is kept, with bootstrap.pg_hba appended. Raises Refused."""
-    own = fresh / HBA_CONF
+    file = fresh / HBA_CONF
     if config.pg_hba:
         if config.restoration is None:
-            _write(config, own, conf_format.lines_conf(config.pg_hba), fresh)
+            _write(config, file, conf_format.records_conf(config.pg_hba), fresh)
         return
-    with refusing("could not read or write"):
-        if config.restoration is None or not own.exists():
-            _write(config, own, _text(config.first_hba), fresh)
-        elif _lets_agent_in(config, _opened(config, _read(own))):
-            _append(config, own)
+    with file_errors("could not read or write"):
+        if config.restoration is None or not file.exists():
+            _write(config, file, _text(config.initial_hba), fresh)
+        elif _accepts_agent(config, _without_block(config, _read(file))):
+            _append(config, file)
         else:
-            kept = own.rename(own.with_suffix(".base.conf"))
+            backup = file.rename(file.with_suffix(".base.conf"))
             log.warning(
-                "the backup's %s would reject the agent: renamed it to %s", HBA_CONF, kept.name
+                "the backup's %s would reject the agent: renamed it to %s", HBA_CONF, backup.name
             )
-            _write(config, own, _text(config.first_hba), fresh)
+            _write(config, file, _text(config.initial_hba), fresh)
 
 
-def join(config: ServerConfig) -> None:
+def append_bootstrap_hba(config: ServerConfig) -> None:
     """Append bootstrap.pg_hba to the file in config_dir, if this member's server has never started.
     Raises Refused."""
     if config.pg_hba or config.config_dir is None:
         return
-    with refusing("could not read or write"):
+    with file_errors("could not read or write"):
         has_run = (config.config_dir / conf_format.BASE_CONF).exists()
         if not has_run and (file := config.config_dir / HBA_CONF).exists():
             _append(config, file)
 
 
-def _lets_agent_in(config: ServerConfig, text: str) -> bool:
+def _accepts_agent(config: ServerConfig, text: str) -> bool:
     host = "127.0.0.1" if config.tcp_host == "localhost" else config.tcp_host
     address = "" if config.use_unix_socket else host if is_address(host) else None
     superuser = config.superuser
-    login = hba.Login(superuser.user, "postgres", address, superuser.proves_itself)
+    login = hba.Login(superuser.user, "postgres", address, superuser.has_secret)
     return hba.may_log_in(text.splitlines(), login)
 
 
 def _append(config: ServerConfig, file: Path) -> None:
     """Add the lines of bootstrap.pg_hba that the file lacks."""
-    text = _opened(config, _read(file))
+    text = _without_block(config, _read(file))
     added = [line for line in config.bootstrap_hba if line not in text.splitlines()]
     if added and not file.is_symlink():
         _replace(file, text.removesuffix("\n") + "\n" + _text(added))
@@ -188,20 +193,20 @@ def _append(config: ServerConfig, file: Path) -> None:
 def _copy_for_clones(config: ServerConfig, file: Path, text: str, *, linked: bool) -> None:
     """Keep a copy in the data directory of a file that pg_basebackup would skip: one in config_dir,
     or a symbolic link."""
-    copy = _copy_of(config, file.name)
+    copy = _copy_path(config, file.name)
     if config.config_dir is None and not linked:
         copy.unlink(missing_ok=True)
     elif not copy.exists() or _read(copy) != text:
         _write(config, copy, text)
 
 
-def _copy_of(config: ServerConfig, name: str) -> Path:
+def _copy_path(config: ServerConfig, name: str) -> Path:
     return (config.data_dir / name).with_suffix(".copy.conf")
 
 
-def _inherited(config: ServerConfig, name: str) -> str | None:
+def _read_copy(config: ServerConfig, name: str) -> str | None:
     """Return the data directory's copy of a missing file, if it has one."""
-    files = (_copy_of(config, name), config.data_dir / name)
+    files = (_copy_path(config, name), config.data_dir / name)
     return next((_read(file) for file in files if file.exists()), None)
 
 
@@ -222,25 +227,25 @@ def _write(
     durably: bool = True,
 ) -> None:
     content = text.encode("utf-8", "surrogateescape")
-    group = group_reads(data_dir or config.data_dir)
-    write_file(file, content, config.owner, durably=durably, group_reads=group)
+    group = has_group_access(data_dir or config.data_dir)
+    write_file(file, content, config.owner, durably=durably, group_access=group)
 
 
 def _replace(file: Path, text: str) -> None:
     """Replace the operator's file atomically and durably, keeping its mode and owner."""
-    found, temporary = file.stat(), _temporary(file)
+    status, temporary = file.stat(), _clear_temporary(file)
     fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     with open(fd, "wb") as new:
         if os.geteuid() == 0:
-            os.fchown(fd, found.st_uid, found.st_gid)
-        os.fchmod(fd, stat.S_IMODE(found.st_mode))
+            os.fchown(fd, status.st_uid, status.st_gid)
+        os.fchmod(fd, stat.S_IMODE(status.st_mode))
         new.write(text.encode("utf-8", "surrogateescape"))
         new.flush()
         os.fsync(fd)
     _rename(temporary, file)
 
 
-def _temporary(file: Path) -> Path:
+def _clear_temporary(file: Path) -> Path:
     path = file.with_name(f".{file.name}.pgregent")
     path.unlink(missing_ok=True)
     return path

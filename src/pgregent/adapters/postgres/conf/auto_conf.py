@@ -4,29 +4,29 @@ import re
 from collections.abc import Collection
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner, group_reads, refusal, write_file
-from pgregent.adapters.postgres.conf_format import AUTO_CONF, OWNED_PARAMETERS, REMOVED
+from pgregent.adapters.postgres.atomic_files import Owner, file_error, has_group_access, write_file
+from pgregent.adapters.postgres.conf_format import AUTO_CONF, OWNED_PARAMETERS, REMOVED_HEADER
 
 _SETTING = re.compile(r"\s*([A-Za-z_][\w$.]*)\s*(?:=\s*|\s)(.*)")
 _VALUE = re.compile(r"'((?:[^']|'')*)'|([^\s#]+)")
 
 
-def in_auto_conf(
+def read_owned_settings(
     data_dir: Path, owned: Collection[str] = OWNED_PARAMETERS
 ) -> tuple[tuple[str, str], ...]:
     """Return (name, raw value) for each `owned` parameter that ALTER SYSTEM has set. Raises Refused
     if postgresql.auto.conf cannot be read."""
-    return tuple(found for _, found in _auto_conf(data_dir) if found and found[0] in owned)
+    return tuple(found for _, found in _read_lines(data_dir) if found and found[0] in owned)
 
 
-def values_in(text: str) -> dict[str, str]:
+def parse_settings(text: str) -> dict[str, str]:
     """Return the settings in a configuration file's text, ignoring included files."""
     found = (_SETTING.fullmatch(line) for line in text.splitlines())
     values = ((f[1].lower(), _VALUE.match(f[2])) for f in found if f)
     return {name: (v[2] or v[1]).replace("''", "'") for name, v in values if v}
 
 
-def _auto_conf(data_dir: Path) -> list[tuple[str, tuple[str, str] | None]]:
+def _read_lines(data_dir: Path) -> list[tuple[str, tuple[str, str] | None]]:
     """Return each line of postgresql.auto.conf with the name and raw value that it sets, if any."""
     path = data_dir / AUTO_CONF
     try:
@@ -34,7 +34,7 @@ def _auto_conf(data_dir: Path) -> list[tuple[str, tuple[str, str] | None]]:
     except FileNotFoundError:
         return []
     except OSError as error:
-        raise refusal(error, f"could not read {path}") from error
+        raise file_error(error, f"could not read {path}") from error
     found = ((line, _SETTING.fullmatch(line.rstrip("\r\n"))) for line in lines)
     return [(line, (f[1].lower(), f[2].strip()) if f else None) for line, f in found]
 
@@ -42,7 +42,7 @@ def _auto_conf(data_dir: Path) -> list[tuple[str, tuple[str, str] | None]]:
 def strip_auto_conf(
     data_dir: Path,
     owner: Owner | None = None,
-    kept_in: Path | None = None,
+    backup: Path | None = None,
     also: Collection[str] = (),
 ) -> tuple[tuple[str, str], ...]:
     """Remove OWNED_PARAMETERS and `also` from postgresql.auto.conf, and return (name, raw value)
@@ -50,14 +50,14 @@ def strip_auto_conf(
 
     Raises Refused if one of the files cannot be read or written.
     """
-    stripped = in_auto_conf(data_dir, OWNED_PARAMETERS.union(also))
+    stripped = read_owned_settings(data_dir, OWNED_PARAMETERS.union(also))
     if not stripped:
         return ()
     removed = "".join(f"{name} = {value}\n" for name, value in stripped)
-    if kept_in is not None:
-        before = kept_in.read_text("utf-8", "surrogateescape") if kept_in.exists() else REMOVED
-        write_file(kept_in, (before + removed).encode("utf-8", "surrogateescape"))
-    lines = [line for line, found in _auto_conf(data_dir) if not found or found not in stripped]
+    if backup is not None:
+        before = backup.read_text("utf-8", "surrogateescape") if backup.exists() else REMOVED_HEADER
+        write_file(backup, (before + removed).encode("utf-8", "surrogateescape"))
+    lines = [line for line, found in _read_lines(data_dir) if not found or found not in stripped]
     text = "".join(lines).encode("utf-8", "surrogateescape")
-    write_file(data_dir / AUTO_CONF, text, owner, group_reads=group_reads(data_dir))
+    write_file(data_dir / AUTO_CONF, text, owner, group_access=has_group_access(data_dir))
     return stripped

@@ -5,9 +5,9 @@ from collections.abc import Mapping
 
 from pgregent.adapters.postgres import conf_format, slot_files, sql
 from pgregent.adapters.postgres.atomic_files import (
-    group_reads,
-    overwrite,
-    refusing,
+    file_errors,
+    has_group_access,
+    overwrite_in_place,
     remove_file,
     set_owner,
     write_file,
@@ -26,16 +26,16 @@ from pgregent.adapters.postgres.conf.access_files import write_hba
 from pgregent.adapters.postgres.conf.passfile import pass_entries
 from pgregent.adapters.postgres.postmaster import remove_stale_pid_file
 from pgregent.adapters.postgres.server_config import (
-    DECODING_PARAMETERS,
     DEFAULT_PARAMETERS,
+    LOGICAL_PARAMETERS,
     ServerConfig,
-    raise_to_primarys,
+    raise_to_primary_values,
 )
 from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
 from pgregent.adapters.postgres.wal import torn_record
 from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
-from pgregent.adapters.postgres.wal.first_segment import fill_holes
-from pgregent.adapters.postgres.wal.timelines import remove_late_stubs
+from pgregent.adapters.postgres.wal.first_segment import complete_first_segments
+from pgregent.adapters.postgres.wal.timelines import remove_trailing_stubs
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import Upstream
 
@@ -43,9 +43,9 @@ log = logging.getLogger("pgregent")
 
 REMOVED_CONF = "alter-system.removed.conf"
 """The file in the state directory that keeps the lines removed from postgresql.auto.conf."""
-NO_TRIGGER_FILE = 16
+NO_TRIGGER_FILE_SINCE = 16
 """The first major version of PostgreSQL without the parameter promote_trigger_file."""
-_NOT_FROM_ENVIRONMENT = {
+_ENVIRONMENT_OVERRIDES = {
     "password": "",
     "hostaddr": "",
     "options": "",
@@ -67,29 +67,29 @@ def prepare_start(
     """Prepare the data directory for a start, as a standby or as a primary that is closed to
     clients. Return True if a standby's parameters were raised to its primary's values."""
     owner, data = config.owner, config.data_dir
-    post_bootstrap.refuse_begun(data)
+    post_bootstrap.check_not_failed(data)
     remove_stale_pid_file(data, config.state_dir)
-    local_files.put_back(config)
+    local_files.restore(config)
     _make_socket_dir(config)
     if not config.conf_dir.exists():
         # The operator's restore command could have created it, but has not.
-        with refusing("could not create config_dir", config.conf_dir):
+        with file_errors("could not create config_dir", config.conf_dir):
             config.conf_dir.mkdir(mode=0o700)
             set_owner(config.conf_dir, owner)
-    conf_format.keep_base(config.conf_dir, data, owner)
+    conf_format.ensure_base_conf(config.conf_dir, data, owner)
     strip_auto_conf(config)
     control = controldata(config.bin_dir, data) if standby else None
     raised = write_static(config, control)
-    if why := log_files.unusable(config):
+    if why := log_files.collector_problem(config):
         log.warning("%s", why)
     socket_dirs.prepare(config, _socket_directories(config))
     write_hba(config, open_to_clients=standby)
     write_role(config, label, names, upstream, standbys=standbys)
     slot_files.set_flags(config)
-    remove_late_stubs(data)
+    remove_trailing_stubs(data)
     if control is not None:
-        fill_holes(data)
-        torn_record.cut(data, control.redo_lsn)
+        complete_first_segments(data)
+        torn_record.erase(data, control.redo_lsn)
     for signal_file in ("promote", "promote.signal", "fallback_promote"):
         remove_file(data / signal_file)
     conf_format.set_standby_signal(data, standby, owner)
@@ -105,26 +105,26 @@ def write_static(
     values where required, and the result is True if any was. `segment_size` overrides the data
     directory's.
     """
-    include = _included(config)
+    include = _included_file(config)
     if config.custom_conf is not None:
         # Include a copy of the operator's file that PostgreSQL's parser has accepted. A later error
         # in the original would keep the server from reloading its upstream and synchronous
         # standbys.
         _write(config, include, config.custom_conf)
     parameters = config.all_parameters(config.name)
-    raised = control is not None and raise_to_primarys(parameters, control)
-    if config.major < NO_TRIGGER_FILE:
+    raised = control is not None and raise_to_primary_values(parameters, control)
+    if config.major < NO_TRIGGER_FILE_SINCE:
         parameters["promote_trigger_file"] = ""
-    if log_files.unusable(config):
+    if log_files.collector_problem(config):
         parameters["logging_collector"] = "off"
-    there = slot_files.logical(config.data_dir)
-    if config.decoding_slots or there & (
-        slot_files.made(config) | slot_files.tracked(config).names
+    logical_slots = slot_files.logical_slot_names(config.data_dir)
+    if config.logical_slots or logical_slots & (
+        slot_files.read_created(config) | slot_files.read_tracked(config).names
     ):
-        parameters |= DECODING_PARAMETERS
+        parameters |= LOGICAL_PARAMETERS
         if config.major >= FAILOVER_SINCE:
             parameters["sync_replication_slots"] = "off"  # It fails on the agent's slot copies.
-    elif there:
+    elif logical_slots:
         # With a logical slot, PostgreSQL does not start at a lower wal_level.
         parameters["wal_level"] = "logical"
     if config.config_dir is not None:
@@ -140,12 +140,12 @@ def write_static(
 
 
 def _write(config: ServerConfig, name: str, text: str | bytes, *, durably: bool = True) -> None:
-    group = group_reads(config.data_dir)
+    group = has_group_access(config.data_dir)
     file = config.conf_dir / name
-    write_file(file, text, config.owner, durably=durably, group_reads=group)
+    write_file(file, text, config.owner, durably=durably, group_access=group)
 
 
-def _included(config: ServerConfig) -> str:
+def _included_file(config: ServerConfig) -> str:
     return conf_format.BASE_CONF if config.custom_conf is None else conf_format.CUSTOM_CONF
 
 
@@ -153,31 +153,31 @@ def _socket_directories(config: ServerConfig) -> str:
     given = config.socket_directories
     if "unix_socket_directories" in config.parameters:
         return given
-    own = socket_dirs.default(config, config.conf_dir / _included(config))
+    own = socket_dirs.default_directories(config, config.conf_dir / _included_file(config))
     return ", ".join(filter(None, (config.outside_data_dir(own), given)))
 
 
 def strip_auto_conf(config: ServerConfig, *also: str) -> None:
     """Undo ALTER SYSTEM for the parameters that the agent manages, and for `also`."""
-    kept_in = config.state_dir / REMOVED_CONF
-    stripped = auto_conf.strip_auto_conf(config.data_dir, config.owner, kept_in, also)
+    backup = config.state_dir / REMOVED_CONF
+    stripped = auto_conf.strip_auto_conf(config.data_dir, config.owner, backup, also)
     if stripped:
         names = ", ".join(dict.fromkeys(name for name, _ in stripped))
         log.warning(
             "ALTER SYSTEM cannot set %s under pgregent: moved the lines from %s to %s; set "
             "cluster-wide parameters in the dynamic configuration",
-            *(names, conf_format.AUTO_CONF, kept_in),
+            *(names, conf_format.AUTO_CONF, backup),
         )
 
 
 def _make_socket_dir(config: ServerConfig) -> None:
     directory = config.socket_dir
-    if config.own_sockets in config.socket_directories:
+    if config.relative_socket_dir in config.socket_directories:
         directory.mkdir(mode=0o755, exist_ok=True)
         # No server runs, so these files are stale. If another process has reused the pid in a lock
         # file, PostgreSQL does not start.
-        for left in directory.glob(".s.PGSQL.*"):
-            remove_file(left)
+        for stale in directory.glob(".s.PGSQL.*"):
+            remove_file(stale)
         set_owner(directory, config.owner)
 
 
@@ -188,7 +188,7 @@ def write_role(
     upstream: Upstream | None,
     *,
     slot: bool = True,
-    at_once: bool = False,
+    no_apply_delay: bool = False,
     read_only: bool = False,
     standbys: tuple[str, ...] = (),
 ) -> None:
@@ -198,7 +198,7 @@ def write_role(
     this member's slot. `standbys`: the members that must have a commit before logical consumers get
     it. See conf_format.Role for `no_apply_delay` and `read_only`.
     """
-    strip_auto_conf(config, *(["recovery_min_apply_delay"] if at_once else []))
+    strip_auto_conf(config, *(["recovery_min_apply_delay"] if no_apply_delay else []))
     if upstream is None or config.nostream or not upstream.host:
         config.passfile.unlink(missing_ok=True)
         # PostgreSQL itself runs restore_command for the upstream cluster's WAL, since no commit
@@ -208,9 +208,9 @@ def write_role(
             restore_command=restore,
             synchronous_standby_names=names,
             from_archive=upstream is not None,
-            at_once=at_once,
+            no_apply_delay=no_apply_delay,
             read_only=read_only,
-            awaited_slots=_awaited_slots(config, standbys),
+            synchronized_slots=_synchronized_slots(config, standbys),
         )
     else:
         entries = conf_format.pass_file(pass_entries(upstream, config.replication))
@@ -222,12 +222,16 @@ def write_role(
             config.replication.user,
             config.passfile,
             label,
-            {**_NOT_FROM_ENVIRONMENT, **config.replication.options, **_among_hosts(upstream)},
+            {
+                **_ENVIRONMENT_OVERRIDES,
+                **config.replication.options,
+                **_host_selection_options(upstream),
+            },
         )
-        own = config.slot_of(config.name) if slot and config.use_slots else ""
+        own_slot = config.slot_of(config.name) if slot and config.use_slots else ""
         role = conf_format.Role(
             upstream=source,
-            slot=own if upstream.slot is None else upstream.slot,
+            slot=own_slot if upstream.slot is None else upstream.slot,
             synchronous_standby_names=names,
         )
     text = conf_format.role_conf(role)
@@ -235,18 +239,21 @@ def write_role(
         _write(config, conf_format.ROLE_CONF, text, durably=False)
     except Refused:
         # On a full disk a standby must still be able to seal: an election may need its vote.
-        if not overwrite(config.conf_dir / conf_format.ROLE_CONF, text):
+        if not overwrite_in_place(config.conf_dir / conf_format.ROLE_CONF, text):
             raise
 
 
-def _among_hosts(upstream: Upstream) -> Mapping[str, str]:
+def _host_selection_options(upstream: Upstream) -> Mapping[str, str]:
     """Return the libpq options that choose among the upstream's hosts."""
     return {} if upstream.any_host else sql.Server(upstream.host, upstream.port).options
 
 
-def _awaited_slots(config: ServerConfig, standbys: tuple[str, ...]) -> tuple[str, ...]:
+def _synchronized_slots(config: ServerConfig, standbys: tuple[str, ...]) -> tuple[str, ...]:
     """Return the value for synchronized_standby_slots; empty if the operator sets it."""
-    if not (standbys and config.decodes and config.use_slots) or config.major < FAILOVER_SINCE:
+    if (
+        not (standbys and config.needs_logical_wal and config.use_slots)
+        or config.major < FAILOVER_SINCE
+    ):
         return ()
-    own = "synchronized_standby_slots" in config.parameters
-    return () if own else tuple(map(config.slot_of, standbys))
+    is_set_by_operator = "synchronized_standby_slots" in config.parameters
+    return () if is_set_by_operator else tuple(map(config.slot_of, standbys))

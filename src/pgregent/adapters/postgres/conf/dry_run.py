@@ -27,9 +27,9 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 
 TIMEOUT_S = 10.0
-LEFT_AFTER_S = 600.0
+STALE_AFTER_S = 600.0
 """The age at which a trial's directory counts as left behind by a killed process."""
-KNOWS_ITS_MEMORY = 15
+MEMORY_SIZE_SINCE = 15
 """The first major version that reports shared_memory_size."""
 
 _DIRECTORIES = (
@@ -39,7 +39,7 @@ _DIRECTORIES = (
     *("pg_stat_tmp", "pg_subtrans", "pg_tblspc", "pg_twophase", "pg_wal", "pg_wal/archive_status"),
     "pg_xact",
 )
-_ITS_OWN = re.compile(
+_NOT_LINKED = re.compile(
     r"PG_VERSION|(postmaster|postgresql|pgregent)\..*|pg_(hba|ident)\.((base|copy)\.)?conf"
     r"|.*\.signal|\.s\.PGSQL\..*|backup_label.*|backup_manifest|tablespace_map.*|current_logfiles|log"
 )
@@ -51,8 +51,8 @@ _OPTIONS = (
     *("--lc_messages=C", "--log_destination=stderr", "--log_min_messages=warning"),
     "--log_line_prefix=",
 )
-_SMALL = ("--shared_buffers=1MB", "--huge_pages=off", "--min_dynamic_shared_memory=0")
-_REACHED = "startup process (PID"
+_SMALL_MEMORY = ("--shared_buffers=1MB", "--huge_pages=off", "--min_dynamic_shared_memory=0")
+_STARTUP_MESSAGE = "startup process (PID"
 _NOISE = re.compile(
     r"skipping missing|database system is shut down|starting PostgreSQL|listening on"
     r"|contains errors|external PID file"
@@ -60,7 +60,7 @@ _NOISE = re.compile(
 _FILE_LINE = re.compile(r'line (\d+) of configuration file "[^"]*/(pg_hba|pg_ident)\.conf"')
 
 
-async def complaint(config: ServerConfig, *, nothing_runs: bool = False) -> str:
+async def find_start_error(config: ServerConfig, *, server_stopped: bool = False) -> str:
     """Return why PostgreSQL would not start with this configuration, whatever its data. Empty if it
     would start, or if no trial is possible here.
 
@@ -68,64 +68,64 @@ async def complaint(config: ServerConfig, *, nothing_runs: bool = False) -> str:
     Otherwise it uses little, and the configured size is only compared with the machine's memory.
     """
     try:
-        return await _tried(config, nothing_runs)
+        return await _run_trial(config, server_stopped)
     except (OSError, Refused, Unavailable):
         return ""
 
 
-async def values(config: ServerConfig, names: Iterable[str]) -> Mapping[str, str]:
+async def effective_values(config: ServerConfig, names: Iterable[str]) -> Mapping[str, str]:
     """Return the values that PostgreSQL would start with, as in pg_settings, except those that it
     computes at startup. Raises Refused, Unavailable."""
     found: dict[str, str] = {}
-    async with _throw_away(config) as folder:
+    async with _temporary_data_dir(config) as folder:
         trial = await asyncio.to_thread(_configure, folder, config)
         for name in names:
-            arguments = ("-C", name, *trial.places)
-            code, said = await tools.run_postgres(
+            arguments = ("-C", name, *trial.path_arguments)
+            code, output = await tools.run_postgres(
                 trial.bin_dir, arguments, trial.owner, timeout=TIMEOUT_S
             )
             if code == 0:
-                found[name] = said[-1] if said else ""
+                found[name] = output[-1] if output else ""
     return found
 
 
-async def _tried(config: ServerConfig, nothing_runs: bool) -> str:
-    async with _throw_away(config) as folder:
+async def _run_trial(config: ServerConfig, server_stopped: bool) -> str:
+    async with _temporary_data_dir(config) as folder:
         major = (await asyncio.to_thread(installation.postgres_version, config.bin_dir)).major
         size = await asyncio.to_thread(wal_sizes.segment_size, config)
         # Each trial writes a segment, so keep it small: the real size can be 1 GB.
-        await _boot(folder, config, major, min(size, wal_sizes.INITDB_DEFAULT))
+        await _write_control_file(folder, config, major, min(size, wal_sizes.INITDB_DEFAULT))
         trial = await asyncio.to_thread(_configure, folder, config)
-        found = await _start(trial, major, nothing_runs)
-    if found or size <= wal_sizes.INITDB_DEFAULT:
-        return found
-    return wal_sizes.too_small(await values(config, wal_sizes.BUILT_IN_MB), size)
+        error = await _start(trial, major, server_stopped)
+    if error or size <= wal_sizes.INITDB_DEFAULT:
+        return error
+    return wal_sizes.size_problem(await effective_values(config, wal_sizes.BUILT_IN_MB), size)
 
 
 @contextlib.asynccontextmanager
-async def _throw_away(config: ServerConfig) -> AsyncGenerator[Path]:
+async def _temporary_data_dir(config: ServerConfig) -> AsyncGenerator[Path]:
     """Create a temporary data directory, still without a control file."""
     # A sibling of the data directory, so that relative paths lead to the same files.
     data = config.data_dir
     prefix = f".{data.name}.trial-"
-    await asyncio.to_thread(_remove_left, data.parent, prefix)
+    await asyncio.to_thread(_remove_stale, data.parent, prefix)
     folder = Path(tempfile.mkdtemp(prefix=prefix, dir=data.parent))
     try:
         major = (await asyncio.to_thread(installation.postgres_version, config.bin_dir)).major
-        await asyncio.to_thread(_make, folder, config.owner, major)
+        await asyncio.to_thread(_make_skeleton, folder, config.owner, major)
         yield folder
     finally:
         await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
 
 
-def _remove_left(parent: Path, prefix: str) -> None:
+def _remove_stale(parent: Path, prefix: str) -> None:
     for path in parent.iterdir():
         with contextlib.suppress(FileNotFoundError):  # Another trial has just ended.
-            if path.name.startswith(prefix) and time.time() - path.stat().st_mtime > LEFT_AFTER_S:
+            if path.name.startswith(prefix) and time.time() - path.stat().st_mtime > STALE_AFTER_S:
                 shutil.rmtree(path, ignore_errors=True)
 
 
-def _make(folder: Path, owner: Owner | None, major: int) -> None:
+def _make_skeleton(folder: Path, owner: Owner | None, major: int) -> None:
     (folder / "PG_VERSION").write_text(f"{major}\n")
     (folder / conf_format.POSTGRESQL_CONF).touch()
     for name in _DIRECTORIES:
@@ -135,17 +135,17 @@ def _make(folder: Path, owner: Owner | None, major: int) -> None:
             os.chown(path, owner.uid, owner.gid)
 
 
-async def _boot(folder: Path, config: ServerConfig, major: int, size: int) -> None:
+async def _write_control_file(folder: Path, config: ServerConfig, major: int, size: int) -> None:
     """Have PostgreSQL write a control file, as initdb does. Raises Unavailable on failure, which
     does not mean that the configuration is wrong: the disk may be full."""
-    first = ("--boot", *(("-x1",) if major < KNOWS_ITS_MEMORY else ()), "-X", str(size), "-F")
+    first = ("--boot", *(("-x1",) if major < MEMORY_SIZE_SINCE else ()), "-X", str(size), "-F")
     options = ("-c", "shared_buffers=1MB", "-D", str(folder))
     arguments = (*first, *options)
-    code, said = await tools.run_postgres(
+    code, output = await tools.run_postgres(
         config.bin_dir, arguments, config.owner, timeout=TIMEOUT_S
     )
     if code:
-        raise Unavailable("postgres", _shown(said, folder))
+        raise Unavailable("postgres", _summarize(output, folder))
 
 
 def _configure(folder: Path, config: ServerConfig) -> ServerConfig:
@@ -153,7 +153,7 @@ def _configure(folder: Path, config: ServerConfig) -> ServerConfig:
     for source in {config.data_dir, config.conf_dir}:
         with contextlib.suppress(OSError):
             _link_files(folder, source)
-    trial = replace(config, data_dir=folder, config_dir=None, custom_conf=_base(config))
+    trial = replace(config, data_dir=folder, config_dir=None, custom_conf=_read_base(config))
     auto = config.data_dir / conf_format.AUTO_CONF
     if auto.exists():
         write_file(folder / auto.name, auto.read_bytes(), config.owner, durably=False)
@@ -166,7 +166,7 @@ def _configure(folder: Path, config: ServerConfig) -> ServerConfig:
             (folder / name).symlink_to(config.conf_dir / name)
     conf_files.write_static(trial, segment_size=wal_sizes.segment_size(config))
     if not (folder / conf_format.HBA_CONF).exists():
-        lines = conf_format.lines_conf(config.first_hba)
+        lines = conf_format.records_conf(config.initial_hba)
         write_file(folder / conf_format.HBA_CONF, lines, config.owner, durably=False)
     role = conf_format.role_conf(conf_format.Role())
     write_file(folder / conf_format.ROLE_CONF, role, config.owner, durably=False)
@@ -178,38 +178,40 @@ def _link_files(folder: Path, source: Path) -> None:
     """Link the files that the configuration may name, such as certificates and lists of names."""
     for path in source.iterdir():
         link = folder / path.name
-        if not _ITS_OWN.fullmatch(path.name) and not link.exists():
+        if not _NOT_LINKED.fullmatch(path.name) and not link.exists():
             link.symlink_to(path)
 
 
-def _base(config: ServerConfig) -> bytes:
+def _read_base(config: ServerConfig) -> bytes:
     """Return the content of the file that postgresql.conf includes before the parameters."""
     if config.custom_conf is not None:
         return config.custom_conf
     for name in (conf_format.BASE_CONF, conf_format.POSTGRESQL_CONF):
-        if (path := config.conf_dir / name).exists() and not conf_format.is_agents(path):
-            return conf_format.custom_conf(path)
+        if (path := config.conf_dir / name).exists() and not conf_format.is_written_by_agent(path):
+            return conf_format.read_custom_conf(path)
     return b""
 
 
-async def _start(trial: ServerConfig, major: int, nothing_runs: bool) -> str:
-    small = () if nothing_runs else _SMALL
-    old = ("--stats_temp_directory=pg_stat_tmp",) if major < KNOWS_ITS_MEMORY else ()
-    arguments = (*trial.places, *_OPTIONS, *small, *old)
-    _, said = await tools.run_postgres(trial.bin_dir, arguments, trial.owner, timeout=TIMEOUT_S)
-    if any(os.strerror(errno.ENOSPC) in line for line in said):
-        raise Unavailable("postgres", _shown(said, trial.data_dir))
-    if not any(_REACHED in line for line in said):
-        return _shown(said, trial.data_dir)
-    if nothing_runs or major < KNOWS_ITS_MEMORY:
+async def _start(trial: ServerConfig, major: int, server_stopped: bool) -> str:
+    small = () if server_stopped else _SMALL_MEMORY
+    old = ("--stats_temp_directory=pg_stat_tmp",) if major < MEMORY_SIZE_SINCE else ()
+    arguments = (*trial.path_arguments, *_OPTIONS, *small, *old)
+    _, output = await tools.run_postgres(trial.bin_dir, arguments, trial.owner, timeout=TIMEOUT_S)
+    if any(os.strerror(errno.ENOSPC) in line for line in output):
+        raise Unavailable("postgres", _summarize(output, trial.data_dir))
+    if not any(_STARTUP_MESSAGE in line for line in output):
+        return _summarize(output, trial.data_dir)
+    if server_stopped or major < MEMORY_SIZE_SINCE:
         return ""
-    arguments = ("-C", "shared_memory_size", *trial.places, *_OPTIONS)
-    code, said = await tools.run_postgres(trial.bin_dir, arguments, trial.owner, timeout=TIMEOUT_S)
-    needed = int(said[-1]) if code == 0 and said and said[-1].isdigit() else 0
-    return _too_much(needed, trial.parameters)
+    arguments = ("-C", "shared_memory_size", *trial.path_arguments, *_OPTIONS)
+    code, output = await tools.run_postgres(
+        trial.bin_dir, arguments, trial.owner, timeout=TIMEOUT_S
+    )
+    needed = int(output[-1]) if code == 0 and output and output[-1].isdigit() else 0
+    return _memory_problem(needed, trial.parameters)
 
 
-def _shown(said: tuple[str, ...], folder: Path) -> str:
+def _summarize(output: tuple[str, ...], folder: Path) -> str:
     """Join PostgreSQL's messages about the trial into one line, omitting follow-on messages."""
 
     def place(found: re.Match[str]) -> str:
@@ -218,11 +220,11 @@ def _shown(said: tuple[str, ...], folder: Path) -> str:
         # pgregent writes one line above the first record, so entry N is in line N + 1.
         return f"entry {int(found[1]) - 1} of {found[2]}"
 
-    lines = [line.partition(": ")[2].strip() for line in said if not _NOISE.search(line)]
+    lines = [line.partition(": ")[2].strip() for line in output if not _NOISE.search(line)]
     return _FILE_LINE.sub(place, "; ".join(line for line in lines if line))
 
 
-def _too_much(needed: int, parameters: Mapping[str, str]) -> str:
+def _memory_problem(needed_mb: int, parameters: Mapping[str, str]) -> str:
     """Return why the kernel would deny `needed_mb` of shared memory; empty if it would not."""
     lines = (line.split() for line in Path("/proc/meminfo").read_text().splitlines())
     have = {line[0].rstrip(":"): int(line[1]) for line in lines}
@@ -235,9 +237,9 @@ def _too_much(needed: int, parameters: Mapping[str, str]) -> str:
         limit, what = have["CommitLimit"], "for all programs (CommitLimit)"
     else:
         return ""
-    if needed <= limit >> 10:
+    if needed_mb <= limit >> 10:
         return ""
     return (
-        f"the server needs {needed} MB of shared memory, and this machine has {limit >> 10} MB "
+        f"the server needs {needed_mb} MB of shared memory, and this machine has {limit >> 10} MB "
         f"{what}: lower shared_buffers"
     )

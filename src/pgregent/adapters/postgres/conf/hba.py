@@ -9,9 +9,9 @@ from pathlib import Path
 
 from pgregent.adapters.dns import is_address
 
-KNOWS_PATTERNS = 16
+PATTERNS_SINCE = 16
 """The first major version that supports regular expressions as names, and included files."""
-FILES_DEPTH = 10
+INCLUDE_DEPTH_MAX = 10
 PASSWORD_METHODS = ("scram-sha-256", "md5", "password")
 
 _ALL_BUT = "/^(?!("
@@ -31,14 +31,14 @@ class Token:
         """True if the token is one of these keywords."""
         return not self.quoted and self.text in words
 
-    def begins(self, sign: str) -> str:
+    def name_after(self, sign: str) -> str:
         """Return the group (`sign` "+") or file ("@") that the token names; else an empty
         string."""
         return self.text[1:] if self.text.startswith(sign) and not self.quoted else ""
 
     def __str__(self) -> str:
         if self.quoted or not _PLAIN.fullmatch(self.text):
-            return name(self.text)
+            return quote(self.text)
         return self.text
 
 
@@ -46,22 +46,22 @@ Field = tuple[Token, ...]
 Record = tuple[Field, ...]
 
 
-def name(text: str) -> str:
+def quote(text: str) -> str:
     """Quote a database or role name, so that PostgreSQL never reads it as a keyword."""
     return '"' + text.replace('"', '""') + '"'
 
 
-def record(line: str) -> Record:
+def parse_record(line: str) -> Record:
     """Split a line into fields. Comma-separated names, with or without blanks, are one field."""
     fields: list[Field] = []
-    goes_on = False
+    continues = False
     for found in _tokens(line):
         token = Token(_unquoted(found.removesuffix(",")), found.startswith('"'))
-        if goes_on:
+        if continues:
             fields[-1] = (*fields[-1], token)
         else:
             fields.append((token,))
-        goes_on = found.endswith(",")
+        continues = found.endswith(",")
     return tuple(fields)
 
 
@@ -80,11 +80,11 @@ def _unquoted(text: str) -> str:
     return re.sub(r'"((?:[^"]|"")*)("|$)', lambda found: found[1].replace('""', '"'), text)
 
 
-def _written(fields: Record) -> str:
+def _format_record(fields: Record) -> str:
     return " ".join(",".join(map(str, field)) for field in fields)
 
 
-def _joined(lines: Iterable[str]) -> Iterator[str]:
+def _join_continuations(lines: Iterable[str]) -> Iterator[str]:
     """Yield each record as one line: a trailing backslash continues it on the next line."""
     before = ""
     for line in lines:
@@ -122,8 +122,8 @@ class Login:
 def may_log_in(lines: Iterable[str], login: Login) -> bool:
     """False if PostgreSQL is certain to reject this login, even with the right password."""
     refusing = {"reject"} if login.has_password else {"reject", *PASSWORD_METHODS}
-    for line in _joined(lines):
-        fields = record(line)
+    for line in _join_continuations(lines):
+        fields = parse_record(line)
         if fields and fields[0][0].text.startswith("include"):
             return True
         if fields and len(fields) < (4 if fields[0][0].text == "local" else 5):
@@ -162,38 +162,36 @@ def _match(fields: Record, login: Login) -> Match:
 def _match_user(tokens: Field, user: str) -> Match:
     if any(token.is_keyword("all") or token.text == user for token in tokens):
         return Match.YES
-    return Match.MAYBE if any(_only_server_knows(token) for token in tokens) else Match.NO
+    return Match.MAYBE if any(_is_indirect(token) for token in tokens) else Match.NO
 
 
 def _match_database(tokens: Field, login: Login) -> Match:
     if login.database == "replication":
         certain = any(token.is_keyword("replication") for token in tokens)
-        return Match.YES if certain else _maybe(any(token.begins("@") for token in tokens))
+        return Match.YES if certain else _maybe(any(token.name_after("@") for token in tokens))
     for token in tokens:
         same_user = token.is_keyword("sameuser") and login.user == login.database
         is_name = token.text == login.database and not token.is_keyword("replication")
         if token.is_keyword("all") or same_user or is_name:
             return Match.YES
-    return _maybe(
-        any(t.is_keyword("samerole", "samegroup") or _only_server_knows(t) for t in tokens)
-    )
+    return _maybe(any(t.is_keyword("samerole", "samegroup") or _is_indirect(t) for t in tokens))
 
 
 def _maybe(possible: bool) -> Match:
     return Match.MAYBE if possible else Match.NO
 
 
-def _only_server_knows(token: Token) -> bool:
+def _is_indirect(token: Token) -> bool:
     """True if the token is a group, a file of names or a pattern."""
-    return bool(token.begins("+") or token.begins("@")) or token.text.startswith("/")
+    return bool(token.name_after("+") or token.name_after("@")) or token.text.startswith("/")
 
 
-def _match_address(token: Token, after: str, address: str | None) -> Match:
+def _match_address(token: Token, mask: str, address: str | None) -> Match:
     if token.is_keyword("all"):
         return Match.YES
     if token.is_keyword("samehost"):
         return Match.YES if address else Match.MAYBE
-    text = token.text if "/" in token.text else f"{token.text}/{after}"
+    text = token.text if "/" in token.text else f"{token.text}/{mask}"
     try:
         network = ipaddress.ip_network(text, strict=False)
     except ValueError:
@@ -206,42 +204,44 @@ def _match_address(token: Token, after: str, address: str | None) -> Match:
 # --- closed to clients -------------------------------------------------------------------------
 
 
-def closing(lines: Sequence[str], roles: Sequence[str], *, major: int, folder: Path) -> list[str]:
+def closing_records(
+    lines: Sequence[str], roles: Sequence[str], *, major: int, folder: Path
+) -> list[str]:
     """Return records that, placed before `lines`, accept only replication and `roles`: PostgreSQL
     uses the first matching record, and the database `all` does not match replication. `folder`
     contains pg_hba.conf and the files that it names."""
     roles = list(dict.fromkeys(roles))
-    if major >= KNOWS_PATTERNS:
+    if major >= PATTERNS_SINCE:
         ours = "|".join(re.sub(r"(\W)", r"\\\1", role, flags=re.ASCII) for role in roles)
-        others = name(f"{_ALL_BUT}{ours})$)")
+        others = quote(f"{_ALL_BUT}{ours})$)")
         return [f"local all {others} reject", f"host all {others} all reject"]
-    records = [_resolved(record(line), folder) for line in _joined(lines)]
-    narrowed = (_narrowed(given, roles, records) for given in records)
-    admitting = (_written(fields) for fields in narrowed if fields)
+    records = [_expand_files(parse_record(line), folder) for line in _join_continuations(lines)]
+    narrowed = (_restrict_to_roles(given, roles, records) for given in records)
+    admitting = (_format_record(fields) for fields in narrowed if fields)
     return [*admitting, "local all all reject", "host all all all reject"]
 
 
-def is_closed_whole(lines: Sequence[str], roles: Sequence[str]) -> bool:
+def is_legacy_closed_file(lines: Sequence[str], roles: Sequence[str]) -> bool:
     """True if these lines are how 0.1.0 closed a server: by replacing the entire file."""
-    records = [fields for fields in map(record, lines) if len(fields) >= 4]
+    records = [fields for fields in map(parse_record, lines) if len(fields) >= 4]
     if records and records[0][2][0].text.startswith(_ALL_BUT):
         return True
     users = [fields[2] for fields in records if fields[1] != (Token("replication"),)]
     return bool(users) and all(t.quoted and t.text in roles for field in users for t in field)
 
 
-def _narrowed(fields: Record, roles: Sequence[str], records: Sequence[Record]) -> Record:
+def _restrict_to_roles(fields: Record, roles: Sequence[str], records: Sequence[Record]) -> Record:
     """Restrict the record to the `roles` that it applies to, without replication; () if nothing is
     left."""
     if len(fields) < 4:
         return ()
     kind, databases, _, *rest = fields
     others = tuple(token for token in databases if not token.is_keyword("replication"))
-    admitted = tuple(Token(role, True) for role in roles if _is_about(fields, role, records))
+    admitted = tuple(Token(role, True) for role in roles if _applies_to(fields, role, records))
     return (kind, others, admitted, *rest) if others and admitted else ()
 
 
-def _is_about(fields: Record, role: str, records: Sequence[Record]) -> bool:
+def _applies_to(fields: Record, role: str, records: Sequence[Record]) -> bool:
     """True if the record applies to the role. Group membership is unknown here, so the role counts
     as a member only if no other record would accept it."""
     found = _match_user(fields[2], role)
@@ -258,17 +258,17 @@ def _is_about(fields: Record, role: str, records: Sequence[Record]) -> bool:
     )
 
 
-def _resolved(fields: Record, folder: Path) -> Record:
+def _expand_files(fields: Record, folder: Path) -> Record:
     """Return the record with each `@file` replaced by the names in that file."""
     if len(fields) < 4:
         return fields
-    databases, users = (tuple(_names(field, folder, FILES_DEPTH)) for field in fields[1:3])
+    databases, users = (tuple(_names(field, folder, INCLUDE_DEPTH_MAX)) for field in fields[1:3])
     return (fields[0], databases, users, *fields[3:])
 
 
 def _names(tokens: Iterable[Token], folder: Path, depth: int) -> Iterator[Token]:
     for token in tokens:
-        if not (file := token.begins("@")):
+        if not (file := token.name_after("@")):
             yield token
             continue
         path = folder / file
@@ -277,5 +277,5 @@ def _names(tokens: Iterable[Token], folder: Path, depth: int) -> Iterator[Token]
         except OSError:
             continue  # PostgreSQL, too, treats a file that it cannot read as empty.
         for line in lines:
-            for field in record(line):
+            for field in parse_record(line):
                 yield from _names(field, path.parent, depth - 1)

@@ -1,17 +1,17 @@
 """Checks that PostgreSQL's logging collector can write its log files."""
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.conf.auto_conf import values_in
+from pgregent.adapters.postgres.conf.auto_conf import parse_settings
 from pgregent.adapters.postgres.process.environment import may_write
 from pgregent.adapters.postgres.server_config import ServerConfig
 
 _OFF = ("off", "false", "no", "0")
 
 
-def unusable(config: ServerConfig) -> str:
+def collector_problem(config: ServerConfig) -> str:
     """Return why the configured logging collector must stay off; empty if it can run. PostgreSQL
     does not start if it can neither write to log_directory nor create it."""
-    values = {**values_in(_base(config)), **config.parameters}
+    values = {**parse_settings(_read_base(config)), **config.parameters}
     if values.get("logging_collector", "off").lower() in _OFF:
         return ""
     directory = config.data_dir / values.get("log_directory", "log")
@@ -27,7 +27,7 @@ def unusable(config: ServerConfig) -> str:
     )
 
 
-def _base(config: ServerConfig) -> str:
+def _read_base(config: ServerConfig) -> str:
     """Return the text of the file that postgresql.conf includes before the parameters."""
     try:
         content = config.custom_conf or (config.conf_dir / conf_format.BASE_CONF).read_bytes()

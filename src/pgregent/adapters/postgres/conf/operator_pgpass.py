@@ -7,14 +7,14 @@ import os
 import re
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import refusal, write_file
+from pgregent.adapters.postgres.atomic_files import file_error, write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 
 log = logging.getLogger("pgregent")
 
-_MARK = "# pgregent writes the next line.\n"
-_OURS = re.compile(rf"^{re.escape(_MARK)}.*\n?", re.MULTILINE)
+_MARKER = "# pgregent writes the next line.\n"
+_AGENT_ENTRY = re.compile(rf"^{re.escape(_MARKER)}.*\n?", re.MULTILINE)
 
 
 def update(config: ServerConfig, entries: str) -> None:
@@ -22,15 +22,15 @@ def update(config: ServerConfig, entries: str) -> None:
     only logged, since the server does not depend on this file."""
     if (file := config.pgpass) is None:
         return
-    ours = "".join(f"{_MARK}{line}\n" for line in entries.removesuffix("\n").split("\n"))
+    ours = "".join(f"{_MARKER}{line}\n" for line in entries.removesuffix("\n").split("\n"))
     try:
         before = _read(config, file)
-        others = _OURS.sub("", before)
+        others = _AGENT_ENTRY.sub("", before)
         if ours + others != before:
             content = (ours + others).encode("utf-8", "surrogateescape")
             write_file(file, content, config.owner, durably=bool(others))
     except OSError as error:
-        log.warning("postgresql.pgpass: %s", refusal(error, f"could not read {file}"))
+        log.warning("postgresql.pgpass: %s", file_error(error, f"could not read {file}"))
     except Refused as error:
         log.warning("postgresql.pgpass: %s", error)
 

@@ -8,21 +8,21 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.ports.postgres import Upstream
 
 
-def tools_upstream(
-    config: ServerConfig, source: Upstream, role: sql.Credentials, passfile: Path
+def prepare_tools_login(
+    config: ServerConfig, upstream: Upstream, role: sql.Credentials, passfile: Path
 ) -> conf_format.Upstream:
     """Write `passfile`, and return the settings for connecting to `upstream` as `role`."""
-    write_file(passfile, conf_format.pass_file(pass_entries(source, role)), config.owner)
-    options = {**role.options, **sql.Server(source.host, source.port).options}
+    write_file(passfile, conf_format.pass_file(pass_entries(upstream, role)), config.owner)
+    options = {**role.options, **sql.Server(upstream.host, upstream.port).options}
     return conf_format.Upstream(
-        source.host, source.port, role.user, passfile, "pgregent_tools", options
+        upstream.host, upstream.port, role.user, passfile, "pgregent_tools", options
     )
 
 
-def pass_entries(source: Upstream, role: sql.Credentials) -> list[conf_format.PassEntry]:
+def pass_entries(upstream: Upstream, role: sql.Credentials) -> list[conf_format.PassEntry]:
     """Return the password file entries for `role`: one per host, as libpq requires."""
-    ports = "*" if isinstance(source.port, str) else str(source.port)
+    ports = "*" if isinstance(upstream.port, str) else str(upstream.port)
     return [
         conf_format.PassEntry(host, ports, role.user, role.password)
-        for host in source.host.split(",")
+        for host in upstream.host.split(",")
     ]

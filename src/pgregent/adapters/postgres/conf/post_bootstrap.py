@@ -12,7 +12,7 @@ from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 
-_DUE, _BEGUN = "post_bootstrap.due", "post_bootstrap.begun"
+_DUE, _STARTED = "post_bootstrap.due", "post_bootstrap.begun"
 _OPTIONS = "-c synchronous_commit=local -c statement_timeout=0"
 """The settings of the command's sessions, as in Patroni."""
 
@@ -22,9 +22,9 @@ def set_due(data_dir: Path) -> None:
     write_file(data_dir / _DUE, "")
 
 
-def refuse_begun(data_dir: Path) -> None:
+def check_not_failed(data_dir: Path) -> None:
     """Raise Refused if post_bootstrap was started in `data_dir` and has not succeeded."""
-    if (data_dir / _DUE).exists() and (data_dir / _BEGUN).exists():
+    if (data_dir / _DUE).exists() and (data_dir / _STARTED).exists():
         raise _failure(data_dir, "the command failed or was interrupted")
 
 
@@ -32,14 +32,14 @@ async def run_if_due(config: ServerConfig) -> None:
     """Run post_bootstrap against the running server, unless it has already succeeded. The command
     gets a connection string as its last argument and the password through PGPASSFILE, and may take
     up to an hour. Raises Refused, Unavailable."""
-    due, begun = config.data_dir / _DUE, config.data_dir / _BEGUN
+    due, started = config.data_dir / _DUE, config.data_dir / _STARTED
     if not due.exists():
         return
     if config.post_bootstrap:
-        write_file(begun, "")
+        write_file(started, "")
         await _run(config)
     remove_file(due)
-    remove_file(begun)
+    remove_file(started)
 
 
 async def _run(config: ServerConfig) -> None:
@@ -54,7 +54,7 @@ async def _run(config: ServerConfig) -> None:
             (*config.post_bootstrap, target),
             {"PGPASSFILE": str(passfile), "PGPASSWORD": "", "PGOPTIONS": _OPTIONS},
             config.owner,
-            last_words=config.state_dir / "post_bootstrap.log",
+            output_file=config.state_dir / "post_bootstrap.log",
         )
     except Refused as error:
         raise _failure(config.data_dir, str(error)) from error

@@ -13,23 +13,25 @@ from pgregent.adapters.postgres.process.environment import may_write
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 
-_ASK_S = 5.0
+_POSTGRES_TIMEOUT_S = 5.0
 
 
-def default(config: ServerConfig, base: Path) -> str:
+def default_directories(config: ServerConfig, base: Path) -> str:
     """Return unix_socket_directories as compiled in or as set in the file `base`, without the
     directories where this server could not create its socket and so would not start."""
     try:
-        written = base.stat().st_mtime_ns
+        mtime = base.stat().st_mtime_ns
     except OSError:
         return ""
-    found = _said(config.bin_dir, config.data_dir, config.owner, base, written)
+    found = _read_setting(config.bin_dir, config.data_dir, config.owner, base, mtime)
     directories = (directory.strip() for directory in found.split(","))
     return ", ".join(d for d in directories if d and _is_usable(Path(d), config))
 
 
 @lru_cache(maxsize=8)
-def _said(bin_dir: Path, data_dir: Path, owner: Owner | None, base: Path, _written: int) -> str:
+def _read_setting(
+    bin_dir: Path, data_dir: Path, owner: Owner | None, base: Path, _mtime: int
+) -> str:
     """Ask PostgreSQL's parser for the parameter; empty if it rejects the file."""
     argv = [str(bin_dir / "postgres"), "-C", "unix_socket_directories"]
     argv += ["-D", str(data_dir.absolute()), f"--config-file={base.absolute()}"]
@@ -38,19 +40,23 @@ def _said(bin_dir: Path, data_dir: Path, owner: Owner | None, base: Path, _writt
     except Refused:
         return ""
     try:
-        said = process.communicate(timeout=_ASK_S)[0].decode("utf-8", "replace").splitlines()
+        output = (
+            process.communicate(timeout=_POSTGRES_TIMEOUT_S)[0]
+            .decode("utf-8", "replace")
+            .splitlines()
+        )
     except subprocess.TimeoutExpired:
         installation.kill(process)
         return ""
-    return said[-1] if process.returncode == 0 and said else ""
+    return output[-1] if process.returncode == 0 and output else ""
 
 
 def _is_usable(directory: Path, config: ServerConfig) -> bool:
-    lock = _lock(directory, config)
+    lock = _lock_file(directory, config)
     try:
         if not may_write(directory, config.owner):
             return False
-        return not lock.exists() or _is_ours(lock, config) or not _runs(lock)
+        return not lock.exists() or _is_ours(lock, config) or not _is_holder_alive(lock)
     except (OSError, ValueError):
         return False
 
@@ -67,16 +73,16 @@ def prepare(config: ServerConfig, directories: str) -> None:
             if not directory.exists():
                 directory.mkdir(parents=True)
                 set_owner(directory, config.owner)
-            if _is_ours(lock := _lock(directory, config), config):
+            if _is_ours(lock := _lock_file(directory, config), config):
                 lock.with_suffix("").unlink(missing_ok=True)
                 lock.unlink()
 
 
-def _lock(directory: Path, config: ServerConfig) -> Path:
+def _lock_file(directory: Path, config: ServerConfig) -> Path:
     return directory / f".s.PGSQL.{config.port}.lock"
 
 
-def _runs(lock: Path) -> bool:
+def _is_holder_alive(lock: Path) -> bool:
     """True if the process in the lock file exists; otherwise PostgreSQL removes the file."""
     return Path(f"/proc/{int(lock.read_text().splitlines()[0])}").exists()
 

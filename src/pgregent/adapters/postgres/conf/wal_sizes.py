@@ -29,7 +29,7 @@ def defaults(size: int) -> dict[str, str]:
     return {name: f"{least}MB" for name, default in BUILT_IN_MB.items() if default < least}
 
 
-def too_small(megabytes: Mapping[str, str], size: int) -> str:
+def size_problem(megabytes: Mapping[str, str], size: int) -> str:
     """Return why PostgreSQL would not start with these values; empty if it would."""
     least = 2 * size >> 20
     return "; ".join(

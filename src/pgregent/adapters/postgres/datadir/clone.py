@@ -18,7 +18,7 @@ from typing import Any
 
 from pgregent.adapters.postgres import sql, tablespaces
 from pgregent.adapters.postgres.atomic_files import fsync_dir, remove_file, write_file
-from pgregent.adapters.postgres.conf.passfile import tools_upstream
+from pgregent.adapters.postgres.conf.passfile import prepare_tools_login
 from pgregent.adapters.postgres.datadir import replica_method
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.queries import status as status_queries
@@ -30,22 +30,22 @@ from pgregent.adapters.postgres.wal.layout import written_until
 from pgregent.adapters.postgres.wal.segments import format_lsn, segment_names, segment_number
 from pgregent.adapters.postgres.wal.timelines import fork_point
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.ports.postgres import Original, ReplicaMethod, Upstream
+from pgregent.ports.postgres import Donor, ReplicaMethod, Upstream
 
-RECORD = "copy.json"
-BEGUN = "copy.begun"
+INFO_FILE = "copy.json"
+STARTED_FILE = "copy.begun"
 """Marks, in the state directory, that this agent created `new_data_dir` and may remove it."""
 BACKUP_LABEL = "backup_label"
 WAL_IS_COMPLETE = "write-ahead log end point"
 """pg_basebackup prints this once it knows the clone's end of WAL, before it syncs files."""
-RESTORED_COPY_TTL = 3600.0
+RESTORED_CLONE_TTL = 3600.0
 """Seconds for which a clone is reused if there is no server to check it against."""
 
 log = logging.getLogger("pgregent")
 
 
 @dataclass(frozen=True, slots=True)
-class Copied:
+class CloneInfo:
     """A complete clone. `label` is its backup_label, which is unique; its WAL is on `timeline` and
     ends before `end_lsn`."""
 
@@ -56,24 +56,24 @@ class Copied:
     label: str
 
 
-def fresh_dir(config: ServerConfig) -> Path:
+def new_data_dir(config: ServerConfig) -> Path:
     """Return the path that the new data directory has until it replaces the old one."""
-    data = tablespaces.home(config)
+    data = tablespaces.real_data_dir(config)
     return data.with_name(data.name + ".new")
 
 
-def make_fresh_dir(config: ServerConfig) -> None:
+def make_new_data_dir(config: ServerConfig) -> None:
     """Create `new_data_dir`, empty and owned by PostgreSQL's user, who need not own its parent."""
-    begun, fresh = config.state_dir / BEGUN, fresh_dir(config)
-    ours = begun.exists() or (config.state_dir / RECORD).exists()
-    forget(config)
+    begun, fresh = config.state_dir / STARTED_FILE, new_data_dir(config)
+    ours = begun.exists() or (config.state_dir / INFO_FILE).exists()
+    remove_info(config)
     tablespaces.remove_abandoned(config)
     for left in fresh.parent.glob(f"{fresh.name}-{'[0-9]' * 8}T{'[0-9]' * 12}"):
         shutil.rmtree(left, ignore_errors=True)
     if fresh.exists() and ours:
         shutil.rmtree(fresh)
     elif fresh.exists():
-        kept = fresh.with_name(f"{fresh.name}.kept-{tablespaces.now_as_name()}")
+        kept = fresh.with_name(f"{fresh.name}.kept-{tablespaces.timestamp_name()}")
         fresh.rename(kept)
         log.warning(
             "renamed %s to %s: a clone needs that name, and pgregent did not create it", fresh, kept
@@ -84,95 +84,95 @@ def make_fresh_dir(config: ServerConfig) -> None:
         os.chown(fresh, owner.uid, owner.gid)
 
 
-def set_apart(fresh: Path) -> Path:
+def rename_to_unique(fresh: Path) -> Path:
     """Give the new directory a unique name while a command fills it, so that a command left running
     by a killed agent writes elsewhere."""
-    return fresh.rename(f"{fresh}-{tablespaces.now_as_name()}")
+    return fresh.rename(f"{fresh}-{tablespaces.timestamp_name()}")
 
 
-def forget(config: ServerConfig) -> None:
+def remove_info(config: ServerConfig) -> None:
     """Remove the record of a clone that has become the data directory or is about to be removed."""
-    remove_file(config.state_dir / RECORD)
-    remove_file(config.state_dir / BEGUN)
+    remove_file(config.state_dir / INFO_FILE)
+    remove_file(config.state_dir / STARTED_FILE)
 
 
-def reject(config: ServerConfig) -> None:
+def invalidate(config: ServerConfig) -> None:
     """Mark a complete clone as unfinished, so that the next clone replaces it."""
-    if complete(config) is not None:
-        write_file(config.state_dir / BEGUN, "")
-        remove_file(config.state_dir / RECORD)
+    if completed_clone(config) is not None:
+        write_file(config.state_dir / STARTED_FILE, "")
+        remove_file(config.state_dir / INFO_FILE)
 
 
-def complete(config: ServerConfig) -> Copied | None:
+def completed_clone(config: ServerConfig) -> CloneInfo | None:
     """Return the description of the clone in `new_data_dir`; None if there is no complete clone."""
     try:
-        found: Mapping[str, Any] = json.loads((config.state_dir / RECORD).read_bytes())
-        copied = Copied(**{name: found[name] for name in Copied.__slots__})
-        label = (fresh_dir(config) / BACKUP_LABEL).read_text()
+        found: Mapping[str, Any] = json.loads((config.state_dir / INFO_FILE).read_bytes())
+        info = CloneInfo(**{name: found[name] for name in CloneInfo.__slots__})
+        label = (new_data_dir(config) / BACKUP_LABEL).read_text()
     except (OSError, ValueError, KeyError, TypeError):
         return None
-    return copied if copied.label == label else None
+    return info if info.label == label else None
 
 
 async def ensure(
-    config: ServerConfig, source: Upstream, of: Original | None = None
+    config: ServerConfig, source: Upstream, original: Donor | None = None
 ) -> sql.Connection | None:
     """Clone `source`, or a standby in its place, unless an existing clone can follow `source`.
 
     For a new clone, return a connection to `source`. Until it is closed, `source` keeps the WAL
     that the clone needs next, as far as max_slot_wal_keep_size allows. Raises Refused, Unavailable.
     """
-    copied = await asyncio.to_thread(complete, config)
-    if copied is not None and await _is_reusable(config, copied, source):
+    existing = await asyncio.to_thread(completed_clone, config)
+    if existing is not None and await _is_reusable(config, existing, source):
         return None
     if not source.host:
-        await _make(config, source, asyncio.Event())
-        await asyncio.to_thread(_record, config, source)
+        await _create(config, source, asyncio.Event())
+        await asyncio.to_thread(_write_info, config, source)
         return None  # All WAL comes from an archive.
     source = await upstream_host.choose(config, source)
     wal_is_complete = asyncio.Event()
-    keeping = asyncio.create_task(_keep_wal(config, source, wal_is_complete))
+    wal_holder = asyncio.create_task(_hold_wal(config, source, wal_is_complete))
     try:
-        member = of.member if of is not None else source
-        await _make(config, member, wal_is_complete)
-        await asyncio.to_thread(_open_to_group, fresh_dir(config))
-        made = await asyncio.to_thread(_record, config, member)
-        if of is not None:
-            fits = made.timeline <= of.newest and await _can_follow(config, made, source)
+        member = original.member if original is not None else source
+        await _create(config, member, wal_is_complete)
+        await asyncio.to_thread(_allow_group_access, new_data_dir(config))
+        info = await asyncio.to_thread(_write_info, config, member)
+        if original is not None:
+            fits = info.timeline <= original.newest and await _can_follow(config, info, source)
             if not fits:
                 raise Refused(f"the clone of {member.name} cannot follow {source.name}")
     except BaseException:
-        keeping.cancel()
-        await asyncio.wait({keeping})
-        if not keeping.cancelled() and (conn := keeping.result()) is not None:
+        wal_holder.cancel()
+        await asyncio.wait({wal_holder})
+        if not wal_holder.cancelled() and (conn := wal_holder.result()) is not None:
             await sql.close(conn)
         raise
     wal_is_complete.set()
-    return await keeping
+    return await wal_holder
 
 
-async def _make(config: ServerConfig, source: Upstream, wal_is_complete: asyncio.Event) -> None:
+async def _create(config: ServerConfig, source: Upstream, wal_is_complete: asyncio.Event) -> None:
     """Fill a fresh `new_data_dir` using the first of create_replica_methods that works."""
     *others, last = config.replica_methods or (ReplicaMethod("basebackup"),)
     for method in others:
         try:
-            return await _make_by(method, config, source, wal_is_complete)
+            return await _create_with(method, config, source, wal_is_complete)
         except (Refused, Unavailable) as error:
             text = "create_replica_methods: %s could not clone %s, trying the next method: %s"
             log.warning(text, method.name, source.name, error)
-    return await _make_by(last, config, source, wal_is_complete)
+    return await _create_with(last, config, source, wal_is_complete)
 
 
-async def _make_by(
+async def _create_with(
     method: ReplicaMethod, config: ServerConfig, source: Upstream, wal_is_complete: asyncio.Event
 ) -> None:
-    fresh, passfile = fresh_dir(config), config.state_dir / "copy.pgpass"
+    fresh, passfile = new_data_dir(config), config.state_dir / "copy.pgpass"
     # Not in the server's single file thread: the server may be running and need it.
-    await asyncio.to_thread(make_fresh_dir, config)
-    login = tools_upstream(config, source, config.replication, passfile)
+    await asyncio.to_thread(make_new_data_dir, config)
+    login = prepare_tools_login(config, source, config.replication, passfile)
     if method.command:
-        place = set_apart(fresh)
-        await replica_method.fill(config, method, place, source, login)
+        place = rename_to_unique(fresh)
+        await replica_method.create_replica(config, method, place, source, login)
         place.rename(fresh)
         return
     if not source.host:
@@ -181,7 +181,7 @@ async def _make_by(
             "clone this member"
         )
 
-    def hear(line: str) -> None:
+    def on_line(line: str) -> None:
         if WAL_IS_COMPLETE in line:
             wal_is_complete.set()
 
@@ -189,27 +189,27 @@ async def _make_by(
         config.bin_dir,
         fresh,
         login,
-        options=(*config.basebackup, *await tablespaces.options(config, source)),
+        options=(*config.basebackup, *await tablespaces.prepare_clone(config, source)),
         owner=config.owner,
-        on_line=hear,
+        on_line=on_line,
     )
 
 
-def _open_to_group(fresh: Path) -> None:
+def _allow_group_access(fresh: Path) -> None:
     """pg_basebackup copies the source's file modes, but not the mode of the data directory."""
     if (fresh / "PG_VERSION").stat().st_mode & 0o040:
         fresh.chmod(0o750)
 
 
-def _record(config: ServerConfig, source: Upstream) -> Copied:
-    fresh = fresh_dir(config)
+def _write_info(config: ServerConfig, source: Upstream) -> CloneInfo:
+    fresh = new_data_dir(config)
     control = controldata(config.bin_dir, fresh)
     timeline, end_lsn = _end_of_wal(fresh, control.wal_segment_size)
     label = (fresh / BACKUP_LABEL).read_text()
-    copied = Copied(source.name, str(control.system_identifier), timeline, end_lsn, label)
+    info = CloneInfo(source.name, str(control.system_identifier), timeline, end_lsn, label)
     fsync_dir(fresh.parent)
-    write_file(config.state_dir / RECORD, json.dumps(asdict(copied), indent=1) + "\n")
-    return copied
+    write_file(config.state_dir / INFO_FILE, json.dumps(asdict(info), indent=1) + "\n")
+    return info
 
 
 def _end_of_wal(data_dir: Path, segment_size: int) -> tuple[int, int]:
@@ -221,40 +221,40 @@ def _end_of_wal(data_dir: Path, segment_size: int) -> tuple[int, int]:
     return int(newest[:8], 16), segment_number(newest, segment_size) * segment_size + written
 
 
-async def _is_reusable(config: ServerConfig, copied: Copied, source: Upstream) -> bool:
+async def _is_reusable(config: ServerConfig, info: CloneInfo, source: Upstream) -> bool:
     """True if an earlier clone can be used. A standby cluster accepts a recent one even if `source`
     is unreachable, because the cluster may be about to be promoted. Raises Unavailable."""
-    recent = time.time() - (config.state_dir / RECORD).stat().st_mtime < RESTORED_COPY_TTL
+    recent = time.time() - (config.state_dir / INFO_FILE).stat().st_mtime < RESTORED_CLONE_TTL
     if not source.host:
         return recent
     try:
-        return await _can_follow(config, copied, source)
+        return await _can_follow(config, info, source)
     except Unavailable:
-        if config.followed is None or not recent:
+        if config.upstream_cluster is None or not recent:
             raise
         return True
 
 
-async def _can_follow(config: ServerConfig, copied: Copied, source: Upstream) -> bool:
+async def _can_follow(config: ServerConfig, info: CloneInfo, source: Upstream) -> bool:
     """True if `source` is in the same cluster, continues from the clone's end of WAL, and still has
     the WAL from there on. `source` may be a standby only in a standby cluster. Raises Unavailable
     if it does not answer."""
     async with upstream_host.session(config, source) as conn:
         status = await status_queries.observe(conn)
-        if str(status.system_identifier) != copied.system_id:
+        if str(status.system_identifier) != info.system_id:
             return False
-        if status.in_recovery and config.followed is None:
+        if status.in_recovery and config.upstream_cluster is None:
             return False
         timeline = upstream_host.timeline(status)
         # A standby's timeline is only a lower bound.
-        if timeline > copied.timeline or (timeline < copied.timeline and not status.in_recovery):
-            fork = fork_point(await wal_queries.history(conn, timeline), copied.timeline)
-            if fork is None or fork < copied.end_lsn:
+        if timeline > info.timeline or (timeline < info.timeline and not status.in_recovery):
+            fork = fork_point(await wal_queries.history(conn, timeline), info.timeline)
+            if fork is None or fork < info.end_lsn:
                 return False
-        return await wal_queries.has_wal(conn, format_lsn(copied.end_lsn))
+        return await wal_queries.has_wal(conn, format_lsn(info.end_lsn))
 
 
-async def _keep_wal(
+async def _hold_wal(
     config: ServerConfig, source: Upstream, complete: asyncio.Event
 ) -> sql.Connection | None:
     """Open a session on `source` whose temporary slot keeps WAL from shortly before `complete` is
@@ -262,7 +262,7 @@ async def _keep_wal(
     no slot can be created: the clone then depends on the WAL that `source` keeps anyway."""
     try:
         server = sql.Server(source.host, source.port)
-        conn = await sql.connect(server, config.visitor, timeout=5.0)
+        conn = await sql.connect(server, config.remote_role, timeout=5.0)
     except Unavailable:
         return None
     try:

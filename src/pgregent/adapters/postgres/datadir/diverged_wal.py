@@ -13,26 +13,26 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import torn_record
 from pgregent.adapters.postgres.wal.segments import file_errors
 
-MARK = ".lost-wal-"
+DIR_INFIX = ".lost-wal-"
 """Part of the name of each directory with such WAL."""
 
 
-def keep(config: ServerConfig, lost_from: int) -> Path | None:
+def save(config: ServerConfig, lost_from: int) -> Path | None:
     """Copy the segments from the LSN `lost_from` on into a directory next to the data directory.
     Return that directory, or None if it existed already. Raises Refused."""
-    data = tablespaces.home(config)
-    kept = data.with_name(f"{data.name}{MARK}{lost_from:016X}")
+    data = tablespaces.real_data_dir(config)
+    kept = data.with_name(f"{data.name}{DIR_INFIX}{lost_from:016X}")
     if kept.exists():
         return None
-    begun = kept.with_name(f"{kept.name}.new")
+    temporary = kept.with_name(f"{kept.name}.new")
     with file_errors(f"could not save the diverged WAL in {kept} before the rewind"):
-        shutil.rmtree(begun, ignore_errors=True)
-        begun.mkdir(mode=0o700)
+        shutil.rmtree(temporary, ignore_errors=True)
+        temporary.mkdir(mode=0o700)
         for segment in torn_record.readable_segments(data, lost_from).values():
-            shutil.copy2(segment, begun)
+            shutil.copy2(segment, temporary)
         if config.owner is not None:
-            for path in (begun, *begun.iterdir()):
+            for path in (temporary, *temporary.iterdir()):
                 shutil.chown(path, config.owner.uid, config.owner.gid)
-        begun.rename(kept)
+        temporary.rename(kept)
         fsync_dir(kept.parent)
     return kept

@@ -2,29 +2,29 @@
 
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Files, remove_file, write_file
+from pgregent.adapters.postgres.atomic_files import FileRunner, remove_file, write_file
 from pgregent.adapters.postgres.conf import access_files, post_bootstrap
 from pgregent.adapters.postgres.datadir import from_backup, roles
-from pgregent.adapters.postgres.datadir.clone import fresh_dir, make_fresh_dir
+from pgregent.adapters.postgres.datadir.clone import make_new_data_dir, new_data_dir
 from pgregent.adapters.postgres.datadir.swap import check_replaceable, swap
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import controldata
 
 
-async def initdb(config: ServerConfig, files: Files) -> tuple[str, Path | None]:
+async def initdb(config: ServerConfig, files: FileRunner) -> tuple[str, Path | None]:
     """Create a new cluster's data directory, with initdb or from a backup. Return its system
     identifier, and where the old directory was moved."""
     check_replaceable(config)
-    await files(make_fresh_dir, config)
+    await files(make_new_data_dir, config)
     if config.restoration is not None:
-        await from_backup.fill(config, config.restoration)
+        await from_backup.restore(config, config.restoration)
     else:
         await _initdb(config)
-    await files(access_files.begin, config, fresh_dir(config))
-    roles.set_due(fresh_dir(config), config.owner)
+    await files(access_files.write_first_hba, config, new_data_dir(config))
+    roles.request_creation(new_data_dir(config), config.owner)
     if config.post_bootstrap:
-        post_bootstrap.set_due(fresh_dir(config))
+        post_bootstrap.set_due(new_data_dir(config))
     aside = await files(swap, config)
     control = await files(controldata, config.bin_dir, config.data_dir)
     return str(control.system_identifier), aside
@@ -37,7 +37,7 @@ async def _initdb(config: ServerConfig) -> None:
     try:
         await tools.initdb(
             config.bin_dir,
-            fresh_dir(config),
+            new_data_dir(config),
             superuser=config.superuser.user,
             pwfile=pwfile if config.superuser.password else None,
             options=config.initdb,

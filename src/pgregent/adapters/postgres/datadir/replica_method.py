@@ -20,10 +20,10 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import ReplicaMethod, Upstream
 
-PATIENCE_S = 7 * 86400.0
+TIMEOUT_S = 7 * 86400.0
 
 
-async def fill(
+async def create_replica(
     config: ServerConfig,
     method: ReplicaMethod,
     fresh: Path,
@@ -37,40 +37,40 @@ async def fill(
             "cannot run a custom command: it could overwrite this member's tablespaces; use "
             "`basebackup`"
         )
-    told = {"scope": config.scope, "role": "replica", "datadir": str(fresh)}
-    told["connstring"] = (
+    arguments = {"scope": config.scope, "role": "replica", "datadir": str(fresh)}
+    arguments["connstring"] = (
         conf_format.script_conninfo(conf_format.upstream_options(login)) if source.host else ""
     )
     environ = {"PGPASSFILE": str(login.passfile), "PGPASSWORD": ""}  # It would override the file.
-    await run(config, method, fresh, told, environ, last_words="create_replica.log")
+    await run(config, method, fresh, arguments, environ, output_file="create_replica.log")
     if source.host:  # Otherwise PostgreSQL itself restores all WAL from the archive.
-        await restore_command.complete(config, fresh, source)
+        await restore_command.complete_backup(config, fresh, source)
 
 
 async def run(
     config: ServerConfig,
     method: ReplicaMethod,
     fresh: Path,
-    told: Mapping[str, str],
+    arguments: Mapping[str, str],
     environ: Mapping[str, str] | None = None,
     *,
-    last_words: str,
+    output_file: str,
 ) -> None:
     """Run the command, passing `arguments` as `--name=value`. If it fails, its last lines are in
     `output_file` in the state directory. Raises Refused, Unavailable."""
     own = re.compile(re.escape(str(config.data_dir)) + r"(?![\w.-])")
-    words = [own.sub(lambda _: str(fresh), word) for word in method.command]
-    if method.told:
-        words += [f"--{name}={value}" for name, value in told.items()]
+    argv = [own.sub(lambda _: str(fresh), word) for word in method.command]
+    if method.gets_parameters:
+        argv += [f"--{name}={value}" for name, value in arguments.items()]
     command = partial(
         tools.run_command,
-        words,
-        {**(environ or {}), **tools.places(fresh)},
+        argv,
+        {**(environ or {}), **tools.data_dir_environment(fresh)},
         config.owner,
-        last_words=config.state_dir / last_words,
-        timeout=PATIENCE_S,
+        output_file=config.state_dir / output_file,
+        timeout=TIMEOUT_S,
     )
-    if not _is_prepared(config.data_dir) and may_write(fresh.parent, config.owner):
+    if not _is_empty_dir(config.data_dir) and may_write(fresh.parent, config.owner):
         fresh.rmdir()  # As in Patroni, the command creates the directory.
     try:
         await command()
@@ -91,6 +91,6 @@ async def run(
         fresh.chmod(0o700)  # PostgreSQL would not start.
 
 
-def _is_prepared(data_dir: Path) -> bool:
+def _is_empty_dir(data_dir: Path) -> bool:
     """True if the operator has created an empty data directory, on which the command may rely."""
     return data_dir.is_dir() and not any(data_dir.iterdir())

@@ -16,20 +16,22 @@ from pgregent.core.errors import Refused
 from pgregent.ports.postgres import Upstream
 
 
-async def restore(config: ServerConfig, system_id: str, newest: int) -> None:
+async def restore(config: ServerConfig, system_id: str, max_timeline: int) -> None:
     """Restore a backup of this cluster, up to `max_timeline`, into `clone.new_data_dir`, with the
     archived WAL of its timeline. Raises Refused, Unavailable."""
     methods = tuple(method for method in config.replica_methods if method.no_leader)
-    await asyncio.to_thread(clone.reject, config)
+    await asyncio.to_thread(clone.invalidate, config)
     await clone.ensure(replace(config, replica_methods=methods), Upstream("a backup", "", 0))
     # Never reuse this as a clone of a primary: it was not checked against the primary's history.
-    await asyncio.to_thread(clone.reject, config)
-    fresh = clone.fresh_dir(config)
+    await asyncio.to_thread(clone.invalidate, config)
+    fresh = clone.new_data_dir(config)
     start, timeline = await asyncio.to_thread(
-        restore_command.beginning, config, fresh, int(system_id)
+        restore_command.check_backup, config, fresh, int(system_id)
     )
-    if timeline > newest:
-        raise Refused(f"the backup is on timeline {timeline}, but the cluster is only on {newest}")
+    if timeline > max_timeline:
+        raise Refused(
+            f"the backup is on timeline {timeline}, but the cluster is only on {max_timeline}"
+        )
     size = segment_size(fresh)
     lineage = restore_command.Lineage(int(system_id), timeline, b"", size)
     if config.restore_command:
@@ -37,11 +39,11 @@ async def restore(config: ServerConfig, system_id: str, newest: int) -> None:
             with contextlib.suppress(restore_command.NotArchived):
                 path = await restore_command.fetch(config, fresh, f"{timeline:08X}.history")
                 history = await asyncio.to_thread(path.read_bytes)
-                restore_command.keep_history(config, fresh, replace(lineage, history=history))
+                restore_command.write_history(config, fresh, replace(lineage, history=history))
         with contextlib.suppress(restore_command.NotArchived):
-            for name in map(lineage.file_of, itertools.count(start // size)):
+            for name in map(lineage.segment_name, itertools.count(start // size)):
                 path = await restore_command.fetch(config, fresh, name)
-                await asyncio.to_thread(restore_command.place, config, path, name, lineage)
+                await asyncio.to_thread(restore_command.install, config, path, name, lineage)
     if not await _reaches_consistency(config, fresh, lineage, start):
         raise Refused("recovery_conf.restore_command did not find all WAL that the backup needs")
 
@@ -57,4 +59,4 @@ async def _reaches_consistency(
             config.bin_dir, fresh, lineage.timeline, start, config.owner
         )
     numbers = range(start // lineage.segment_size, (end - 1) // lineage.segment_size + 1)
-    return set(map(lineage.file_of, numbers)) <= set(segment_names(fresh))
+    return set(map(lineage.segment_name, numbers)) <= set(segment_names(fresh))

@@ -3,9 +3,9 @@
 from contextlib import ExitStack
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.atomic_files import Files
+from pgregent.adapters.postgres.atomic_files import FileRunner
 from pgregent.adapters.postgres.conf import local_files
-from pgregent.adapters.postgres.conf.passfile import tools_upstream
+from pgregent.adapters.postgres.conf.passfile import prepare_tools_login
 from pgregent.adapters.postgres.datadir import rewind_wal
 from pgregent.adapters.postgres.postmaster import remove_stale_pid_file
 from pgregent.adapters.postgres.process import tools
@@ -17,41 +17,43 @@ from pgregent.core.errors import Refused
 from pgregent.ports.postgres import Upstream
 
 
-async def rewind(config: ServerConfig, files: Files, source: Upstream) -> None:
+async def rewind(config: ServerConfig, files: FileRunner, source: Upstream) -> None:
     """Undo what this server wrote since it diverged from `source`, so that it can follow `source`.
     Raises Refused, Unavailable."""
-    there = await _checkpoint_at(config, source)
+    source_status = await _checkpoint_at(config, source)
     await files(remove_stale_pid_file, config.data_dir, config.state_dir)
     control = await files(controldata, config.bin_dir, config.data_dir)
-    if control.shut_down and control.min_recovery_end_timeline == there.timeline:
+    if control.shut_down and control.min_recovery_end_timeline == source_status.timeline:
         # This server reached the source's timeline before it was stopped, so there is nothing to
         # undo. `tools.rewind` would end its recovery, which appends a record to that timeline.
         return
-    until = ExitStack()
+    cleanup = ExitStack()
     try:
-        held = await files(rewind_wal.hold, config.data_dir, until)
+        held = await files(rewind_wal.hold_open, config.data_dir, cleanup)
         await files(local_files.save, config)
-        await files(until.enter_context, local_files.writable(config.data_dir))
+        await files(cleanup.enter_context, local_files.make_writable(config.data_dir))
         outcome = await tools.rewind(
             config.bin_dir,
             config.data_dir,
-            tools_upstream(config, source, config.rewinder, config.tools_passfile),
+            prepare_tools_login(config, source, config.rewind_role, config.tools_passfile),
             config_file=config.conf_file if config.config_dir else None,
             owner=config.owner,
         )
         if isinstance(outcome, tools.Failed):
             raise Refused(outcome.reason)
         if isinstance(outcome, tools.Rewound):
-            await files(rewind_wal.put_back, config, held, there.timeline, there.flush_lsn)
+            await files(
+                rewind_wal.put_back, config, held, source_status.timeline, source_status.flush_lsn
+            )
     finally:
-        await files(until.close)  # Frees the space of removed segments, which can be slow.
+        await files(cleanup.close)  # Frees the space of removed segments, which can be slow.
 
 
 async def _checkpoint_at(config: ServerConfig, source: Upstream) -> status_queries.PgStatus:
     """Run a checkpoint on `source`, and return its status. Until then, a new primary's control file
     shows the old timeline, and pg_rewind would report that no rewind is required."""
     async with sql.session(
-        sql.Server(source.host, source.port), config.visitor, timeout=5.0
+        sql.Server(source.host, source.port), config.remote_role, timeout=5.0
     ) as conn:
-        await promotion_queries.checkpoint(conn, timeout=tools.SILENT_S)
+        await promotion_queries.checkpoint(conn, timeout=tools.IDLE_TIMEOUT_S)
         return await status_queries.observe(conn)

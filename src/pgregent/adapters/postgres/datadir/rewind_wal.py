@@ -23,10 +23,10 @@ from pgregent.adapters.postgres.wal.segments import (
     segment_number,
     segment_size,
 )
-from pgregent.adapters.postgres.wal.timelines import file_of, parse_history, read_history
+from pgregent.adapters.postgres.wal.timelines import parse_history, read_history, segment_in_history
 from pgregent.core.errors import Refused
 
-MOST_BYTES = 16_000 << 20
+MAX_BYTES = 16_000 << 20
 """The maximum total size of the preserved segments."""
 _STATES = ("ready", "done")
 
@@ -34,7 +34,7 @@ log = logging.getLogger("pgregent")
 
 
 @dataclass(frozen=True, slots=True)
-class Held:
+class HeldFile:
     """An open file from pg_wal, which stays readable after it is removed. `state` is its archive
     status: "ready", "done" or ""."""
 
@@ -42,12 +42,12 @@ class Held:
     state: str
 
     @property
-    def waits(self) -> bool:
+    def is_unarchived(self) -> bool:
         """True if the file is still to be archived."""
         return self.state == "ready"
 
 
-def hold(data_dir: Path, until: ExitStack) -> Mapping[str, Held]:
+def hold_open(data_dir: Path, cleanup: ExitStack) -> Mapping[str, HeldFile]:
     """Open a stopped server's segments and other .ready files, and return them by name; `cleanup`
     closes them. If there are too many, .ready files and the newest come first. Raises Refused."""
     directory = data_dir / "pg_wal"
@@ -58,15 +58,15 @@ def hold(data_dir: Path, until: ExitStack) -> Mapping[str, Held]:
     ranked.sort(key=lambda name: states[name] != "ready")
     # Other connections and files of this process need the rest.
     descriptors = max(resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 4, 1)
-    most = min(MOST_BYTES // segment_size(data_dir), descriptors)
-    if left := sum(states[name] == "ready" for name in ranked[most:]):
+    limit = min(MAX_BYTES // segment_size(data_dir), descriptors)
+    if left := sum(states[name] == "ready" for name in ranked[limit:]):
         log.warning("the rewind may remove %d WAL segments that are not archived yet", left)
-    held: dict[str, Held] = {}
-    for name in ranked[:most]:
+    held: dict[str, HeldFile] = {}
+    for name in ranked[:limit]:
         with file_errors(f"could not read {directory / name}"):
             fd = os.open(directory / name, os.O_RDONLY | os.O_CLOEXEC)
-        until.callback(os.close, fd)
-        held[name] = Held(fd, states[name])
+        cleanup.callback(os.close, fd)
+        held[name] = HeldFile(fd, states[name])
     return held
 
 
@@ -75,7 +75,7 @@ def _state(directory: Path, name: str) -> str:
     return next((state for state in _STATES if (status / f"{name}.{state}").exists()), "")
 
 
-def put_back(config: ServerConfig, held: Mapping[str, Held], timeline: int, end: int) -> None:
+def put_back(config: ServerConfig, held: Mapping[str, HeldFile], timeline: int, end: int) -> None:
     """Restore the files that the rewind removed and this server still needs. `timeline` and `end`
     are the source's end of WAL before the rewind. Raises Refused if recovery needs WAL that neither
     server has."""
@@ -83,22 +83,22 @@ def put_back(config: ServerConfig, held: Mapping[str, Held], timeline: int, end:
     history = read_history(data, timeline)
     first, there = backup_start(data)[0] // size, frozenset(segment_names(data))
     segments = {name: one for name, one in held.items() if "." not in name}
-    waiting = {segment_number(name, size) for name, one in segments.items() if one.waits}
+    waiting = {segment_number(name, size) for name, one in segments.items() if one.is_unarchived}
     for number in sorted({*waiting, *range(first, (end - 1) // size + 1)}):
-        name = file_of(history, timeline, number, size)
+        name = segment_in_history(history, timeline, number, size)
         one = segments.get(name)
         if one is None and name not in there and number >= first:
             raise Refused(f"recovery needs WAL segment {name}, which both servers have removed")
         if one is not None and name not in there:
             _write(config, name, one.fd)
-        if one is not None and (one.waits or name not in there):
-            _mark(config, name, one.state)
+        if one is not None and (one.is_unarchived or name not in there):
+            _restore_status(config, name, one.state)
     lineage = {timeline, *(entry.timeline for entry in parse_history(history))}
     for name in held.keys() - segments.keys():
         if int(name[:8], 16) in lineage:
             if not (data / "pg_wal" / name).exists():
                 _write(config, name, held[name].fd)
-            _mark(config, name, "ready")
+            _restore_status(config, name, "ready")
 
 
 def _write(config: ServerConfig, name: str, fd: int) -> None:
@@ -109,7 +109,7 @@ def _write(config: ServerConfig, name: str, fd: int) -> None:
         segment.install(0, system_id)
 
 
-def _mark(config: ServerConfig, name: str, state: str) -> None:
+def _restore_status(config: ServerConfig, name: str, state: str) -> None:
     """Restore the archive status that the file had before the rewind."""
     status = config.data_dir / "pg_wal" / "archive_status"
     for other in _STATES:

@@ -13,12 +13,12 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 _DUE = "roles.due"
 
 
-def set_due(data_dir: Path, owner: Owner | None) -> None:
+def request_creation(data_dir: Path, owner: Owner | None) -> None:
     """Request that the roles be created when the server next starts as a primary."""
     write_file(data_dir / _DUE, "", owner)
 
 
-async def create_if_due(config: ServerConfig) -> None:
+async def create_if_requested(config: ServerConfig) -> None:
     """Create the roles in the running server, or set the passwords of those that exist. Raises
     Refused, Unavailable."""
     due = config.data_dir / _DUE
@@ -34,8 +34,8 @@ async def create_if_due(config: ServerConfig) -> None:
     ) as conn:
         if config.replication.user != config.superuser.user:
             await role_queries.ensure_role(conn, config.replication, replication=True)
-        if config.rewinder.user not in (config.replication.user, config.superuser.user):
-            await role_queries.ensure_role(conn, config.rewinder)
-        if config.rewinder.user != config.superuser.user:
-            await role_queries.grant_rewind(conn, config.rewinder.user)
+        if config.rewind_role.user not in (config.replication.user, config.superuser.user):
+            await role_queries.ensure_role(conn, config.rewind_role)
+        if config.rewind_role.user != config.superuser.user:
+            await role_queries.grant_rewind(conn, config.rewind_role.user)
     remove_file(due)

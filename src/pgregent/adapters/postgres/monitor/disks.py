@@ -13,31 +13,31 @@ from pgregent.adapters.postgres.wal.segments import segment_size
 from pgregent.core.errors import Refused
 from pgregent.core.types import Fault, Postgres
 
-ROOM_BYTES = 32 << 20
+MIN_FREE_BYTES = 32 << 20
 """The minimum free space for a start or a promotion, each of which writes a new WAL segment."""
 _NO_ANSWER = "no response"
-QUIET_FOR = 0.4
+WAL_IDLE_AFTER = 0.4
 WRITE_EVERY = 1.0
 """A test write is made once WAL has not advanced for WAL_IDLE_AFTER seconds, and then every
 WRITE_EVERY seconds. Advancing WAL already shows that the disk works, however slowly."""
 
 
-def full(data_dir: Path, *others: Path) -> str:
+def full_disk_message(data_dir: Path, *others: Path) -> str:
     """Return a message about the first directory whose disk is full; empty if there is none."""
-    room = ROOM_BYTES
+    needed = MIN_FREE_BYTES
     with suppress(Refused):
-        room = max(room, segment_size(data_dir) + ROOM_BYTES // 2)
-    for place in (data_dir, *others):
+        needed = max(needed, segment_size(data_dir) + MIN_FREE_BYTES // 2)
+    for directory in (data_dir, *others):
         try:
-            found = os.statvfs(place)
+            found = os.statvfs(directory)
         except OSError:
             continue
-        if found.f_blocks and found.f_bavail * found.f_frsize < room:
-            return f"the disk of {os.path.realpath(place)} is full; free some space"
+        if found.f_blocks and found.f_bavail * found.f_frsize < needed:
+            return f"the disk of {os.path.realpath(directory)} is full; free some space"
     return ""
 
 
-class Disks:
+class DiskMonitor:
     """The disks of the data directory and of pg_wal."""
 
     def __init__(self) -> None:
@@ -45,7 +45,7 @@ class Disks:
         self._lock = threading.Lock()
         self._end, self._moved_at, self._tried_at = 0, 0.0, 0.0
 
-    def fault(self, config: ServerConfig, seen: Postgres) -> Fault | None:
+    def check(self, config: ServerConfig, seen: Postgres) -> Fault | None:
         """Process an observation of the running server, and return any fault of its disks."""
         now, end = time.monotonic(), seen.position.lsn if seen.position else 0
         if end != self._end:
@@ -55,13 +55,13 @@ class Disks:
                 data, pg_wal = config.data_dir, config.data_dir / "pg_wal"
                 apart = os.path.islink(pg_wal) or os.path.ismount(pg_wal)
                 self._writers = [_Writer(place) for place in ((pg_wal, data) if apart else (data,))]
-        if now - self._moved_at >= QUIET_FOR and now - self._tried_at >= WRITE_EVERY:
+        if now - self._moved_at >= WAL_IDLE_AFTER and now - self._tried_at >= WRITE_EVERY:
             self._tried_at = now
             for writer in self._writers:
-                writer.begin(now)
+                writer.request_write(now)
         for writer in self._writers:
             if (seconds := now - max(writer.waits_since, self._moved_at)) > 0:
-                text = f"the disk of {writer.place} does not complete writes ({writer.error})"
+                text = f"the disk of {writer.directory} does not complete writes ({writer.error})"
                 return Fault(text, seconds, of_disk=True)
         return None
 
@@ -69,39 +69,39 @@ class Disks:
         """Stop the test writes, because the server has exited."""
         writers, self._writers = self._writers, []
         for writer in writers:
-            writer.end()
+            writer.stop()
 
 
 class _Writer:
     """Writes and syncs an unnamed file. Only its thread touches the disk: even close can hang."""
 
-    def __init__(self, place: Path) -> None:
-        self.place = place
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
         self.waits_since = float("inf")
         """When the oldest unfinished write was requested."""
         self.error = _NO_ANSWER
-        self._asked, self._ended = threading.Event(), False
+        self._requested, self._ended = threading.Event(), False
         threading.Thread(target=self._run, name="disk", daemon=True).start()
 
-    def begin(self, now: float) -> None:
+    def request_write(self, now: float) -> None:
         self.waits_since = min(self.waits_since, now)
-        self._asked.set()
+        self._requested.set()
 
-    def end(self) -> None:
+    def stop(self) -> None:
         self._ended = True
-        self._asked.set()
+        self._requested.set()
 
     def _run(self) -> None:
         with ExitStack() as stack:
             file = None
-            while self._asked.wait():
-                self._asked.clear()
+            while self._requested.wait():
+                self._requested.clear()
                 if self._ended:
                     return
                 try:
                     # If the file does get a name, backups and pg_rewind skip this prefix.
                     file = file or stack.enter_context(
-                        tempfile.TemporaryFile(buffering=0, prefix="pgsql_tmp", dir=self.place)
+                        tempfile.TemporaryFile(buffering=0, prefix="pgsql_tmp", dir=self.directory)
                     )
                     os.pwrite(file.fileno(), bytes(512), 0)
                     os.fdatasync(file.fileno())

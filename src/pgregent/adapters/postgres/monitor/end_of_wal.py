@@ -19,7 +19,7 @@ from pgregent.adapters.postgres.process.installation import spawn
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import torn_record
 from pgregent.adapters.postgres.wal.control_file import controldata
-from pgregent.adapters.postgres.wal.records import end_of
+from pgregent.adapters.postgres.wal.records import end_for_recovery
 from pgregent.adapters.postgres.wal.segments import (
     file_errors,
     segment_name,
@@ -32,30 +32,30 @@ from pgregent.core.types import Position
 
 log = logging.getLogger("pgregent")
 
-LOOK_EVERY = 1.0
+CHECK_INTERVAL = 1.0
 """Seconds between checks whether a standby has replayed all WAL but still rejects connections."""
 RETRY_AFTER = 30.0
 """Seconds before reading the WAL again after a failure."""
 TAIL_BYTES = 16 << 20
 """WAL that is known to be complete is read from the last multiple of this size. Nearly always, a
 record begins after that point."""
-_OPEN = re.compile(rb"/([0-9A-F]{24}|RECOVERYXLOG)$", re.MULTILINE)
+_OPEN_SEGMENT = re.compile(rb"/([0-9A-F]{24}|RECOVERYXLOG)$", re.MULTILINE)
 """Matches a segment among a process's open files; pg_wal may be a link to another directory."""
-_RECOVERS = re.compile(rb"startup (?:recovering|waiting for) ([0-9A-F]{24})")
+_STARTUP_TITLE = re.compile(rb"startup (?:recovering|waiting for) ([0-9A-F]{24})")
 """The title of the startup process once it reads WAL: "postgres: n1: startup recovering 0000…"."""
 
 
-async def note_end(config: ServerConfig, observer: Observer) -> None:
+async def record_end_of_wal(config: ServerConfig, observer: Observer) -> None:
     """After a short wait, check whether the starting server has replayed all its WAL. If so, record
     the end of WAL in `observer`."""
     postmaster = observer.postmaster
-    await asyncio.sleep(LOOK_EVERY)
+    await asyncio.sleep(CHECK_INTERVAL)
     if postmaster is None or postmaster != observer.postmaster:
         return
     try:
-        if not await asyncio.to_thread(_stays_closed, config, postmaster):
+        if not await asyncio.to_thread(_is_waiting_without_upstream, config, postmaster):
             return
-        end = await log_end(config)
+        end = await read_end_of_wal(config)
     except (Refused, Unavailable) as error:
         log.warning(
             "could not find the end of WAL of this standby, which is starting up: %s", error
@@ -63,32 +63,32 @@ async def note_end(config: ServerConfig, observer: Observer) -> None:
         await asyncio.sleep(RETRY_AFTER)
         return
     if postmaster == observer.postmaster:
-        observer.unopened = end
+        observer.starting_wal_end = end
 
 
-def _stays_closed(config: ServerConfig, postmaster: int) -> bool:
+def _is_waiting_without_upstream(config: ServerConfig, postmaster: int) -> bool:
     """True if this is a standby that waits for WAL and has no upstream."""
     receives = config.passfile.exists()
     standby = (config.data_dir / "standby.signal").exists()
-    return standby and not receives and awaited(config, postmaster) is not None
+    return standby and not receives and awaited_segment(config, postmaster) is not None
 
 
-def awaited(config: ServerConfig, postmaster: int) -> int | None:
+def awaited_segment(config: ServerConfig, postmaster: int) -> int | None:
     """Return the number of the segment that recovery waits for; None while it has a segment open,
     which means that it is reading. Raises Refused."""
     for pid in children_titled(postmaster, b"postgres: "):
         with contextlib.suppress(OSError):
-            if title := _RECOVERS.search(Path(f"/proc/{pid}/cmdline").read_bytes()):
+            if title := _STARTUP_TITLE.search(Path(f"/proc/{pid}/cmdline").read_bytes()):
                 # In a container, root may not see what other users' processes have open.
                 listing = spawn(["ls", "-l", f"/proc/{pid}/fd"], config.owner)
                 files = listing.communicate()[0]
-                waits = listing.returncode == 0 and not _OPEN.search(files)
+                waits = listing.returncode == 0 and not _OPEN_SEGMENT.search(files)
                 size = segment_size(config.data_dir)
                 return segment_number(title[1].decode(), size) if waits else None
     return None
 
 
-async def log_end(config: ServerConfig, flushed: int = 0) -> Position:
+async def read_end_of_wal(config: ServerConfig, flushed: int = 0) -> Position:
     """Return where recovery will find the end of WAL. Reads all WAL since the last checkpoint,
     which may take minutes, or only the part after `flushed`, up to which WAL is known to be
     complete. Call this only while nothing writes WAL. Raises Refused, Unavailable."""
@@ -96,15 +96,15 @@ async def log_end(config: ServerConfig, flushed: int = 0) -> Position:
     folder, size = config.state_dir / "log", control.wal_segment_size
     start = max(control.redo_lsn, (flushed - 1) // TAIL_BYTES * TAIL_BYTES)
     try:
-        last = await asyncio.to_thread(_link, config.data_dir, folder, start, size)
+        last = await asyncio.to_thread(_link_segments, config.data_dir, folder, start, size)
         begin = await tools.last_record(config.bin_dir, folder, start, last, size)
-        end = end_of(folder, 1, begin, size)
+        end = end_for_recovery(folder, 1, begin, size)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
     return Position(wal_timeline_at(config.data_dir, end) or control.timeline, end)
 
 
-def _link(data_dir: Path, folder: Path, start: int, size: int) -> int:
+def _link_segments(data_dir: Path, folder: Path, start: int, size: int) -> int:
     """Fill `folder` with links to the segments that recovery reads from `start` on. They are named
     as timeline 1, because pg_waldump reads a single timeline. Add a segment of zeros, without which
     it would not report the last record, and return that segment's number. Raises Refused."""

@@ -14,30 +14,30 @@ from dataclasses import replace
 from typing import Any
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.monitor.probe import cannot_connect_now, first_word
+from pgregent.adapters.postgres.monitor.probe import cannot_connect_now, read_first_message
 from pgregent.adapters.postgres.postmaster import postmaster_status
 from pgregent.adapters.postgres.process import liveness
 from pgregent.adapters.postgres.process.progress import Progress
 from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.queries import status as status_queries
-from pgregent.adapters.postgres.server_config import ServerConfig, needed_by_standbys
+from pgregent.adapters.postgres.server_config import ServerConfig, standby_minimums
 from pgregent.adapters.postgres.tasks import cancel, has_ended
 from pgregent.adapters.postgres.wal.control_file import controldata
-from pgregent.adapters.postgres.wal.records import surely_whole_until, whole_until
+from pgregent.adapters.postgres.wal.records import last_complete_record_end, recent_record_end
 from pgregent.adapters.postgres.wal.timelines import newest_history, wal_timeline_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import Fault, PgState, Position, Postgres, Walsender
 
 LOGIN_EVERY = 5.0
 """Seconds between routine login checks. With log_connections, each logs three lines."""
-ANSWER_TIMEOUT = 1.0
+RESPONSE_TIMEOUT = 1.0
 BUSY_LIMIT = 30.0
 """Seconds after which a server counts as unresponsive, however busy its machine is."""
 COMPARE_EVERY = 1.0
 """Seconds between checks whether replay has paused for insufficient parameter settings."""
-LOOKS_WITHIN = 0.1
+RECOVERY_POLLS_WITHIN = 0.1
 """Seconds within which waiting recovery rechecks pg_wal: several wal_retrieve_retry_intervals."""
-SILENT_AFTER = 4.0
+UNKNOWN_AFTER = 4.0
 """Seconds without a response after which the server's state is unknown. Until then the agent
 reports its last observation and its age, so the other members can start an election earlier."""
 RAN_AS_PRIMARY = ("in production", "shutting down", "shut down")
@@ -59,85 +59,90 @@ class Observer:
         self.postmaster: int | None = None
         self.version: int | None = None
         """The last seen server_version_num, such as 150004."""
-        self.refusal = ""
+        self.login_error = ""
         """Why the server rejects the agent's login; empty if it does not."""
         self.loaded_at = 0.0
         """The Unix time of the server's last configuration reload."""
-        self._fails: tuple[str, float] | None = None
+        self._session_error: tuple[str, float] | None = None
         """The system error with which every new session fails, and since when."""
-        self._has_answered = False
+        self._has_responded = False
         self._recovery: Progress | None = None
-        self.flushed = 0
+        self.primary_flush_lsn = 0
         """The last seen flush LSN of the most recent primary on this member."""
-        self.unopened: Position | None = None
+        self.starting_wal_end: Position | None = None
         """The end of WAL of a standby that has read all of it but does not accept connections. None
         if that is unknown, or if the server is receiving more WAL."""
-        self.sent = 0
+        self.upstream_lsn = 0
         """The upstream primary's end of WAL, as last reported to this standby."""
-        self.fed = 0
+        self.restored_lsn = 0
         """The LSN up to which archived WAL has been, or is about to be, restored to pg_wal."""
-        self.restored = ""
+        self.restored_segment = ""
         """The last complete segment that was restored from the archive."""
-        self.fed_at = float("-inf")
+        self.restored_at = float("-inf")
         self._conn: sql.Connection | None = None
         self._in_use: sql.Connection | None = None
-        self._user: asyncio.Task[Any] | None = None
+        self._conn_task: asyncio.Task[Any] | None = None
         """The task that uses, or last used, the monitoring connection."""
-        self._outgrown = False
+        self._settings_too_low = False
         """True if replay has paused because the standby has lower settings than its primary."""
         self._compared_at = float("-inf")
         self._lock = asyncio.Lock()
-        self._seen: Postgres | None = None
-        self._answered_at = 0.0
+        self._last_observed: Postgres | None = None
+        self._responded_at = 0.0
         self._ran_at = self._ran_before = self._busy_at = float("-inf")
-        self._knocked_at = self._flushed_at = float("-inf")
-        self._flushed: int = 0
-        self._whole_lsn = 0
-        self._silent_to_new = False
+        self._login_checked_at = self._flushed_at = float("-inf")
+        self._pending_flush_lsn: int = 0
+        self._complete_lsn = 0
+        self._login_unanswered = False
         """True if the last login check got no response."""
         self._login: asyncio.Task[bool] | None = None
         self._replayed_at = float("-inf")
         """When a promotion, which occupies the monitoring connection, last made progress."""
-        self._late: tuple[float, asyncio.Task[Postgres | None]] | None = None
+        self._pending_query: tuple[float, asyncio.Task[Postgres | None]] | None = None
         """When a still unanswered query was sent, and the task that waits for it."""
 
-    def gone(self) -> None:
+    def record_exit(self) -> None:
         """Record that the server has exited."""
-        self.postmaster, self.refusal, self.unopened, self.restored = None, "", None, ""
-        self._answered_at, self._silent_to_new, self.fed = 0.0, False, 0
-        self._fails, self._has_answered, self._recovery = None, False, None
-        self.forget()
-        self._drop()
+        self.postmaster, self.login_error, self.starting_wal_end, self.restored_segment = (
+            None,
+            "",
+            None,
+            "",
+        )
+        self._responded_at, self._login_unanswered, self.restored_lsn = 0.0, False, 0
+        self._session_error, self._has_responded, self._recovery = None, False, None
+        self.clear_observation()
+        self._drop_connection()
 
     def is_starting(self) -> bool:
         """True if the server does not accept connections yet."""
-        return not self._has_answered and self._state() == "starting"
+        return not self._has_responded and self._postmaster_status() == "starting"
 
-    async def recovered_at(self) -> float:
+    async def last_startup_progress(self) -> float:
         """Return when the starting server last made progress."""
         recovery = self._recovery = self._recovery or Progress(self.postmaster, of_start=True)
         idle = await recovery.idle_for()
         return now() - idle
 
-    def _state(self) -> str:
+    def _postmaster_status(self) -> str:
         return postmaster_status(self.config.data_dir, self.postmaster)
 
     @property
     def session_fault(self) -> Fault | None:
         """The error that all new sessions fail with, according to the last login check."""
-        if self._fails is None:
+        if self._session_error is None:
             return None
-        error, since = self._fails
+        error, since = self._session_error
         return Fault(f"every new session fails ({error})", now() - since, of_disk=False)
 
-    def forget(self) -> None:
+    def clear_observation(self) -> None:
         """Discard the last observation, because the server has changed (by a promotion, say)."""
-        self._seen = None
-        if self._late is not None:
-            self._late[1].cancel()
-            self._late = None
+        self._last_observed = None
+        if self._pending_query is not None:
+            self._pending_query[1].cancel()
+            self._pending_query = None
 
-    def _drop(self) -> None:
+    def _drop_connection(self) -> None:
         conn, self._conn = self._conn, None
         if conn is None:
             return
@@ -148,65 +153,65 @@ class Observer:
 
     async def close(self) -> None:
         """Close the connection."""
-        self.forget()
+        self.clear_observation()
         cancel(self._login)
-        self._drop()
+        self._drop_connection()
 
-    async def answers(self, within: float = BUSY_LIMIT) -> bool:
+    async def check_login(self, timeout: float = BUSY_LIMIT) -> bool:
         """Try to log in. Return True if the server responds in time, even with a rejection. The new
         connection becomes the monitoring connection if there is none."""
         if self.is_starting():
             return False
-        self._knocked_at = asked_at = now()
+        self._login_checked_at = asked_at = now()
         try:
             conn = await sql.connect(
-                self.config.local, self.config.superuser, timeout=within, superuser=True
+                self.config.local, self.config.superuser, timeout=timeout, superuser=True
             )
         except Unavailable as error:
-            refuses = await self._refuses()
-            if self._knocked_at != asked_at:
+            refuses = await self._probe_after_failed_login()
+            if self._login_checked_at != asked_at:
                 return refuses  # A later login check has already updated the state.
-            self.refusal = error.reason if refuses else ""
-            self._silent_to_new = not refuses
+            self.login_error = error.reason if refuses else ""
+            self._login_unanswered = not refuses
         else:
-            self.refusal, self._silent_to_new, self._fails = "", False, None
+            self.login_error, self._login_unanswered, self._session_error = "", False, None
             if self.postmaster is None or (self._conn is not None and not self._conn.broken):
                 conn.pgconn.finish()
             else:
-                self._drop()
+                self._drop_connection()
                 self._conn = conn
-        if self._silent_to_new or self.postmaster is None:
+        if self._login_unanswered or self.postmaster is None:
             return False
-        self._has_answered = True
-        if self._conn is None or not self._answered_at:
+        self._has_responded = True
+        if self._conn is None or not self._responded_at:
             # Once there is a monitoring connection, only its responses show that queries work.
-            self._answered_at = max(self._answered_at, asked_at)
+            self._responded_at = max(self._responded_at, asked_at)
         return True
 
-    async def _refuses(self) -> bool:
+    async def _probe_after_failed_login(self) -> bool:
         """After a failed login, return True if the server rejects only that login, not all."""
         server, user = self.config.local, self.config.superuser.user
         try:
-            word = await first_word(server, user, timeout=ANSWER_TIMEOUT)
+            reply = await read_first_message(server, user, timeout=RESPONSE_TIMEOUT)
         except OSError:
             return False
-        since = self._fails[1] if self._fails else now()
-        error = _SYSTEM_ERROR.match(word)
-        self._fails = (error[1].decode(errors="replace"), since) if error else None
-        return not cannot_connect_now(word)
+        since = self._session_error[1] if self._session_error else now()
+        error = _SYSTEM_ERROR.match(reply)
+        self._session_error = (error[1].decode(errors="replace"), since) if error else None
+        return not cannot_connect_now(reply)
 
     @contextlib.asynccontextmanager
     async def connection(self) -> AsyncGenerator[sql.Connection]:
         """Lend out the monitoring connection, to one task at a time. Raises Unavailable."""
         async with self._lock:
-            self._user = asyncio.current_task()
+            self._conn_task = asyncio.current_task()
             if self._conn is None or self._conn.broken:
-                lately = now() - self._knocked_at < ANSWER_TIMEOUT
-                if not (self.refusal and lately):
-                    await self.answers()
+                recently = now() - self._login_checked_at < RESPONSE_TIMEOUT
+                if not (self.login_error and recently):
+                    await self.check_login()
             conn = self._in_use = self._conn
             if conn is None or conn.broken:
-                raise Unavailable("postgres", self.refusal or "the server does not respond")
+                raise Unavailable("postgres", self.login_error or "the server does not respond")
             try:
                 yield conn
             except (Unavailable, asyncio.CancelledError):
@@ -215,12 +220,12 @@ class Observer:
                 raise
             finally:
                 self._in_use = None
-                if self._conn is conn and conn.info.dbname == sql.SPARE_DATABASE:
+                if self._conn is conn and conn.info.dbname == sql.FALLBACK_DATABASE:
                     self._conn = None  # Nobody can copy template1 while a session is in it.
                 if self._conn is not conn:
                     await sql.close(conn)
 
-    async def look(self) -> Postgres:
+    async def observe(self) -> Postgres:
         """Return the server's current state. Never raises."""
         if self.postmaster is None:
             try:
@@ -228,82 +233,94 @@ class Observer:
             except (Refused, Unavailable):
                 return Postgres(PgState.STOPPED)
         self._ran_before = self._ran_at
-        self._knock()
-        seen = await self._facts()
-        if seen is None or self._hangs():
-            if self._seen is not None and now() - self._answered_at < SILENT_AFTER:
-                return replace(self._seen, answered_at=self._answered_at, refusal=self.refusal)
+        self._start_login_check()
+        seen = await self._poll()
+        if seen is None or self._is_unresponsive():
+            if self._last_observed is not None and now() - self._responded_at < UNKNOWN_AFTER:
+                return replace(
+                    self._last_observed,
+                    answered_at=self._responded_at,
+                    login_error=self.login_error,
+                )
             if self.is_starting():
-                at = await self.recovered_at()
-                return Postgres(PgState.STARTING, self.unopened, answered_at=at)
-            return Postgres(PgState.UNKNOWN, answered_at=self._answered_at, refusal=self.refusal)
-        return replace(seen, answered_at=self._answered_at, refusal=self.refusal)
+                at = await self.last_startup_progress()
+                return Postgres(PgState.STARTING, self.starting_wal_end, answered_at=at)
+            return Postgres(
+                PgState.UNKNOWN, answered_at=self._responded_at, login_error=self.login_error
+            )
+        return replace(seen, answered_at=self._responded_at, login_error=self.login_error)
 
-    def _knock(self) -> None:
+    def _start_login_check(self) -> None:
         """Start a login check, if one is due."""
         if self._conn is None or not has_ended(self._login):
             return
-        flush_hangs = now() - self._flushed_at >= ANSWER_TIMEOUT
-        state = self._state()
-        if state == "stopping" and self._silent_to_new:
-            self._drop()  # A smart shutdown is in progress, and waits for all sessions.
+        flush_hangs = now() - self._flushed_at >= RESPONSE_TIMEOUT
+        state = self._postmaster_status()
+        if state == "stopping" and self._login_unanswered:
+            self._drop_connection()  # A smart shutdown is in progress, and waits for all sessions.
             return
-        doubtful = self._silent_to_new or self._fails or (self._flushed > 0 and flush_hangs)
+        doubtful = (
+            self._login_unanswered
+            or self._session_error
+            or (self._pending_flush_lsn > 0 and flush_hangs)
+        )
         doubtful = doubtful or state != "ready"
-        if now() - self._knocked_at >= (ANSWER_TIMEOUT if doubtful else LOGIN_EVERY):
-            self._login = asyncio.create_task(self.answers())
+        if now() - self._login_checked_at >= (RESPONSE_TIMEOUT if doubtful else LOGIN_EVERY):
+            self._login = asyncio.create_task(self.check_login())
 
-    def _hangs(self) -> bool:
+    def _is_unresponsive(self) -> bool:
         """True if new clients get no response."""
-        if self.postmaster is not None and not liveness.stopped(self.postmaster):
+        if self.postmaster is not None and not liveness.is_stopped(self.postmaster):
             self._ran_at = now()
         waits = not has_ended(self._login) and not self._is_busy()
-        late = waits and now() - max(self._knocked_at, self._busy_at) >= ANSWER_TIMEOUT
-        return late or self._silent_to_new or now() - self._ran_at >= ANSWER_TIMEOUT
+        late = waits and now() - max(self._login_checked_at, self._busy_at) >= RESPONSE_TIMEOUT
+        return late or self._login_unanswered or now() - self._ran_at >= RESPONSE_TIMEOUT
 
     def _is_busy(self) -> bool:
         """True if processes have waited for a CPU within the last second."""
         if liveness.machine_is_busy():
             self._busy_at = now()
-        return now() - self._busy_at < ANSWER_TIMEOUT
+        return now() - self._busy_at < RESPONSE_TIMEOUT
 
-    async def _facts(self) -> Postgres | None:
+    async def _poll(self) -> Postgres | None:
         """Return the status: the previous one if the query is merely delayed, None if it hangs."""
-        since, asked = self._late or (now(), asyncio.create_task(self._ask()))
-        self._late = None
+        since, query = self._pending_query or (now(), asyncio.create_task(self._query()))
+        self._pending_query = None
         try:
-            await asyncio.wait({asked}, timeout=ANSWER_TIMEOUT)
+            await asyncio.wait({query}, timeout=RESPONSE_TIMEOUT)
         except asyncio.CancelledError:
-            asked.cancel()
+            query.cancel()
             raise
-        if asked.done():
-            return None if asked.cancelled() else asked.result()
-        frozen = self._in_use is not None and liveness.stopped(self._in_use.info.backend_pid)
+        if query.done():
+            return None if query.cancelled() else query.result()
+        frozen = self._in_use is not None and liveness.is_stopped(self._in_use.info.backend_pid)
         # A seal or a promotion uses the connection until replay is done: the query waits for that.
-        not_asked_yet = self._lock.locked() and self._user is not asked
+        not_asked_yet = self._lock.locked() and self._conn_task is not query
         busy = self._is_busy()
         waited = now() - max(since, self._replayed_at)
         if frozen or not (busy or not_asked_yet) or waited >= BUSY_LIMIT:
-            asked.cancel()
+            query.cancel()
             return None
-        self._late = (since, asked)
+        self._pending_query = (since, query)
         if busy:
-            self._answered_at = max(self._answered_at, self._ran_before)
-        return self._seen
+            self._responded_at = max(self._responded_at, self._ran_before)
+        return self._last_observed
 
-    def replay_goes_on(self, status: status_queries.PgStatus) -> None:
+    def record_replay_progress(self, status: status_queries.PgStatus) -> None:
         """Record replay progress before a promotion, or the others would elect another member."""
-        self._replayed_at = self._answered_at = now()
-        if self._seen is not None:
-            self._seen = replace(self._seen, replay_lsn=status.replay_lsn)
+        self._replayed_at = self._responded_at = now()
+        if self._last_observed is not None:
+            self._last_observed = replace(self._last_observed, replay_lsn=status.replay_lsn)
 
-    def promotion_goes_on(self) -> None:
+    def record_promotion_progress(self) -> None:
         """Record progress in the end of recovery, which the other members must also see."""
-        self._replayed_at = self._answered_at = now()
-        if self._seen is not None:
-            self._seen = replace(self._seen, promotion_steps=self._seen.promotion_steps + 1)
+        self._replayed_at = self._responded_at = now()
+        if self._last_observed is not None:
+            self._last_observed = replace(
+                self._last_observed, promotion_steps=self._last_observed.promotion_steps + 1
+            )
 
-    async def _ask(self) -> Postgres | None:
+    async def _query(self) -> Postgres | None:
         asked_at = now()
         try:
             try:
@@ -313,33 +330,35 @@ class Observer:
                 status, end = await self._status()
         except (Refused, Unavailable):
             # If the server is alive but rejects the agent, only the last observation is known.
-            return self._seen if self.refusal else None
+            return self._last_observed if self.login_error else None
         self.version, self.loaded_at = status.version, status.loaded_at
-        self._note_flush(status)
-        self._seen = self._standby(status, end) if status.in_recovery else self._primary(status)
+        self._record_flush(status)
+        self._last_observed = (
+            self._standby(status, end) if status.in_recovery else self._primary(status)
+        )
         # A response on this connection does not show that new clients can connect. So it
         # counts only from a moment at which the postmaster, too, was seen to run.
-        if not self._silent_to_new:
-            self._answered_at = max(self._answered_at, min(self._ran_before, asked_at))
-        return self._seen
+        if not self._login_unanswered:
+            self._responded_at = max(self._responded_at, min(self._ran_before, asked_at))
+        return self._last_observed
 
     async def _status(self) -> tuple[status_queries.PgStatus, Position | None]:
         async with self.connection() as conn:
             status = await status_queries.observe(conn, timeout=BUSY_LIMIT)
             await self._compare_settings(conn, status)
-            end = await self.log_end(conn, status) if status.in_recovery else None
-        self._whole_lsn = 0
+            end = await self.wal_end(conn, status) if status.in_recovery else None
+        self._complete_lsn = 0
         if end is not None and end.lsn > status.replay_lsn and status.walreceiver is not None:
-            self._whole_lsn = await asyncio.to_thread(
-                surely_whole_until, self.config.data_dir, end.timeline, end.lsn
+            self._complete_lsn = await asyncio.to_thread(
+                recent_record_end, self.config.data_dir, end.timeline, end.lsn
             )
         return status, end
 
-    def _note_flush(self, status: status_queries.PgStatus) -> None:
+    def _record_flush(self, status: status_queries.PgStatus) -> None:
         """Record since when WAL has been waiting for a flush: the disk may be hanging."""
         pending = status.insert_lsn > status.flush_lsn
-        if not pending or status.flush_lsn != self._flushed:
-            self._flushed, self._flushed_at = status.flush_lsn if pending else 0, now()
+        if not pending or status.flush_lsn != self._pending_flush_lsn:
+            self._pending_flush_lsn, self._flushed_at = status.flush_lsn if pending else 0, now()
 
     async def _compare_settings(
         self, conn: sql.Connection, status: status_queries.PgStatus
@@ -347,12 +366,14 @@ class Observer:
         """Record whether replay has paused because the standby's settings are below the primary's.
         By then the control file has the primary's new values."""
         if not status.replay_paused:
-            self._outgrown = False
-        elif not self._outgrown and now() - self._compared_at >= COMPARE_EVERY:
+            self._settings_too_low = False
+        elif not self._settings_too_low and now() - self._compared_at >= COMPARE_EVERY:
             self._compared_at = now()
             config = self.config
             control = await asyncio.to_thread(controldata, config.bin_dir, config.data_dir)
-            self._outgrown = await config_queries.has_less(conn, needed_by_standbys(control))
+            self._settings_too_low = await config_queries.has_lower_setting(
+                conn, standby_minimums(control)
+            )
 
     def _from_disk(self) -> Postgres:
         config = self.config
@@ -372,13 +393,13 @@ class Observer:
         )
 
     def _primary(self, status: status_queries.PgStatus) -> Postgres:
-        self.flushed = status.flush_lsn
+        self.primary_flush_lsn = status.flush_lsn
         return Postgres(
             PgState.PRIMARY,
             position=Position(status.timeline, status.flush_lsn),
             replay_lsn=status.flush_lsn,
             walsenders=_walsenders(status),
-            names=status.synchronous_standby_names,
+            standby_names=status.synchronous_standby_names,
             system_id=str(status.system_identifier),
             started_at=status.started_at,
         )
@@ -386,30 +407,30 @@ class Observer:
     def _standby(self, status: status_queries.PgStatus, end: Position | None) -> Postgres:
         receiver = status.walreceiver
         if receiver is not None:
-            self.sent = max(self.sent, receiver.sender_end)
+            self.upstream_lsn = max(self.upstream_lsn, receiver.sender_end)
         return Postgres(
             PgState.STANDBY,
             position=end,
             replay_lsn=status.replay_lsn,
-            flushed_lsn=self._whole_lsn,
+            flushed_lsn=self._complete_lsn,
             streaming=receiver is not None and receiver.status == "streaming",
             upstream_timeline=receiver.received_timeline if receiver is not None else 0,
             replay_paused=status.replay_paused,
-            outgrown=self._outgrown,
+            needs_higher_parameters=self._settings_too_low,
             walsenders=_walsenders(status),
             system_id=str(status.system_identifier),
             newest_history=newest_history(self.config.data_dir),
             started_at=status.started_at,
             replayed_at=status.replayed_at,
-            restores=bool(self.config.restore_command),
+            has_restore_command=bool(self.config.restore_command),
         )
 
-    async def log_end(
+    async def wal_end(
         self,
         conn: sql.Connection,
         status: status_queries.PgStatus | None = None,
         *,
-        most: int = 200,
+        max_records: int = 200,
     ) -> Position | None:
         """Return the end of a standby's last complete WAL record; None while that is unknown.
 
@@ -421,23 +442,23 @@ class Observer:
             status = await status_queries.observe(conn)
         if not status.in_recovery:
             return None
-        unread = status.receive_lsn == 0 or status.receive_lsn < self.fed
-        if unread and now() - self.fed_at < LOOKS_WITHIN:
+        unread = status.receive_lsn == 0 or status.receive_lsn < self.restored_lsn
+        if unread and now() - self.restored_at < RECOVERY_POLLS_WITHIN:
             return None
-        if unread and not await status_queries.startup_waits_for_wal(conn):
+        if unread and not await status_queries.is_waiting_for_wal(conn):
             return None
         if unread:
             status = await status_queries.observe(conn)
-        return await asyncio.to_thread(self._whole_log, status, most)
+        return await asyncio.to_thread(self._last_complete_record, status, max_records)
 
-    def _whole_log(self, status: status_queries.PgStatus, most: int) -> Position:
+    def _last_complete_record(self, status: status_queries.PgStatus, max_records: int) -> Position:
         data_dir, replayed = self.config.data_dir, status.replay_lsn
         lsn = max(status.receive_lsn, replayed)
         timeline = wal_timeline_at(data_dir, lsn) or status.timeline
         if not 0 < replayed < lsn:
             return Position(timeline, lsn)
-        whole = whole_until(data_dir, timeline, replayed, lsn, most)
-        return Position(wal_timeline_at(data_dir, whole) or status.timeline, whole)
+        complete = last_complete_record_end(data_dir, timeline, replayed, lsn, max_records)
+        return Position(wal_timeline_at(data_dir, complete) or status.timeline, complete)
 
 
 def _walsenders(status: status_queries.PgStatus) -> tuple[Walsender, ...]:

@@ -7,7 +7,7 @@ from pgregent.adapters.postgres import sql
 from pgregent.ports.postgres import Answer
 
 PROBE_TIMEOUT = 0.2
-LOOK_UP_S = 3.0
+DNS_TIMEOUT_S = 3.0
 _PROTOCOL = 3 << 16
 _CANNOT_CONNECT_NOW = b"C57P03\0"
 """The SQLSTATE field of the error "cannot connect now", which is the same in every language."""
@@ -21,22 +21,22 @@ async def probe(server: sql.Server, superuser: sql.Credentials) -> Answer:
     if not server.host.startswith("/"):
         try:
             # The cached address of a removed name may belong to another host by now.
-            await dns.addresses(server.host, first_s=LOOK_UP_S, strict=True)
+            await dns.addresses(server.host, first_s=DNS_TIMEOUT_S, strict=True)
         except OSError:
             return Answer.SILENT
     try:
-        word = await first_word(server, superuser.user, timeout=PROBE_TIMEOUT)
+        reply = await read_first_message(server, superuser.user, timeout=PROBE_TIMEOUT)
     except OSError as error:  # including TimeoutError
         return Answer.REFUSED if isinstance(error, ConnectionError) else Answer.SILENT
-    return Answer.REFUSED if cannot_connect_now(word) else Answer.ANSWERED
+    return Answer.REFUSED if cannot_connect_now(reply) else Answer.ANSWERED
 
 
-def cannot_connect_now(word: bytes) -> bool:
+def cannot_connect_now(reply: bytes) -> bool:
     """True if this first message means starting up, recovering or shutting down."""
-    return word.startswith(b"E") and _CANNOT_CONNECT_NOW in word
+    return reply.startswith(b"E") and _CANNOT_CONNECT_NOW in reply
 
 
-async def first_word(server: sql.Server, user: str, *, timeout: float) -> bytes:
+async def read_first_message(server: sql.Server, user: str, *, timeout: float) -> bytes:
     """Send a startup packet and return the reply: an authentication request or an error. Raises
     TimeoutError, ConnectionError if the connection is refused, or another OSError."""
     async with asyncio.timeout(timeout):
@@ -46,15 +46,15 @@ async def first_word(server: sql.Server, user: str, *, timeout: float) -> bytes:
         else:
             reader, writer = await dns.open_connection(server.host, int(server.port))
         try:
-            writer.write(_startup(user))
-            if not (word := await reader.read(_REPLY_BYTES)):
+            writer.write(_startup_packet(user))
+            if not (reply := await reader.read(_REPLY_BYTES)):
                 raise ConnectionResetError("the server closed the connection without a response")
-            return word
+            return reply
         finally:
             writer.close()
 
 
-def _startup(user: str) -> bytes:
+def _startup_packet(user: str) -> bytes:
     fields = b"".join(
         text.encode() + b"\0"
         for text in ("user", user, "database", sql.MAINTENANCE_DATABASE, "application_name")

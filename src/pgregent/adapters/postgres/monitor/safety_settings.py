@@ -9,9 +9,9 @@ from collections.abc import Awaitable, Callable
 from typing import LiteralString
 
 from pgregent.adapters.postgres import conf_format, sql
-from pgregent.adapters.postgres.atomic_files import Files
+from pgregent.adapters.postgres.atomic_files import FileRunner
 from pgregent.adapters.postgres.conf import conf_files
-from pgregent.adapters.postgres.conf.auto_conf import in_auto_conf
+from pgregent.adapters.postgres.conf.auto_conf import read_owned_settings
 from pgregent.adapters.postgres.monitor.observer import Observer, now
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.tasks import cancel, has_ended
@@ -21,9 +21,9 @@ from pgregent.core.types import DURABILITY_REDUCED, MEMBER_UNFIT, PgState, Postg
 CHECK_EVERY = 5.0
 CHECK_AFTER = 1.0
 """Seconds between a reload and the check, so that the queries do not delay an election."""
-MOST_NAMED = 5
+MAX_LISTED = 5
 
-_WEAK: LiteralString = """
+_ASYNC_COMMIT_OVERRIDES: LiteralString = """
 SELECT concat_ws(' in ', 'role ' || r.rolname, 'database ' || d.datname) AS whose
 FROM pg_db_role_setting s
 LEFT JOIN pg_roles r ON r.oid = s.setrole LEFT JOIN pg_database d ON d.oid = s.setdatabase
@@ -37,52 +37,54 @@ WITH f AS MATERIALIZED (SELECT * FROM pg_file_settings)
 SELECT concat(sourcefile || ', line ' || sourceline || ': ', error) AS error FROM f
 WHERE error IS NOT NULL AND NOT EXISTS (SELECT FROM f WHERE applied) ORDER BY seqno LIMIT 1
 """
-_PROMISED = ("fsync", "full_page_writes", "synchronous_commit")
+_DURABILITY_PARAMETERS = ("fsync", "full_page_writes", "synchronous_commit")
 _LINE = re.compile(r"^[ \t]*(\w+)[ \t=]+(\S+)", re.MULTILINE)
 
 log = logging.getLogger("pgregent")
 
 
-class SettingsWatch:
+class SettingsMonitor:
     """Checks the settings after each reload, and periodically. `reload` reloads the server."""
 
     def __init__(
-        self, observer: Observer, files: Files, reload: Callable[[], Awaitable[None]]
+        self, observer: Observer, files: FileRunner, reload: Callable[[], Awaitable[None]]
     ) -> None:
         self._observer, self._files, self._reload = observer, files, reload
-        self._undoing: asyncio.Task[None] | None = None
-        self._checking: asyncio.Task[None] | None = None
+        self._revert_task: asyncio.Task[None] | None = None
+        self._check_task: asyncio.Task[None] | None = None
         self._loaded_at, self._checked_at = 0.0, float("-inf")
         self.problems: tuple[Problem, ...] = ()
 
-    def begin(self, seen: Postgres, names: str) -> None:
+    def start_due_tasks(self, seen: Postgres, names: str) -> None:
         """Start the tasks that are due. `names` is the synchronous_standby_names last written."""
         if seen.state not in (PgState.PRIMARY, PgState.STANDBY):
-            self.end()
+            self.cancel_all()
             return
         reloaded = self._observer.loaded_at != self._loaded_at
         # The core handles changed synchronous_standby_names: it reapplies them, undoing the change.
-        renamed = seen.state is PgState.PRIMARY and seen.names != names
-        if reloaded and has_ended(self._undoing):
+        names_differ = seen.state is PgState.PRIMARY and seen.standby_names != names
+        if reloaded and has_ended(self._revert_task):
             self._loaded_at, self._checked_at = self._observer.loaded_at, float("-inf")
-            self._undoing = asyncio.create_task(self._undo(leave_names=renamed))
-        if now() - self._checked_at >= CHECK_EVERY and has_ended(self._checking):
+            self._revert_task = asyncio.create_task(self._revert(leave_names=names_differ))
+        if now() - self._checked_at >= CHECK_EVERY and has_ended(self._check_task):
             self._checked_at = now()
-            self._checking = asyncio.create_task(self._check(synchronous=bool(seen.names)))
+            self._check_task = asyncio.create_task(
+                self._check(synchronous=bool(seen.standby_names))
+            )
 
-    def end(self) -> None:
+    def cancel_all(self) -> None:
         """Cancel all tasks, because the server or the agent stops."""
-        cancel(self._undoing, self._checking)
-        self._undoing = self._checking = None
+        cancel(self._revert_task, self._check_task)
+        self._revert_task = self._check_task = None
         self._loaded_at, self.problems = 0.0, ()
 
-    async def _undo(self, *, leave_names: bool) -> None:
+    async def _revert(self, *, leave_names: bool) -> None:
         config = self._observer.config
         try:
             if edited := await asyncio.to_thread(_was_edited, config):
                 log.warning("reverting manual changes to pgregent's settings in postgresql.conf")
                 await self._files(conf_files.write_static, self._observer.config)
-            altered = await asyncio.to_thread(in_auto_conf, config.data_dir)
+            altered = await asyncio.to_thread(read_owned_settings, config.data_dir)
             if altered and not leave_names:
                 await self._files(conf_files.strip_auto_conf, config)
             if edited or (altered and not leave_names):
@@ -96,14 +98,18 @@ class SettingsWatch:
         with contextlib.suppress(Refused, Unavailable):
             async with self._observer.connection() as conn:
                 rejected = await sql.fetch(conn, _REJECTED, timeout=2.0)
-                weak = await sql.fetch(conn, _WEAK, timeout=2.0) if synchronous else []
+                weak = (
+                    await sql.fetch(conn, _ASYNC_COMMIT_OVERRIDES, timeout=2.0)
+                    if synchronous
+                    else []
+                )
             self.problems = (
-                *(Problem(MEMBER_UNFIT, _rejects(row["error"])) for row in rejected),
-                *_not_waiting([row["whose"] or "all roles" for row in weak]),
+                *(Problem(MEMBER_UNFIT, _reload_error(row["error"])) for row in rejected),
+                *_async_commit_problems([row["whose"] or "all roles" for row in weak]),
             )
 
 
-def _rejects(error: str) -> str:
+def _reload_error(error: str) -> str:
     return f"PostgreSQL cannot reload its configuration, which blocks failover; correct {error}"
 
 
@@ -112,12 +118,14 @@ def _was_edited(config: ServerConfig) -> bool:
     text = (config.conf_dir / conf_format.POSTGRESQL_CONF).read_text(errors="replace")
     found = {name.lower(): value for name, value in _LINE.findall(text)}
     ours = config.all_parameters(config.name)
-    changed = any(found.get(name) != conf_format.conf_value(ours[name]) for name in _PROMISED)
+    changed = any(
+        found.get(name) != conf_format.conf_value(ours[name]) for name in _DURABILITY_PARAMETERS
+    )
     return changed or not conf_format.ROLE_PARAMETERS.isdisjoint(found)
 
 
-def _not_waiting(whose: list[str]) -> list[Problem]:
-    more = f" and {len(whose) - MOST_NAMED} more" if len(whose) > MOST_NAMED else ""
-    named = ", ".join(whose[:MOST_NAMED]) + more
+def _async_commit_problems(scopes: list[str]) -> list[Problem]:
+    more = f" and {len(scopes) - MAX_LISTED} more" if len(scopes) > MAX_LISTED else ""
+    named = ", ".join(scopes[:MAX_LISTED]) + more
     text = f"commits of {named} do not wait for a standby; RESET their synchronous_commit"
-    return [Problem(DURABILITY_REDUCED, text)] if whose else []
+    return [Problem(DURABILITY_REDUCED, text)] if scopes else []

@@ -11,15 +11,17 @@ from pathlib import Path
 from pgregent.adapters.postgres.server_config import ServerConfig
 
 TAIL_BYTES = 1 << 18
-LONGEST = 300
+MAX_MESSAGE_LENGTH = 300
 _SEVERE = re.compile(r"\b(?:FATAL|PANIC)\s?: +(?:[0-9A-Z]{5}: )?(.*)")
-_OF_SESSIONS = re.compile(r"the database system is|terminating |could not (connect|receive|start)")
+_SESSION_MESSAGES = re.compile(
+    r"the database system is|terminating |could not (connect|receive|start)"
+)
 """FATAL messages of sessions and of the walreceiver, which do not stop the server."""
 _CSV_SEVERITY, _CSV_MESSAGE = 11, 13
 
 
 @dataclass(frozen=True, slots=True)
-class Said:
+class LogTail:
     """The tail of the server log of one run, in any language."""
 
     text: str
@@ -27,8 +29,11 @@ class Said:
     @property
     def last_fatal(self) -> str:
         """The last message of severity FATAL or PANIC; empty if none is recognised."""
-        found = (_fatal(line) for line in reversed(self.text.splitlines()))
-        return next((one[:LONGEST] for one in found if one and not _OF_SESSIONS.match(one)), "")
+        found = (_fatal_message(line) for line in reversed(self.text.splitlines()))
+        return next(
+            (one[:MAX_MESSAGE_LENGTH] for one in found if one and not _SESSION_MESSAGES.match(one)),
+            "",
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +52,7 @@ def mark(config: ServerConfig, now: float) -> Mark:
         return Mark(0, now)
 
 
-def since(config: ServerConfig, start: Mark) -> Said:
+def read_since(config: ServerConfig, start: Mark) -> LogTail:
     """Return what the server has logged since `start`, also through logging_collector."""
     text = _tail(config.log_file, start.size)
     with contextlib.suppress(OSError, IndexError):
@@ -55,7 +60,7 @@ def since(config: ServerConfig, start: Mark) -> Said:
         if current.stat().st_mtime >= start.at - 1.0:
             name = current.read_text(errors="replace").splitlines()[0].partition(" ")[2]
             text += _tail(config.data_dir / name, 0)
-    return Said(text)
+    return LogTail(text)
 
 
 def _tail(path: Path, start: int) -> str:
@@ -69,7 +74,7 @@ def _tail(path: Path, start: int) -> str:
         return ""
 
 
-def _fatal(line: str) -> str:
+def _fatal_message(line: str) -> str:
     """Return the message of a FATAL or PANIC line of stderr, csvlog or jsonlog; else empty."""
     with contextlib.suppress(ValueError, KeyError, IndexError, csv.Error):
         if line.startswith("{"):

@@ -10,12 +10,12 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.core.errors import Refused, Unavailable
 
-COMMAND_PATIENCE_S = 1.0
+COMMAND_GRACE_S = 1.0
 """Seconds before archive_command is terminated. Most take less; `cp` would leave a partial file."""
 TICKS = os.sysconf("SC_CLK_TCK")
 
 
-def end(config: ServerConfig, postmaster: int) -> None:
+def stop(config: ServerConfig, postmaster: int) -> None:
     """Stop the archiver if the shutdown checkpoint has been written.
 
     After SIGTERM it starts no further command (otherwise pgarch.c tries a failing one three times),
@@ -27,7 +27,7 @@ def end(config: ServerConfig, postmaster: int) -> None:
         for archiver in _archivers(postmaster):
             os.kill(archiver, signal.SIGTERM)
             for command in children_titled(archiver, b""):
-                if _age(command) > COMMAND_PATIENCE_S:
+                if _age(command) > COMMAND_GRACE_S:
                     os.kill(command, signal.SIGTERM)
 
 
@@ -46,4 +46,4 @@ def _archivers(postmaster: int) -> list[int]:
 
 def _age(pid: int) -> float:
     process = process_stat(pid)
-    return time.clock_gettime(time.CLOCK_BOOTTIME) - process.born / TICKS if process else 0.0
+    return time.clock_gettime(time.CLOCK_BOOTTIME) - process.start_ticks / TICKS if process else 0.0

@@ -10,36 +10,42 @@ from pgregent.adapters.postgres.atomic_files import Owner
 _OWN_PREFIXES = ("PGREGENT_", "PATRONI_")
 _NOT_FOR_SCRIPTS = re.compile(r"PGREGENT_.*|PATRONI_.*_PASSWORD(_FILE)?")
 """The agent has removed its other secrets when it started."""
-_OF_SYSTEMD = frozenset({"NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"})
+_SYSTEMD_VARIABLES = frozenset({"NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"})
 """With these, PostgreSQL would notify systemd on behalf of the agent's service."""
 
 
-def inherited(owner: Owner | None) -> dict[str, str]:
+def server_environment(owner: Owner | None) -> dict[str, str]:
     """Return the server's environment. As in Patroni, PG_MALLOC_ARENA_MAX sets MALLOC_ARENA_MAX."""
     kept = {
-        name: text for name, text in of_scripts(owner).items() if not name.startswith(_OWN_PREFIXES)
+        name: text
+        for name, text in script_environment(owner).items()
+        if not name.startswith(_OWN_PREFIXES)
     }
     if "PG_MALLOC_ARENA_MAX" in kept:
         kept["MALLOC_ARENA_MAX"] = kept.pop("PG_MALLOC_ARENA_MAX")
     return kept
 
 
-def of_callbacks() -> dict[str, str]:
+def callback_environment() -> dict[str, str]:
     """Return a callback's environment: the agent's, so that it can run `pgregent`."""
-    return {name: value for name, value in os.environ.items() if name not in _OF_SYSTEMD}
+    return {name: value for name, value in os.environ.items() if name not in _SYSTEMD_VARIABLES}
 
 
-def of_scripts(owner: Owner | None) -> dict[str, str]:
+def script_environment(owner: Owner | None) -> dict[str, str]:
     """Return the agent's environment minus its own variables; backup tools often need the rest."""
     kept = {
         name: value
-        for name, value in of_callbacks().items()
+        for name, value in callback_environment().items()
         if not _NOT_FOR_SCRIPTS.fullmatch(name)
     }
-    return {**of_user(owner), **kept} if owner is None else {**kept, **of_user(owner)}
+    return (
+        {**user_environment(owner), **kept}
+        if owner is None
+        else {**kept, **user_environment(owner)}
+    )
 
 
-def of_user(owner: Owner | None) -> dict[str, str]:
+def user_environment(owner: Owner | None) -> dict[str, str]:
     """Return HOME, USER and LOGNAME. libpq seeks certificates in HOME, and fails without access."""
     try:
         user = pwd.getpwuid(os.geteuid() if owner is None else owner.uid)
@@ -52,7 +58,7 @@ def working_directory(owner: Owner | None) -> Path:
     """Return the directory for the operator's commands: the agent's, if `owner` can enter it."""
     try:
         here = Path.cwd()
-        if all(_may(directory, owner, os.X_OK) for directory in (here, *here.parents)):
+        if all(_has_access(directory, owner, os.X_OK) for directory in (here, *here.parents)):
             return here
     except OSError:
         pass
@@ -61,10 +67,10 @@ def working_directory(owner: Owner | None) -> Path:
 
 def may_write(directory: Path, owner: Owner | None) -> bool:
     """True if a process of `owner` can create files in the directory. Raises OSError."""
-    return _may(directory, owner, os.W_OK | os.X_OK)
+    return _has_access(directory, owner, os.W_OK | os.X_OK)
 
 
-def _may(directory: Path, owner: Owner | None, wanted: int) -> bool:
+def _has_access(directory: Path, owner: Owner | None, wanted: int) -> bool:
     if owner is None:
         return os.access(directory, wanted)
     found = directory.stat()

@@ -51,7 +51,7 @@ FORWARDED_SIGNALS = {"HUP": signal.SIGHUP, "USR1": signal.SIGUSR1}
 libc = ctypes.CDLL(None, use_errno=True)
 
 
-class Problem(Exception):
+class RequestError(Exception):
     """A rejected request. The text is sent to the client."""
 
 
@@ -122,7 +122,7 @@ def kill_descendants() -> None:
         queue += children(pid)
 
 
-def note(number: int, frame: object) -> None:
+def ignore_signal(number: int, frame: object) -> None:
     """Do nothing. Python writes only signals that have a handler to the wakeup descriptor."""
 
 
@@ -170,24 +170,24 @@ def parse(line: bytes) -> dict[str, Any]:
     try:
         message: Any = json.loads(line)
     except (ValueError, RecursionError) as error:
-        raise Problem(f"not a JSON line: {error}") from None
+        raise RequestError(f"not a JSON line: {error}") from None
     kind: Any = message.__class__
     if kind is not dict:
-        raise Problem(f"found {kind.__name__}, expected a JSON object")
+        raise RequestError(f"found {kind.__name__}, expected a JSON object")
     return message
 
 
 def field_text(message: dict[str, Any], name: str) -> str:
     value = message.get(name)
     if not isinstance(value, str) or not value or "\0" in value:
-        raise Problem(f"{name}: found {value!r}, expected a string")
+        raise RequestError(f"{name}: found {value!r}, expected a string")
     return value
 
 
 def field_seconds(message: dict[str, Any], name: str, highest: float) -> float:
     value: Any = message.get(name)
     if type(value) not in (int, float) or not 0 <= value <= highest:  # NaN fails this, too
-        raise Problem(f"{name}: found {value!r}, expected seconds from 0 to {highest:g}")
+        raise RequestError(f"{name}: found {value!r}, expected seconds from 0 to {highest:g}")
     return float(value)
 
 
@@ -199,7 +199,7 @@ def field_texts(message: dict[str, Any], name: str) -> list[str]:
     values: Any = message.get(name)
     kind: Any = values.__class__
     if kind is not list or not values or not all(map(is_text, values)):
-        raise Problem(f"{name}: found {kind.__name__}, expected a list of strings")
+        raise RequestError(f"{name}: found {kind.__name__}, expected a list of strings")
     return values
 
 
@@ -207,7 +207,7 @@ def field_environment(message: dict[str, Any]) -> dict[str, str]:
     values: Any = message.get("env")
     kind: Any = values.__class__
     if kind is not dict or not all(map(is_text, values.values())):
-        raise Problem("env: expected an object of strings")  # its content may be secret
+        raise RequestError("env: expected an object of strings")  # its content may be secret
     return values
 
 
@@ -219,7 +219,7 @@ class Account:
         self.uid, self.gid = entry.pw_uid, entry.pw_gid
         self.groups = os.getgrouplist(name, entry.pw_gid)
 
-    def assume(self) -> None:
+    def switch_user(self) -> None:
         if os.geteuid() != self.uid:
             os.setgroups(self.groups)
             os.setgid(self.gid)
@@ -236,7 +236,9 @@ class Launch:
         self.log_file = field_text(message, "log_file")
 
 
-def become(launch: Launch, account: Account | None, guard_pid: int, problems: int) -> NoReturn:
+def exec_postmaster(
+    launch: Launch, account: Account | None, guard_pid: int, error_pipe: int
+) -> NoReturn:
     """In the forked child, exec the postmaster, or write the reason for failure to the pipe."""
     step = "signals"
     try:
@@ -247,7 +249,7 @@ def become(launch: Launch, account: Account | None, guard_pid: int, problems: in
         os.setsid()
         step = "user"
         if account is not None:
-            account.assume()
+            account.switch_user()
         step = "parent"
         # If the guard dies, nothing enforces the deadline: the kernel then orders an immediate
         # shutdown. SIGKILL would leave busy sessions to commit later. A change of the user would
@@ -266,7 +268,7 @@ def become(launch: Launch, account: Account | None, guard_pid: int, problems: in
         step = f"argv {launch.argv[0]}"
         os.execve(launch.argv[0], launch.argv, launch.env)
     except BaseException as error:
-        os.write(problems, f"{step}: {error}".encode(errors="replace")[:4096])
+        os.write(error_pipe, f"{step}: {error}".encode(errors="replace")[:4096])
     finally:
         os._exit(127)
 
@@ -279,7 +281,7 @@ class Watchdog:
         try:
             set_to = fcntl.ioctl(self.fd, WDIOC_SETTIMEOUT, struct.pack("i", timeout_s))
             if struct.unpack("i", set_to)[0] > timeout_s:
-                raise Problem(f"{device} does not support a timeout as short as {timeout_s} s")
+                raise RequestError(f"{device} does not support a timeout as short as {timeout_s} s")
         except BaseException:
             self.close()
             raise
@@ -317,7 +319,7 @@ class Guard:
         self.stop_by: float | None = None
         self.stopping: list[tuple[Connection, Any]] = []  # requests to answer once all is stopped
         self.starting: tuple[Connection, Any] | None = None  # the request to answer after exec
-        self.problems: int | None = None  # the pipe that execve closes
+        self.exec_pipe: int | None = None  # the pipe that execve closes
         self.quit_when_empty = False
         self.quitting = False
         self.idle_since = boottime()
@@ -327,7 +329,7 @@ class Guard:
 
     def run(self) -> None:
         for number in (signal.SIGCHLD, signal.SIGTERM, signal.SIGINT):
-            signal.signal(number, note)
+            signal.signal(number, ignore_signal)
         signal.signal(signal.SIGHUP, signal.SIG_IGN)
         self.selector.register(self.listener, selectors.EVENT_READ, self.accept)
         self.selector.register(self.wakeup, selectors.EVENT_READ, self.on_signals)
@@ -368,7 +370,7 @@ class Guard:
                 self.sweep()
         elif self.deadline is not None and now >= self.deadline:
             self.kill_all("deadline")
-            self.push("deadline", deadline=self.deadline)
+            self.broadcast("deadline", deadline=self.deadline)
         elif self.stop_by is not None and now >= self.stop_by:
             self.kill_all("stop timeout")
         if self.connections or not self.empty:
@@ -397,7 +399,7 @@ class Guard:
         try:
             pid = os.fork()
             if pid == 0:
-                become(launch, self.account, guard_pid, writer)
+                exec_postmaster(launch, self.account, guard_pid, writer)
         except OSError:
             os.close(reader)
             raise
@@ -406,19 +408,19 @@ class Guard:
         self.start += 1
         self.postmaster, self.argv, self.cause = pid, launch.argv, None
         self.empty = self.killing = False
-        self.problems = reader
+        self.exec_pipe = reader
         self.selector.register(reader, selectors.EVENT_READ, self.on_exec)
 
     def on_exec(self) -> None:
         """Answer `start` once the child's exec has succeeded or failed."""
-        assert self.problems is not None
+        assert self.exec_pipe is not None
         try:
-            problem = os.read(self.problems, 4096).decode()
+            problem = os.read(self.exec_pipe, 4096).decode()
         except BlockingIOError:
             return
-        self.selector.unregister(self.problems)
-        os.close(self.problems)
-        self.problems = None
+        self.selector.unregister(self.exec_pipe)
+        os.close(self.exec_pipe)
+        self.exec_pipe = None
         if self.starting is not None:
             (connection, request), self.starting = self.starting, None
             answer: dict[str, Any] = {"ok": True, "start": self.start, "pid": self.postmaster}
@@ -439,7 +441,7 @@ class Guard:
                 self.on_exited(status)
 
     def on_exited(self, status: int) -> None:
-        if self.problems is not None:
+        if self.exec_pipe is not None:
             self.on_exec()
         code = os.waitstatus_to_exitcode(status)
         ended = {"code": code, "signal": None} if code >= 0 else {"code": None, "signal": -code}
@@ -449,13 +451,13 @@ class Guard:
             self.killing, self.sweep_at = True, boottime() + LOG_COLLECTOR_GRACE_S
         else:
             self.kill_all(self.cause)
-        self.push("exited", cause=self.cause, **ended)
+        self.broadcast("exited", cause=self.cause, **ended)
 
     def on_empty(self) -> None:
         self.empty, self.killing = True, False
         self.stop_by = None
-        self.keep_deadline(None)
-        self.push("empty")
+        self.set_deadline(None)
+        self.broadcast("empty")
         self.answer_stopping()
         self.quitting = self.quitting or self.quit_when_empty
 
@@ -486,7 +488,7 @@ class Guard:
 
     def signal_postmaster(self, number: int) -> None:
         if self.postmaster is None:
-            raise Problem("no postmaster is running")
+            raise RequestError("no postmaster is running")
         os.kill(self.postmaster, number)
 
     # Clients
@@ -517,11 +519,11 @@ class Guard:
                 request = message.get("id")
                 if connection.greeted:
                     self.enforce()  # a passed deadline must not be extended
-                    self.obey(connection, request, message)
+                    self.handle_command(connection, request, message)
                 else:
                     self.greet(connection, message)
             except Exception as error:  # no message may end the guard
-                text = str(error) if isinstance(error, Problem | OSError) else repr(error)
+                text = str(error) if isinstance(error, RequestError | OSError) else repr(error)
                 connection.send({"id": request, "error": text})
             if connection.closed:
                 return
@@ -541,14 +543,14 @@ class Guard:
     def greet(self, connection: Connection, message: dict[str, Any]) -> None:
         newest, oldest = message.get("version"), message.get("min_version")
         if type(newest) is not int or type(oldest) is not int:
-            raise Problem("the first line must give version and min_version")
+            raise RequestError("the first line must give version and min_version")
         connection.greeted = oldest <= VERSION and newest >= MIN_VERSION
         if not connection.greeted:
             mine = f"this guard supports {MIN_VERSION} to {VERSION}"
             connection.send({"error": f"found protocol versions {oldest} to {newest}, {mine}"})
             connection.closed = True
 
-    def push(self, event: str, **fields: Any) -> None:
+    def broadcast(self, event: str, **fields: Any) -> None:
         message = {"event": event, "start": self.start, **fields}
         for connection in self.connections:
             if connection.greeted:
@@ -557,7 +559,7 @@ class Guard:
 
     # Commands
 
-    def obey(self, connection: Connection, request: Any, message: dict[str, Any]) -> None:
+    def handle_command(self, connection: Connection, request: Any, message: dict[str, Any]) -> None:
         answer: dict[str, Any] = {"id": request, "ok": True}
         match message.get("command"):
             case "status":
@@ -568,7 +570,7 @@ class Guard:
             case "stop":
                 mode = field_text(message, "mode")
                 if mode not in STOP_SIGNALS:
-                    raise Problem(f"mode: found {mode!r}, expected smart, fast or immediate")
+                    raise RequestError(f"mode: found {mode!r}, expected smart, fast or immediate")
                 timeout_s = field_seconds(message, "timeout_s", STOP_TIMEOUT_MAX_S)
                 self.stopping.append((connection, request))
                 self.begin_stop(mode, timeout_s)
@@ -581,7 +583,7 @@ class Guard:
             case "signal":
                 name = field_text(message, "name")
                 if name not in FORWARDED_SIGNALS:
-                    raise Problem(f"name: found {name!r}, expected HUP or USR1")
+                    raise RequestError(f"name: found {name!r}, expected HUP or USR1")
                 self.signal_postmaster(FORWARDED_SIGNALS[name])
                 connection.send(answer)
             case "deadline":
@@ -596,11 +598,11 @@ class Guard:
                 connection.send(answer)
             case "quit":
                 if not self.empty:
-                    raise Problem("a server is still running; stop it first")
+                    raise RequestError("a server is still running; stop it first")
                 connection.send(answer)
                 self.quitting = True
             case command:
-                raise Problem(f"unknown command {command!r}")
+                raise RequestError(f"unknown command {command!r}")
 
     def status(self) -> dict[str, Any]:
         return {
@@ -618,25 +620,25 @@ class Guard:
     def command_start(self, message: dict[str, Any]) -> None:
         if not self.empty:
             what = f"postmaster {self.postmaster}" if self.postmaster else "a child process"
-            raise Problem(f"{what} is still running; stop it first")
+            raise RequestError(f"{what} is still running; stop it first")
         if self.quit_when_empty or self.quitting:
-            raise Problem("the guard is about to quit")
+            raise RequestError("the guard is about to quit")
         launch = Launch(message)
-        self.keep_deadline(self.deadline_of(message))
+        self.set_deadline(self.deadline_of(message))
         try:
             self.launch(launch)
         except OSError:
-            self.keep_deadline(None)
+            self.set_deadline(None)
             raise
 
     def command_deadline(self, message: dict[str, Any]) -> None:
         start = message.get("start")
         if self.empty or self.killing or start != self.start:
             running = None if self.empty or self.killing else self.start
-            raise Problem(f"start: found {start!r}, but the running server is {running!r}")
-        self.keep_deadline(self.deadline_of(message))
+            raise RequestError(f"start: found {start!r}, but the running server is {running!r}")
+        self.set_deadline(self.deadline_of(message))
 
-    def keep_deadline(self, deadline: float | None) -> None:
+    def set_deadline(self, deadline: float | None) -> None:
         """Set the deadline. The watchdog device, if any, is armed as long as there is one."""
         if deadline is not None and self.device is not None and self.watchdog is None:
             self.watchdog = Watchdog(*self.device)

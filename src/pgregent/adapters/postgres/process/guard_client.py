@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal
 
-from pgregent.adapters.postgres.postmaster import EMPTY_TIMEOUT_S, empty_data_directory
+from pgregent.adapters.postgres.postmaster import KILL_TIMEOUT_S, kill_data_dir_processes
 from pgregent.core.errors import Refused, Unavailable
 
 VERSION = 1
@@ -36,7 +36,7 @@ StopMode = Literal["smart", "fast", "immediate"]
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class ExitStatus:
     """A postmaster's exit code or signal. If the guard stopped it, `cause` is "deadline", "kill",
     "stop fast" or "stop timeout"."""
 
@@ -50,7 +50,7 @@ class Ended:
 class Exited:
     """The postmaster has exited, and the guard is killing its remaining processes."""
 
-    ended: Ended
+    ended: ExitStatus
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +86,7 @@ class GuardStatus:
     postmaster: int | None
     start: int
     argv: tuple[str, ...]
-    last: Ended | None
+    last: ExitStatus | None
     deadline: float | None
     descendants: int
 
@@ -99,8 +99,8 @@ class Started:
     pid: int
 
 
-def _ended(fields: Mapping[str, Any]) -> Ended:
-    return Ended(fields["start"], fields["code"], fields["signal"], fields.get("cause"))
+def _ended(fields: Mapping[str, Any]) -> ExitStatus:
+    return ExitStatus(fields["start"], fields["code"], fields["signal"], fields.get("cause"))
 
 
 def _event(message: Mapping[str, Any]) -> GuardEvent | None:
@@ -156,7 +156,7 @@ class Guard:
         guard = cls(reader, writer, on_event)
         try:
             async with asyncio.timeout(timeout_s):
-                await guard._greet()
+                await guard._handshake()
         except (OSError, TimeoutError, ValueError, KeyError, TypeError) as error:
             writer.close()
             reason = str(error) or f"no response within {timeout_s:g} s; is the guard suspended?"
@@ -183,32 +183,32 @@ class Guard:
         `user` runs PostgreSQL (root only). Raises Unavailable, also if a guard holds the lock but
         does not respond within `timeout_s`; such a guard must be killed with SIGKILL.
         """
-        give_up = time.monotonic() + timeout_s
+        deadline = time.monotonic() + timeout_s
         process: subprocess.Popen[bytes] | None = None
         while True:
             _reap_spawned()
             try:
-                wait_s = min(CALL_TIMEOUT_S, max(0.1, give_up - time.monotonic()))
+                wait_s = min(CALL_TIMEOUT_S, max(0.1, deadline - time.monotonic()))
                 return await cls.connect(state_dir, on_event, wait_s)
             except Unavailable as error:
                 problem = error.reason
             if process is not None and process.poll() is not None:
-                raise Unavailable("guard", _death(state_dir, process.returncode))
+                raise Unavailable("guard", _exit_message(state_dir, process.returncode))
             if process is None and (lock := _take_lock(state_dir)) is not None:
                 # The guard inherits the lock, so no other guard can start a server here once the
                 # old processes are gone.
                 try:
-                    await empty_data_directory(data_dir)
+                    await kill_data_dir_processes(data_dir)
                     process = _spawn(state_dir, data_dir, user, lock)
                 finally:
                     os.close(lock)
-            if time.monotonic() >= give_up:
-                raise Unavailable("guard", f"{_holder(state_dir)} does not respond: {problem}")
+            if time.monotonic() >= deadline:
+                raise Unavailable("guard", f"{_lock_holder(state_dir)} does not respond: {problem}")
             await asyncio.sleep(RETRY_S)
 
     async def status(self) -> GuardStatus:
         """Return what is running, and how the last server exited."""
-        answer = await self._ask("status", {})
+        answer = await self._request("status", {})
         last = answer["last"]
         return GuardStatus(
             guard=answer["guard"],
@@ -237,35 +237,35 @@ class Guard:
         process of the previous server is left.
         """
         fields = {"argv": list(argv), "env": dict(env), "cwd": str(cwd), "log_file": str(log_file)}
-        answer = await self._ask("start", {**fields, "deadline": deadline})
+        answer = await self._request("start", {**fields, "deadline": deadline})
         return Started(answer["start"], answer["pid"])
 
-    async def stop(self, mode: StopMode, timeout_s: float) -> Ended | None:
+    async def stop(self, mode: StopMode, timeout_s: float) -> ExitStatus | None:
         """Shut down in `mode`, and kill after `timeout_s` (0 to 86400). Once no process is left,
         return how the last server exited, or None if this guard never started one."""
-        return await self._stopped("stop", {"mode": mode, "timeout_s": timeout_s}, timeout_s)
+        return await self._request_stop("stop", {"mode": mode, "timeout_s": timeout_s}, timeout_s)
 
-    async def kill(self) -> Ended | None:
+    async def kill(self) -> ExitStatus | None:
         """Kill every process of the server now, and return like stop()."""
-        return await self._stopped("kill", {}, 0.0)
+        return await self._request_stop("kill", {}, 0.0)
 
     async def signal(self, name: Literal["HUP", "USR1"]) -> None:
         """Signal the postmaster (HUP: reload, USR1: check for the promote signal file)."""
-        await self._ask("signal", {"name": name})
+        await self._request("signal", {"name": name})
 
-    async def deadline(self, start: int, boottime: float | None) -> None:
+    async def set_deadline(self, start: int, boottime: float | None) -> None:
         """Make the guard kill the server at `boottime` (None: never). Raises Unavailable unless
         server `start` is running: an expired or foreign deadline must not be extended."""
-        await self._ask("deadline", {"start": start, "deadline": boottime})
+        await self._request("deadline", {"start": start, "deadline": boottime})
 
-    async def watch(self, device: Path, timeout_s: int) -> None:
+    async def set_watchdog(self, device: Path, timeout_s: int) -> None:
         """Make the guard feed this watchdog device while the server has a deadline, and reject
         deadlines if it cannot. Raises Unavailable if the device is unusable now."""
-        await self._ask("watchdog", {"device": str(device), "timeout_s": timeout_s})
+        await self._request("watchdog", {"device": str(device), "timeout_s": timeout_s})
 
     async def quit(self) -> None:
         """Make the guard exit, and wait for that. No server may be running."""
-        await self._ask("quit", {})
+        await self._request("quit", {})
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(QUIT_TIMEOUT_S):
                 await self.closed.wait()
@@ -277,7 +277,7 @@ class Guard:
             await asyncio.wait([self._task])
         self._writer.close()
 
-    async def _greet(self) -> None:
+    async def _handshake(self) -> None:
         hello = {"version": VERSION, "min_version": MIN_VERSION}
         self._writer.write(json.dumps(hello).encode() + b"\n")
         theirs = json.loads(await self._reader.readline() or b"null")
@@ -314,7 +314,7 @@ class Guard:
         loop.call_soon(self.closed.set)
         loop.call_later(REAP_S, _reap_spawned)
 
-    async def _ask(
+    async def _request(
         self, command: str, fields: Mapping[str, Any], wait_s: float = CALL_TIMEOUT_S
     ) -> dict[str, Any]:
         if self._task is None or self._task.done():
@@ -336,10 +336,10 @@ class Guard:
             raise Unavailable("guard", f"{command}: {message['error']}")
         return message
 
-    async def _stopped(
+    async def _request_stop(
         self, command: str, fields: Mapping[str, Any], timeout_s: float
-    ) -> Ended | None:
-        answer = await self._ask(command, fields, timeout_s + EMPTY_TIMEOUT_S)
+    ) -> ExitStatus | None:
+        answer = await self._request(command, fields, timeout_s + KILL_TIMEOUT_S)
         return None if answer["last"] is None else _ended(answer["last"])
 
 
@@ -357,7 +357,7 @@ def _take_lock(state_dir: Path) -> int | None:
     return lock
 
 
-def guard_runs(state_dir: Path) -> bool:
+def is_guard_running(state_dir: Path) -> bool:
     """True if a guard of `state_dir` is running or starting."""
     try:
         lock = os.open(state_dir / "guard.lock", os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
@@ -372,13 +372,13 @@ def guard_runs(state_dir: Path) -> bool:
     return False
 
 
-def _holder(state_dir: Path) -> str:
+def _lock_holder(state_dir: Path) -> str:
     with contextlib.suppress(OSError):
         return f"guard (pid {(state_dir / 'guard.lock').read_text().strip() or 'unknown'})"
     return "guard"
 
 
-def _death(state_dir: Path, code: int) -> str:
+def _exit_message(state_dir: Path, code: int) -> str:
     with contextlib.suppress(OSError):
         lines = (state_dir / "guard.log").read_text(errors="replace").splitlines()
         return f"exited at startup with exit code {code}: {lines[-1] if lines else 'no message'}"

@@ -6,7 +6,7 @@ from pathlib import Path
 from pgregent.adapters.postgres.postmaster import process_stat
 
 
-def stopped(pid: int) -> bool:
+def is_stopped(pid: int) -> bool:
     """True if the process is suspended (by SIGSTOP or a debugger) or gone."""
     return (process := process_stat(pid)) is None or process.state in "TtZX"
 

@@ -11,9 +11,9 @@ from typing import TypeVar
 
 from pgregent.adapters.postgres.postmaster import children_titled
 
-LOOK_EVERY = 1.0
+POLL_EVERY = 1.0
 
-_WRITES = re.compile(rb"postgres: (\S+: )?(checkpointer|startup|walsender)")
+_WORKERS = re.compile(rb"postgres: (\S+: )?(checkpointer|startup|walsender)")
 """The titles of the processes that do the work."""
 _STARTUP = re.compile(rb"postgres: (?:\S+: )?startup(?: (?:recovering|waiting for) (\w+))?")
 _SEGMENT_NAME = 24
@@ -25,22 +25,26 @@ class Progress:
     """Watches a postmaster's children. With `of_start`, rereading a segment is not progress."""
 
     def __init__(
-        self, postmaster: int | None, *, of_start: bool = False, titles: re.Pattern[bytes] = _WRITES
+        self,
+        postmaster: int | None,
+        *,
+        of_start: bool = False,
+        titles: re.Pattern[bytes] = _WORKERS,
     ) -> None:
         self._postmaster, self._of_start, self._titles = postmaster, of_start, titles
-        self._mark: object = None
-        self._looked_at = self._moved_at = time.monotonic()
+        self._last_sample: object = None
+        self._sampled_at = self._moved_at = time.monotonic()
 
     async def idle_for(self) -> float:
         """Return the seconds since the last progress."""
-        if self._postmaster is not None and time.monotonic() - self._looked_at >= LOOK_EVERY:
-            self._looked_at = time.monotonic()
-            mark = await asyncio.to_thread(self._look, self._postmaster)
-            if mark != self._mark:
-                self._mark, self._moved_at = mark, time.monotonic()
+        if self._postmaster is not None and time.monotonic() - self._sampled_at >= POLL_EVERY:
+            self._sampled_at = time.monotonic()
+            mark = await asyncio.to_thread(self._sample, self._postmaster)
+            if mark != self._last_sample:
+                self._last_sample, self._moved_at = mark, time.monotonic()
         return time.monotonic() - self._moved_at
 
-    def _look(self, postmaster: int) -> object:
+    def _sample(self, postmaster: int) -> object:
         marks: list[object] = []
         for pid, title in children_titled(postmaster, b"postgres: ").items():
             with contextlib.suppress(OSError):
@@ -49,11 +53,11 @@ class Progress:
                     # Only the segment's number: recovery tries each timeline's name in turn.
                     marks.append(startup[1][8:] if len(startup[1]) == _SEGMENT_NAME else None)
                 elif self._titles.match(title):
-                    marks.append(_work_of(pid))
+                    marks.append(_activity_counters(pid))
         return marks
 
 
-def _work_of(pid: int) -> tuple[str, ...]:
+def _activity_counters(pid: int) -> tuple[str, ...]:
     """Return counters that grow while a process reads, writes, or wakes within a long sync, but not
     while it sleeps, polls, is stopped, or waits for a hanging disk."""
     status = Path(f"/proc/{pid}/status").read_text(errors="replace").splitlines()
@@ -65,21 +69,21 @@ def _work_of(pid: int) -> tuple[str, ...]:
     return tuple(found)
 
 
-async def while_it_goes_on(
+async def wait_while_progressing(
     work: Awaitable[T],
     postmaster: int | None,
-    patience: float,
+    timeout: float,
     on_recovery: Callable[[], None] | None = None,
 ) -> T:
     """Return the result of `work`. Raise TimeoutError after `timeout` seconds without progress.
     With `on_recovery`, only the startup process counts, and its progress triggers that callback."""
     task = asyncio.ensure_future(work)
-    progress = Progress(postmaster, titles=_WRITES if on_recovery is None else _STARTUP)
+    progress = Progress(postmaster, titles=_WORKERS if on_recovery is None else _STARTUP)
     try:
-        while not (await asyncio.wait({task}, timeout=min(LOOK_EVERY, patience)))[0]:
-            if (idle := await progress.idle_for()) >= patience:
+        while not (await asyncio.wait({task}, timeout=min(POLL_EVERY, timeout)))[0]:
+            if (idle := await progress.idle_for()) >= timeout:
                 raise TimeoutError
-            if on_recovery is not None and idle < LOOK_EVERY / 2:
+            if on_recovery is not None and idle < POLL_EVERY / 2:
                 on_recovery()
         return task.result()
     finally:

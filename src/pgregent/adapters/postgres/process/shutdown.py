@@ -10,10 +10,10 @@ import time
 from pgregent.adapters.postgres.postmaster import children_titled
 from pgregent.adapters.postgres.process import archiver
 from pgregent.adapters.postgres.process.guard_client import Guard
-from pgregent.adapters.postgres.process.progress import while_it_goes_on
+from pgregent.adapters.postgres.process.progress import wait_while_progressing
 from pgregent.adapters.postgres.server_config import ServerConfig
 
-ARCHIVER_PATIENCE = 0.2
+ARCHIVER_POLL = 0.2
 """Seconds between attempts to stop the archiver during a fast shutdown."""
 CONSUMER_TIMEOUT = 1.0
 """Seconds that a fast shutdown waits for logical consumers. They resume on the next primary."""
@@ -30,7 +30,7 @@ async def stop_fast(
     the server only if it makes no progress, or at `stop_limit`. Raises Unavailable."""
     try:
         stopping = _stop(guard, config, postmaster, consumers)
-        await while_it_goes_on(stopping, postmaster, config.stop_timeout)
+        await wait_while_progressing(stopping, postmaster, config.stop_timeout)
     except TimeoutError:
         log.error("shutdown made no progress for %g s; killing PostgreSQL", config.stop_timeout)
         await guard.kill()
@@ -42,9 +42,9 @@ async def _stop(
     until = time.monotonic() + CONSUMER_TIMEOUT
     stopping = asyncio.ensure_future(guard.stop("fast", config.stop_limit or NO_LIMIT))
     try:
-        while not (await asyncio.wait({stopping}, timeout=ARCHIVER_PATIENCE))[0]:
+        while not (await asyncio.wait({stopping}, timeout=ARCHIVER_POLL))[0]:
             if postmaster is not None:
-                await asyncio.to_thread(archiver.end, config, postmaster)
+                await asyncio.to_thread(archiver.stop, config, postmaster)
                 if time.monotonic() > until:
                     _terminate(consumers, postmaster)
         stopping.result()

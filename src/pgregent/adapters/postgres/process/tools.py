@@ -17,7 +17,11 @@ from typing import IO
 
 from pgregent.adapters.postgres.atomic_files import Owner, write_file
 from pgregent.adapters.postgres.conf_format import Upstream, set_standby_signal, upstream_conninfo
-from pgregent.adapters.postgres.process.environment import inherited, of_scripts, working_directory
+from pgregent.adapters.postgres.process.environment import (
+    script_environment,
+    server_environment,
+    working_directory,
+)
 from pgregent.adapters.postgres.process.installation import kill, postgres_version, spawn
 from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
 from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn, segment_name
@@ -29,12 +33,12 @@ _LAST_RECORD = re.compile(r"error in WAL record at ([0-9A-F]+/[0-9A-F]+): ")
 """Matches pg_waldump's final error, which names the last valid record."""
 OnLine = Callable[[str], object]
 _LINES_KEPT = 12
-LONGEST_S = 7 * 86400.0
+LONG_TIMEOUT_S = 7 * 86400.0
 """The timeout for programs whose work grows with the database, in seconds."""
-SILENT_S = 3600.0
+IDLE_TIMEOUT_S = 3600.0
 """Seconds allowed without output. Checkpoints, crash recovery and the final sync print nothing."""
 _KILL_WAIT_S = 5.0
-_LOOK_EVERY_MS = 50
+_POLL_MS = 50
 _PIPE_BYTES = 1 << 20
 """More than a pipe's capacity, so that one read drains it."""
 
@@ -68,12 +72,12 @@ RewindOutcome = NotRequired | Rewound | Failed
 
 
 @dataclass(frozen=True, slots=True)
-class _Ended:
+class _Result:
     code: int
     lines: tuple[str, ...]
 
     @property
-    def last_words(self) -> str:
+    def output_tail(self) -> str:
         return " | ".join(self.lines) or f"exit code {self.code} and no message"
 
 
@@ -108,7 +112,7 @@ async def initdb(
     argv += options
     ended = await _run(argv, owner=owner, timeout=timeout)
     if ended.code != 0:
-        raise Refused(f"initdb of {data_dir} failed: {ended.last_words}{_hint(ended)}")
+        raise Refused(f"initdb of {data_dir} failed: {ended.output_tail}{_hint(ended)}")
 
 
 async def basebackup(
@@ -118,8 +122,8 @@ async def basebackup(
     *,
     options: Sequence[str] = (),
     owner: Owner | None = None,
-    timeout: float = LONGEST_S,
-    idle_timeout: float = SILENT_S,
+    timeout: float = LONG_TIMEOUT_S,
+    idle_timeout: float = IDLE_TIMEOUT_S,
     on_line: OnLine | None = None,
 ) -> None:
     """Clone `source`, with its WAL, into the absent or empty `target`. `options` take precedence.
@@ -143,7 +147,7 @@ async def basebackup(
     ]
     ended = await _run(argv, owner=owner, timeout=timeout, idle=idle_timeout, on_line=on_line)
     if ended.code != 0:
-        text = f"pg_basebackup from {source.host}:{source.port} failed: {ended.last_words}"
+        text = f"pg_basebackup from {source.host}:{source.port} failed: {ended.output_tail}"
         if hint := _hint(ended):
             raise Refused(text + hint)
         raise Unavailable("postgres", text)
@@ -156,8 +160,8 @@ async def rewind(
     *,
     config_file: Path | None = None,
     owner: Owner | None = None,
-    timeout: float = LONGEST_S,
-    idle_timeout: float = SILENT_S,
+    timeout: float = LONG_TIMEOUT_S,
+    idle_timeout: float = IDLE_TIMEOUT_S,
 ) -> RewindOutcome:
     """Run pg_rewind on the stopped `data_dir`. Returns Failed instead of raising.
 
@@ -186,8 +190,8 @@ async def rewind(
     except (Refused, Unavailable) as error:
         return Failed(str(error))
     if ended.code != 0:
-        return Failed(f"pg_rewind failed: {ended.last_words}{_hint(ended)}")
-    if "no rewind required" not in ended.last_words:
+        return Failed(f"pg_rewind failed: {ended.output_tail}{_hint(ended)}")
+    if "no rewind required" not in ended.output_tail:
         return Rewound()
     if unfinished:
         # If this server started, it would look for its next record where the source wrote another.
@@ -195,10 +199,10 @@ async def rewind(
         return Failed(
             f"pg_rewind did not undo local WAL records on the source's timeline {timeline}"
         )
-    return _keep_what_was_replayed(data_dir, control)
+    return _set_aside_unreplayed(data_dir, control)
 
 
-def _keep_what_was_replayed(data_dir: Path, control: ControlData) -> NotRequired | Failed:
+def _set_aside_unreplayed(data_dir: Path, control: ControlData) -> NotRequired | Failed:
     """Set aside the segments of timelines that were not replayed. A walreceiver starts a timeline
     with a new segment. If it stopped before the replay position, that segment has a hole there, and
     recovery would prefer it to the complete one."""
@@ -216,7 +220,7 @@ async def finish_recovery(
     *,
     config_file: Path | None = None,
     owner: Owner | None = None,
-    timeout: float = LONGEST_S,
+    timeout: float = LONG_TIMEOUT_S,
 ) -> None:
     """End a stopped standby's recovery on its current timeline, in single-user mode.
 
@@ -233,7 +237,7 @@ async def finish_recovery(
     ]
     ended = await _run(argv, owner=owner, timeout=timeout)
     if ended.code != 0:
-        raise Refused(f"recovery of {data_dir} in single-user mode failed: {ended.last_words}")
+        raise Refused(f"recovery of {data_dir} in single-user mode failed: {ended.output_tail}")
 
 
 async def has_backup_end(
@@ -242,17 +246,23 @@ async def has_backup_end(
     """True if WAL is complete from a primary's backup start to its end. Raises Unavailable."""
     record, found = re.compile(r"desc: BACKUP_END (\w+/\w+)"), set[int]()
 
-    def hear(line: str) -> None:
+    def on_line(line: str) -> None:
         found.update(map(parse_lsn, record.findall(line)))
 
     options = ("--rmgr=XLOG", f"--timeline={timeline}", f"--start={format_lsn(start)}")
     argv = [str(bin_dir / "pg_waldump"), f"--path={data_dir.absolute() / 'pg_wal'}", *options]
-    await _run(argv, owner=owner, timeout=LONGEST_S, on_line=hear)
+    await _run(argv, owner=owner, timeout=LONG_TIMEOUT_S, on_line=on_line)
     return start in found
 
 
 async def last_record(
-    bin_dir: Path, folder: Path, start: int, last: int, size: int, *, timeout: float = LONGEST_S
+    bin_dir: Path,
+    folder: Path,
+    start: int,
+    last: int,
+    size: int,
+    *,
+    timeout: float = LONG_TIMEOUT_S,
 ) -> int:
     """Return the LSN of the last valid WAL record. pg_waldump, run as the current user, checks
     every record from `start` through segment number `last` of timeline 1 in `folder`. `size` is the
@@ -261,21 +271,23 @@ async def last_record(
     options = ("--quiet", f"--path={folder.absolute()}", f"--start={format_lsn(start)}")
     argv = [str(bin_dir / "pg_waldump"), *options, *segments]
     ended = await _run(argv, owner=None, timeout=timeout)
-    found = _LAST_RECORD.search(ended.last_words)
+    found = _LAST_RECORD.search(ended.output_tail)
     if found is None:
-        raise Unavailable("postgres", f"pg_waldump did not find the end of WAL: {ended.last_words}")
+        raise Unavailable(
+            "postgres", f"pg_waldump did not find the end of WAL: {ended.output_tail}"
+        )
     return parse_lsn(found[1])
 
 
-def places(data_dir: Path) -> dict[str, str]:
+def data_dir_environment(data_dir: Path) -> dict[str, str]:
     """Return variables that name the data directory, overriding pgBackRest's own configuration."""
     return dict.fromkeys(("PGDATA", "PGBACKREST_PG1_PATH"), str(data_dir.absolute()))
 
 
-def in_data_dir(data_dir: Path, command: str, given: Mapping[str, str]) -> list[str]:
+def shell_argv(data_dir: Path, command: str, placeholders: Mapping[str, str]) -> list[str]:
     """Return the argv that runs an archive_command or restore_command as PostgreSQL does: in a
     shell, in the data directory. `placeholders` has the values for %p and the like."""
-    found = re.sub("%(.)", lambda one: {"%": "%", **given}.get(one[1], one[0]), command)
+    found = re.sub("%(.)", lambda one: {"%": "%", **placeholders}.get(one[1], one[0]), command)
     return ["/bin/sh", "-c", f"cd {shlex.quote(str(data_dir.absolute()))} && {{ {found}\n}}"]
 
 
@@ -284,18 +296,20 @@ async def run_command(
     env: Mapping[str, str],
     owner: Owner | None,
     *,
-    last_words: Path,
+    output_file: Path,
     timeout: float = 3600.0,
 ) -> None:
     """Run the operator's command in the agent's working directory, with `env` added to the
     environment (an empty value removes a variable). Raises Refused on failure, Unavailable on
     timeout. A failed command's output may contain secrets, so it goes only to a file (0600)."""
-    given = {**of_scripts(owner), **env}
-    whole = {name: value for name, value in given.items() if value or name not in env}
-    ended = await _run(argv, owner=owner, timeout=timeout, env=whole, cwd=working_directory(owner))
+    given = {**script_environment(owner), **env}
+    full_env = {name: value for name, value in given.items() if value or name not in env}
+    ended = await _run(
+        argv, owner=owner, timeout=timeout, env=full_env, cwd=working_directory(owner)
+    )
     if ended.code != 0:
-        write_file(last_words, "".join(f"{line}\n" for line in ended.lines))
-        text = f"{argv[0]} failed with exit code {ended.code}; its output is in {last_words}"
+        write_file(output_file, "".join(f"{line}\n" for line in ended.lines))
+        text = f"{argv[0]} failed with exit code {ended.code}; its output is in {output_file}"
         raise CommandFailed(text, ended.code)
 
 
@@ -311,8 +325,8 @@ async def run_postgres(
     """Run `postgres` with `statements` as input, and return its exit code and last lines. Raises
     Refused, or Unavailable if it was killed after `timeout` seconds."""
     argv = [str(bin_dir / "postgres"), *arguments]
-    whole = {**inherited(owner), "LC_ALL": "C", **(env or {})}
-    ended = await _run(argv, owner=owner, timeout=timeout, env=whole, read=statements.encode())
+    full_env = {**server_environment(owner), "LC_ALL": "C", **(env or {})}
+    ended = await _run(argv, owner=owner, timeout=timeout, env=full_env, stdin=statements.encode())
     return ended.code, ended.lines
 
 
@@ -321,13 +335,13 @@ def _tool_conninfo(source: Upstream, application_name: str) -> str:
     return upstream_conninfo(replace(source, application_name=application_name))
 
 
-def _hint(ended: _Ended) -> str:
-    words = ended.last_words
-    if "could not create shared memory segment" in words:
+def _hint(ended: _Result) -> str:
+    output = ended.output_tail
+    if "could not create shared memory segment" in output:
         return "; the kernel has no shared memory segment left: see `ipcs -m` and kernel.shmmni"
-    if "No space left on device" in words or "Disk quota exceeded" in words:
+    if "No space left on device" in output or "Disk quota exceeded" in output:
         return "; the disk is full: free some space and try again"
-    if "Permission denied" in words or "Operation not permitted" in words:
+    if "Permission denied" in output or "Operation not permitted" in output:
         return "; check the owner and permissions of these directories"
     return ""
 
@@ -340,15 +354,15 @@ async def _run(
     idle: float | None = None,
     env: Mapping[str, str] | None = None,
     on_line: OnLine | None = None,
-    read: bytes = b"",
+    stdin: bytes = b"",
     cwd: Path = Path("/"),
-) -> _Ended:
+) -> _Result:
     # Not asyncio's subprocesses: uvloop's do not switch users.
     loop = asyncio.get_running_loop()
     started = heard = loop.time()
     lines: deque[str] = deque(maxlen=_LINES_KEPT)
 
-    def hear(line: str) -> None:
+    def handle_line(line: str) -> None:
         nonlocal heard
         heard = loop.time()
         if not _PROGRESS.match(line):
@@ -356,9 +370,9 @@ async def _run(
         if on_line is not None:
             on_line(line)
 
-    pass_on = partial(loop.call_soon_threadsafe, hear)
-    process = spawn(argv, owner, env, read, cwd)
-    ended = asyncio.ensure_future(asyncio.to_thread(_until_it_ends, process, pass_on))
+    pass_on = partial(loop.call_soon_threadsafe, handle_line)
+    process = spawn(argv, owner, env, stdin, cwd)
+    ended = asyncio.ensure_future(asyncio.to_thread(_forward_output, process, pass_on))
     try:
         while not ended.done():
             until = min(started + timeout, heard + (timeout if idle is None else idle))
@@ -367,14 +381,14 @@ async def _run(
                 reason = f"{Path(argv[0]).name} was killed {waited}: {' | '.join(lines)}"
                 raise Unavailable("postgres", reason)
             await asyncio.wait({ended}, timeout=until - loop.time())
-        return _Ended(ended.result(), tuple(lines))
+        return _Result(ended.result(), tuple(lines))
     finally:
         if not ended.done():
             kill(process)
             await asyncio.wait({ended}, timeout=_KILL_WAIT_S)
 
 
-def _until_it_ends(process: subprocess.Popen[bytes], on_line: OnLine) -> int:
+def _forward_output(process: subprocess.Popen[bytes], on_line: OnLine) -> int:
     """Forward the process's output and return its exit code, without waiting for its children."""
     output, rest = process.stdout, b""
     assert output is not None
@@ -383,7 +397,7 @@ def _until_it_ends(process: subprocess.Popen[bytes], on_line: OnLine) -> int:
     ended = False
     while not ended:
         ended = process.poll() is not None
-        if readable.poll(0 if ended else _LOOK_EVERY_MS):
+        if readable.poll(0 if ended else _POLL_MS):
             if not (chunk := os.read(output.fileno(), _PIPE_BYTES)):
                 output.close()
                 break

@@ -6,9 +6,9 @@ from pathlib import Path
 from pgregent.adapters.postgres.process.guard_client import Guard
 from pgregent.core.errors import Unavailable
 
-SHORTEST = 2
+MIN_TIMEOUT = 2
 """The preferred watchdog timeout in seconds: a hanging guard's machine is reset after it."""
-LEFT_OF_LEASE = 2
+LEASE_RESERVE = 2
 """Seconds of the lease that must remain for renewing the guard's deadline."""
 RETRY_AFTER = 10.0
 
@@ -18,14 +18,14 @@ class Watchdog:
     subtracted from `lease`, which therefore limits it."""
 
     def __init__(self, lease: float) -> None:
-        self._longest = max(SHORTEST, int(lease) - LEFT_OF_LEASE)
+        self._max_timeout = max(MIN_TIMEOUT, int(lease) - LEASE_RESERVE)
         self._guard: Guard | None = None
         self._timeout = 0
         self._tried_at = float("-inf")
         self.failure = ""
         """Why the device is unusable; empty if it works or none is required."""
 
-    async def use(self, guard: Guard, device: Path | None, *, at_once: bool = False) -> None:
+    async def set_up(self, guard: Guard, device: Path | None, *, at_once: bool = False) -> None:
         """Set up the device for this guard, if needed. Retry after RETRY_AFTER, or `at_once`."""
         if guard is not self._guard:
             self._guard, self._timeout, self._tried_at = guard, 0, float("-inf")
@@ -33,28 +33,28 @@ class Watchdog:
         if device is None or self._timeout or not due:
             return
         self._tried_at, reason = time.monotonic(), ""
-        for timeout in range(SHORTEST, self._longest + 1):
+        for timeout in range(MIN_TIMEOUT, self._max_timeout + 1):
             try:
-                await guard.watch(device, timeout)
+                await guard.set_watchdog(device, timeout)
             except Unavailable as error:
                 reason = error.reason
             else:
                 self._timeout, self.failure = timeout, ""
                 return
-        self.failure = _unusable(device, reason, self._longest)
+        self.failure = _failure_message(device, reason, self._max_timeout)
 
     async def require(self, guard: Guard, device: Path | None) -> None:
         """Raise Unavailable if the device cannot be used now."""
-        await self.use(guard, device, at_once=True)
+        await self.set_up(guard, device, at_once=True)
         if self.failure:
             raise Unavailable("watchdog", self.failure)
 
-    def before_reset(self, deadline: float | None) -> float | None:
+    def guard_deadline(self, deadline: float | None) -> float | None:
         """Return the guard's deadline: early enough that a reset would still meet `deadline`."""
         return max(0.0, deadline - self._timeout) if deadline else deadline
 
 
-def _unusable(device: Path, reason: str, longest: int) -> str:
+def _failure_message(device: Path, reason: str, longest: int) -> str:
     return (
         f"could not use watchdog {device} ({reason}); repair it, or raise pgregent.lease if "
         f"it needs a timeout above {longest} s"

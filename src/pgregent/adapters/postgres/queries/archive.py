@@ -27,7 +27,7 @@ class Status:
     receive_lsn: int
     archived_count: int
     last_archived: str
-    archived_lately: bool
+    archived_recently: bool
     """True if a file was archived in the last minute."""
     failing_on: str
     """The file of the archiver's last attempt, if that failed."""
@@ -80,7 +80,7 @@ async def status(conn: sql.Connection) -> Status:
         receive_lsn=lsn_of(row["receive_lsn"]),
         archived_count=row["archived_count"],
         last_archived=row["last_archived_wal"] or "",
-        archived_lately=bool(row["archived_lately"]),
+        archived_recently=bool(row["archived_lately"]),
         failing_on=row["failing_on"] or "",
         slot_lsn=None if row["slot"] is None else lsn_of(row["slot"]),
         free_slots=row["free_slots"],
@@ -88,7 +88,7 @@ async def status(conn: sql.Connection) -> Status:
     )
 
 
-async def watermark(conn: sql.Connection) -> int:
+async def oldest_unarchived_segment(conn: sql.Connection) -> int:
     """Return the number of the oldest segment that the server may not have archived; 0 if it is a
     standby that does not know. pg_rewind's privileges suffice. Raises Refused, Unavailable."""
     # In this order: a segment is marked .ready before the position or the slot has passed it.

@@ -14,7 +14,7 @@ from pgregent.core.errors import Unavailable
 BARRIER_NAME = "pgregent barrier"
 
 
-async def barrier(
+async def commit_barrier(
     server: sql.Server, credentials: sql.Credentials, *, names: str, timeout: float
 ) -> int:
     """Commit a message under synchronous_standby_names = `names`; return its LSN once confirmed.

@@ -36,7 +36,9 @@ async def pending_restart(conn: Connection, *, timeout: float = 2.0) -> dict[str
     return {str(row["name"]): (str(row["old"]), str(row["new"])) for row in rows}
 
 
-async def has_less(conn: Connection, needed: Mapping[str, int], *, timeout: float = 1.0) -> bool:
+async def has_lower_setting(
+    conn: Connection, needed: Mapping[str, int], *, timeout: float = 1.0
+) -> bool:
     """True if any of these parameters is lower on the server than in `needed`."""
     query: LiteralString = (
         "SELECT coalesce(bool_or(current_setting(n.key)::int < n.value::int), false) AS less "
@@ -45,8 +47,8 @@ async def has_less(conn: Connection, needed: Mapping[str, int], *, timeout: floa
     return bool((await fetch(conn, query, (json.dumps(needed),), timeout=timeout))[0]["less"])
 
 
-async def walsenders_have_reloaded(
-    conn: Connection, *, patience: float = 0.5, timeout: float = 5.0
+async def wait_for_walsender_reload(
+    conn: Connection, *, terminate_after: float = 0.5, timeout: float = 5.0
 ) -> None:
     """Wait until every member's walsender has read the configuration that `conn` started with.
 
@@ -56,7 +58,7 @@ async def walsenders_have_reloaded(
     if one remains after `timeout` seconds.
     """
     loop = asyncio.get_running_loop()
-    deadline, until = loop.time() + timeout, loop.time() + patience
+    deadline, until = loop.time() + timeout, loop.time() + terminate_after
     stale = {r["pid"]: r["sent"] for r in await fetch(conn, _STREAMING, timeout=1.0)}
     await fetch(conn, "SET synchronous_commit = local", timeout=1.0)
     await fetch(conn, _EMIT, (PREFIX,), timeout=timeout)
@@ -68,7 +70,7 @@ async def walsenders_have_reloaded(
         if stale and loop.time() >= until:
             # Repeat it: a walsender that cannot send survives the first SIGTERM.
             await fetch(conn, _TERMINATE, (list(stale),), timeout=1.0)
-            until = loop.time() + patience
+            until = loop.time() + terminate_after
         await asyncio.sleep(_POLL_S)
 
 

@@ -27,20 +27,20 @@ async def ensure_role(
         password=sql.SQL("PASSWORD {}").format(verifier) if credentials.password else sql.SQL(""),
     )
     # Not even the verifier may get into the server's log.
-    await fetch(conn, _QUIET, timeout=timeout)
+    await fetch(conn, _DISABLE_LOGGING, timeout=timeout)
     try:
         await fetch(conn, statement, timeout=timeout)
     finally:
         if not conn.broken:
-            await fetch(conn, _AS_BEFORE, timeout=timeout)
+            await fetch(conn, _RESET_LOGGING, timeout=timeout)
 
 
-_QUIET: LiteralString = """
+_DISABLE_LOGGING: LiteralString = """
 SELECT set_config('log_statement', 'none', false),
        set_config('log_min_duration_statement', '-1', false),
        set_config('log_min_error_statement', 'panic', false)
 """
-_AS_BEFORE: LiteralString = (
+_RESET_LOGGING: LiteralString = (
     "RESET log_statement; RESET log_min_duration_statement; RESET log_min_error_statement"
 )
 
@@ -49,23 +49,23 @@ async def grant_rewind(conn: Connection, user: str, *, timeout: float = 5.0) -> 
     """Allow the role to run pg_rewind through this database. If the superuser has no password,
     other agents connect as this role, so also allow checkpoints and WAL monitoring. Waits for
     synchronous standbys like any commit. Raises Refused, Unavailable."""
-    for function in _REWIND_READS:
+    for function in _REWIND_FUNCTIONS:
         statement = sql.SQL("GRANT EXECUTE ON FUNCTION pg_catalog.{} TO {}").format(
             sql.SQL(function), sql.Identifier(user)
         )
         await fetch(conn, statement, timeout=timeout)
-    for row in await fetch(conn, _VISITORS_GROUPS, timeout=timeout):
+    for row in await fetch(conn, _REMOTE_ROLE_GROUPS, timeout=timeout):
         statement = sql.SQL("GRANT {} TO {}").format(
             sql.Identifier(row["rolname"]), sql.Identifier(user)
         )
         await fetch(conn, statement, timeout=timeout)
 
 
-_VISITORS_GROUPS: LiteralString = """
+_REMOTE_ROLE_GROUPS: LiteralString = """
 SELECT rolname::text FROM pg_roles WHERE rolname IN ('pg_monitor', 'pg_checkpoint')
 AND (SELECT rolpassword IS NULL FROM pg_authid WHERE rolname = current_user)
 """
-_REWIND_READS: tuple[LiteralString, ...] = (
+_REWIND_FUNCTIONS: tuple[LiteralString, ...] = (
     "pg_ls_dir(text, boolean, boolean)",
     "pg_stat_file(text, boolean)",
     "pg_read_binary_file(text)",

@@ -10,7 +10,7 @@ from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
 from pgregent.adapters.postgres.wal.segment_files import extra_time
 from pgregent.adapters.postgres.wal.segments import format_lsn
 
-LEAST_SKIPPED, MOST_SKIPPED = 32 << 20, 1 << 30
+MIN_SKIPPED, MAX_SKIPPED = 32 << 20, 1 << 30
 """Bounds, in bytes, on the WAL that a new primary skips. Two segments are always allowed."""
 _DROP = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = %s"
 
@@ -28,7 +28,7 @@ class Slot:
 
 
 @dataclass(frozen=True, slots=True)
-class DecodingSlot:
+class LogicalSlot:
     """A logical replication slot. Its consumer has confirmed all changes before `confirmed_lsn`."""
 
     name: str
@@ -42,7 +42,7 @@ class DecodingSlot:
     plugin: str
 
 
-async def slots(conn: sql.Connection, *, timeout: float = 1.0) -> tuple[Slot, ...]:
+async def physical_slots(conn: sql.Connection, *, timeout: float = 1.0) -> tuple[Slot, ...]:
     """Return the permanent physical slots."""
     rows = await sql.fetch(
         conn,
@@ -112,7 +112,7 @@ async def drop_idle(conn: sql.Connection, name: str, *, timeout: float = 1.0) ->
     return True
 
 
-async def decoding_slots(conn: sql.Connection, *, timeout: float = 1.0) -> dict[str, DecodingSlot]:
+async def logical_slots(conn: sql.Connection, *, timeout: float = 1.0) -> dict[str, LogicalSlot]:
     """Return the permanent logical slots by name."""
     rows = await sql.fetch(
         conn,
@@ -125,7 +125,7 @@ async def decoding_slots(conn: sql.Connection, *, timeout: float = 1.0) -> dict[
         timeout=timeout,
     )
     return {
-        row["slot_name"]: DecodingSlot(
+        row["slot_name"]: LogicalSlot(
             row["slot_name"],
             row["database"],
             row["active"],
@@ -140,13 +140,13 @@ async def decoding_slots(conn: sql.Connection, *, timeout: float = 1.0) -> dict[
     }
 
 
-async def decodes(conn: sql.Connection, *, timeout: float = 1.0) -> bool:
+async def is_logical_primary(conn: sql.Connection, *, timeout: float = 1.0) -> bool:
     """True if the server is a primary with wal_level = logical."""
     query = "SELECT NOT pg_is_in_recovery() AND current_setting('wal_level') = 'logical' AS decodes"
     return bool((await sql.fetch(conn, query, timeout=timeout))[0]["decodes"])
 
 
-async def consumers(conn: sql.Connection, *, timeout: float = 1.0) -> frozenset[int]:
+async def consumer_pids(conn: sql.Connection, *, timeout: float = 1.0) -> frozenset[int]:
     """Return the pids of the processes that read from logical slots."""
     query = "SELECT active_pid FROM pg_replication_slots WHERE slot_type = 'logical' AND active"
     return frozenset(row["active_pid"] for row in await sql.fetch(conn, query, timeout=timeout))
@@ -167,7 +167,7 @@ async def set_failover(conn: sql.Connection, name: str, *, timeout: float = 2.0)
     await sql.fetch(conn, command, timeout=timeout)
 
 
-async def create_decoding_slot(
+async def create_logical_slot(
     conn: sql.Connection, name: str, plugin: str, *, timeout: float = 10.0
 ) -> None:
     """Create a logical slot in the current database. Waits for running write transactions."""
@@ -194,7 +194,7 @@ async def drop_copy(conn: sql.Connection, name: str, *, timeout: float = 1.0) ->
     await sql.fetch(conn, _DROP + " AND pg_is_in_recovery()", (name,), timeout=timeout)
 
 
-async def move_idle(conn: sql.Connection, slot: Slot, lsn: int) -> None:
+async def advance_idle(conn: sql.Connection, slot: Slot, lsn: int) -> None:
     """Advance an idle physical slot whose consumer has reached `lsn` on another server. Only
     recreating the slot clears the consumer's xmin. A new slot keeps WAL from the last checkpoint,
     so recreate it only once the consumer is past that."""
@@ -209,7 +209,7 @@ async def move_idle(conn: sql.Connection, slot: Slot, lsn: int) -> None:
     await advance(conn, slot.name, lsn)
 
 
-async def hold(conn: sql.Connection, name: str, *, timeout: float = 5.0) -> int | None:
+async def pin_logical_slot(conn: sql.Connection, name: str, *, timeout: float = 5.0) -> int | None:
     """Retain the WAL and catalog rows that a logical slot needs, until this session ends. Connect
     to the slot's database. Return the first retained LSN, or None if there is no such slot."""
     await sql.fetch(
@@ -246,7 +246,7 @@ def snapshot_name(lsn: int) -> str:
     return f"{lsn >> 32:X}-{lsn & 0xFFFFFFFF:X}.snap"
 
 
-async def protects_catalogs(conn: sql.Connection, name: str, *, timeout: float = 5.0) -> bool:
+async def has_catalog_xmin(conn: sql.Connection, name: str, *, timeout: float = 5.0) -> bool:
     """True if the standby on this physical slot has reported its logical slots' catalog_xmin."""
     query = "SELECT catalog_xmin IS NOT NULL AS told FROM pg_replication_slots WHERE slot_name = %s"
     rows = await sql.fetch(conn, query, (name,), timeout=timeout)
@@ -263,24 +263,24 @@ async def feedback_interval(conn: sql.Connection, *, timeout: float = 5.0) -> fl
     return float(rows[0]["setting"]) if rows else 0.0
 
 
-_TURN = int.from_bytes(b"pgregent")
+_RESTART_LOCK = int.from_bytes(b"pgregent")
 
 
-async def take_turn(conn: sql.Connection, *, timeout: float = 5.0) -> bool:
+async def try_restart_lock(conn: sql.Connection, *, timeout: float = 5.0) -> bool:
     """Try to take the session lock that lets one standby at a time restart to copy slots."""
     query = "SELECT pg_try_advisory_lock(%s) AS got"
-    return bool((await sql.fetch(conn, query, (_TURN,), timeout=timeout))[0]["got"])
+    return bool((await sql.fetch(conn, query, (_RESTART_LOCK,), timeout=timeout))[0]["got"])
 
 
 async def skip_wal(conn: sql.Connection, beyond: int, *, timeout: float = 5.0) -> int:
     """Switch segments until WAL is past `beyond`, within the bounds above. Return the new LSN."""
     reached, size = 0, (await observe(conn, timeout=timeout)).wal_segment_size
-    for ended in range(size, max(MOST_SKIPPED, 2 * size) + 1, size):
+    for ended in range(size, max(MAX_SKIPPED, 2 * size) + 1, size):
         # PostgreSQL switches only if something was written since the last switch.
         query = "SELECT pg_logical_emit_message(false, 'pgregent', 'skip'), pg_switch_wal()"
         await sql.fetch(conn, query, timeout=timeout + extra_time(size))
         rows = await sql.fetch(conn, "SELECT pg_current_wal_insert_lsn() AS lsn", timeout=timeout)
         reached = lsn_of(rows[0]["lsn"])
-        if ended >= LEAST_SKIPPED and reached >= beyond:
+        if ended >= MIN_SKIPPED and reached >= beyond:
             break
     return reached

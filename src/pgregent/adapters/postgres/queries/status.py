@@ -155,14 +155,14 @@ def _walsender(row: Mapping[str, Any]) -> Walsender:
     )
 
 
-async def walreceiver_gone(conn: Connection, *, timeout: float = 1.0) -> bool:
+async def is_walreceiver_gone(conn: Connection, *, timeout: float = 1.0) -> bool:
     """True if no walreceiver runs, not even a connecting one. Recovery may still start one with the
     primary_conninfo that it read last: see standby.seal. Raises Unavailable."""
     query = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walreceiver'"
     return not await fetch(conn, query, timeout=timeout)
 
 
-async def startup_waits_for_wal(conn: Connection, *, timeout: float = 1.0) -> bool:
+async def is_waiting_for_wal(conn: Connection, *, timeout: float = 1.0) -> bool:
     """True if recovery has read all local WAL and waits for more. In any other wait (a recovery
     conflict, a pause, the disk), local WAL may be left. Raises Unavailable."""
     query = (
@@ -192,7 +192,7 @@ async def tablespaces(conn: Connection, *, timeout: float = 5.0) -> tuple[Tables
     return tuple(Tablespace(row["oid"], row["spcname"], row["location"]) for row in rows)
 
 
-async def sees_file(conn: Connection, path: str, *, timeout: float = 5.0) -> bool:
+async def has_file(conn: Connection, path: str, *, timeout: float = 5.0) -> bool:
     """True if `path` exists on the server's host. Raises Unavailable."""
     query = "SELECT (pg_stat_file(%s, true)).size IS NOT NULL AS seen"
     return bool((await fetch(conn, query, (path,), timeout=timeout))[0]["seen"])

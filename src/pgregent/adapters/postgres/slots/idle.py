@@ -23,11 +23,15 @@ class IdleSlots:
     def __init__(self) -> None:
         self._since: dict[str, float] = {}
 
-    async def drop(self, conn: sql.Connection, config: ServerConfig, kept: Set[str]) -> None:
+    async def drop_expired(
+        self, conn: sql.Connection, config: ServerConfig, kept: Set[str]
+    ) -> None:
         """Drop the slots that have been inactive for too long, except `kept`, the slots of members
         that stream from here. Raises Refused, Unavailable."""
         now, kept = time.monotonic(), kept | config.permanent_slots | config.ignored_slots
-        idle = {slot.name for slot in await slot_queries.slots(conn) if not slot.active} - kept
+        idle = {
+            slot.name for slot in await slot_queries.physical_slots(conn) if not slot.active
+        } - kept
         idle.discard(ARCHIVE_SLOT)
         if "*" in config.ignored_slots:
             idle.clear()

@@ -10,10 +10,10 @@ from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import replace
 
 from pgregent.adapters.postgres import incidents, slot_files, sql
-from pgregent.adapters.postgres.atomic_files import Files, remove_file
+from pgregent.adapters.postgres.atomic_files import FileRunner, remove_file
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
-from pgregent.adapters.postgres.queries.slots import DecodingSlot
+from pgregent.adapters.postgres.queries.slots import LogicalSlot
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
 from pgregent.adapters.postgres.wal import timelines
@@ -21,16 +21,18 @@ from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import SLOT_LOST, SLOT_UNPROTECTED, Problem
 
-_OF_TABLE_SYNC = re.compile(r"pg_\d+_sync_\d+_\d+")
+_TABLE_SYNC_SLOT = re.compile(r"pg_\d+_sync_\d+_\d+")
 """The short-lived slots that a subscription uses for the initial copy of its tables."""
 REPLAY_TIMEOUT = 5.0
-UNREPORTED = 16 << 20
+UNREPORTED_BYTES = 16 << 20
 """Bytes of WAL that an old primary may have sent to consumers without reporting it."""
 
 log = logging.getLogger("pgregent")
 
 
-def following(config: ServerConfig, slots: Mapping[str, DecodingSlot]) -> dict[str, DecodingSlot]:
+def slots_to_preserve(
+    config: ServerConfig, slots: Mapping[str, LogicalSlot]
+) -> dict[str, LogicalSlot]:
     """Return those of a primary's logical slots that must survive a failover."""
     return {
         name: slot
@@ -39,15 +41,15 @@ def following(config: ServerConfig, slots: Mapping[str, DecodingSlot]) -> dict[s
     }
 
 
-def _is_ignored(config: ServerConfig, slot: DecodingSlot) -> bool:
-    if slot.name in config.decoding_slots:
+def _is_ignored(config: ServerConfig, slot: LogicalSlot) -> bool:
+    if slot.name in config.logical_slots:
         return False
     has = {"name": slot.name, "type": "logical", "database": slot.database, "plugin": slot.plugin}
     matched = any(entry.items() <= has.items() for entry in config.ignore_entries)
-    return matched or bool(_OF_TABLE_SYNC.fullmatch(slot.name))
+    return matched or bool(_TABLE_SYNC_SLOT.fullmatch(slot.name))
 
 
-def listed(names: Iterable[str]) -> str:
+def format_names(names: Iterable[str]) -> str:
     """Format slot names for a message."""
     return ", ".join(sorted(names))
 
@@ -55,66 +57,75 @@ def listed(names: Iterable[str]) -> str:
 class LogicalSlots:
     """The logical slots of one member while it is the primary."""
 
-    def __init__(self, files: Files) -> None:
+    def __init__(self, files: FileRunner) -> None:
         self._files = files
-        self._one = asyncio.Lock()
-        self._left_out = frozenset[str]()
+        self._lock = asyncio.Lock()
+        self._not_preserved = frozenset[str]()
         """The slots that, at the last check, did not need to survive a failover."""
         self._disconnected: set[str] = set()
         self.problems: tuple[Problem, ...] = ()
 
     def names(self, config: ServerConfig) -> tuple[str, ...]:
         """Return the slots that the next primary needs, including brand-new ones. Blocks."""
-        found = slot_files.usable(config.data_dir).keys() - self._left_out
-        return tuple(sorted(name for name in found if not _OF_TABLE_SYNC.fullmatch(name)))
+        found = slot_files.usable_logical_slots(config.data_dir).keys() - self._not_preserved
+        return tuple(sorted(name for name in found if not _TABLE_SYNC_SLOT.fullmatch(name)))
 
-    async def keep(self, config: ServerConfig, *, timeout: float = 10.0) -> None:
+    async def maintain(self, config: ServerConfig, *, timeout: float = 10.0) -> None:
         """Create, protect and check the slots. `timeout` is how long creating a slot may wait for
         write transactions, in seconds. Raises Refused, Unavailable."""
-        if self._one.locked():
+        if self._lock.locked():
             return
-        async with self._one:
-            before = await self._files(slot_files.tracked, config)
-            there = await self._files(slot_files.logical, config.data_dir)
-            if not (there or before.names or config.decoding_slots):
-                self.problems, self._left_out = (), frozenset[str]()
+        async with self._lock:
+            before = await self._files(slot_files.read_tracked, config)
+            there = await self._files(slot_files.logical_slot_names, config.data_dir)
+            if not (there or before.names or config.logical_slots):
+                self.problems, self._not_preserved = (), frozenset[str]()
                 return
             async with local_session(config) as conn:
-                await self._keep(conn, config, before, timeout)
+                await self._maintain(conn, config, before, timeout)
 
-    async def _keep(
+    async def _maintain(
         self, conn: sql.Connection, config: ServerConfig, before: slot_files.Tracked, timeout: float
     ) -> None:
         status = await status_queries.observe(conn)
         if status.in_recovery:
             return
-        have = await slot_queries.decoding_slots(conn)
-        gone = before.names - have.keys()
+        existing = await slot_queries.logical_slots(conn)
+        gone = before.names - existing.keys()
         if before.timeline == status.timeline:
-            gone &= config.decoding_slots.keys()  # A user has dropped the others.
+            gone &= config.logical_slots.keys()  # A user has dropped the others.
         if gone:
             text = (
-                f"logical slots {listed(gone)} were missing on the primary of timeline "
+                f"logical slots {format_names(gone)} were missing on the primary of timeline "
                 f"{status.timeline}: their consumers have lost unread changes, even if a slot of "
                 "that name exists again; resynchronize the consumers"
             )
             await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
-        missing = config.decoding_slots.keys() - have.keys()
-        if missing and await slot_queries.decodes(conn):  # wal_level may wait for a restart.
-            await self._files(slot_files.note_made, config, missing)
+        missing = config.logical_slots.keys() - existing.keys()
+        if missing and await slot_queries.is_logical_primary(
+            conn
+        ):  # wal_level may wait for a restart.
+            await self._files(slot_files.add_created, config, missing)
             for name in sorted(missing):
                 await _create(config, name, timeout)
-            have = await slot_queries.decoding_slots(conn)
-        follow = following(config, have)
-        self._left_out = frozenset(n for n in have.keys() - follow.keys() if have[n].confirmed_lsn)
+            existing = await slot_queries.logical_slots(conn)
+        preserved = slots_to_preserve(config, existing)
+        self._not_preserved = frozenset(
+            n for n in existing.keys() - preserved.keys() if existing[n].confirmed_lsn
+        )
         # Also track invalidated configured slots, so that they are not recreated silently.
-        names = follow.keys() | (have.keys() & config.decoding_slots.keys())
-        await self._files(slot_files.track, config, names, status.timeline)
-        unprotected = [n for n, slot in follow.items() if not await self._protect(config, slot)]
-        invalid = [n for n, slot in have.items() if slot.lost and not _is_ignored(config, slot)]
-        self.problems = (*_unprotected(config, unprotected), *_invalidated(invalid))
+        names = preserved.keys() | (existing.keys() & config.logical_slots.keys())
+        await self._files(slot_files.write_tracked, config, names, status.timeline)
+        unprotected = [
+            n for n, slot in preserved.items() if not await self._enable_failover(config, slot)
+        ]
+        invalid = [n for n, slot in existing.items() if slot.lost and not _is_ignored(config, slot)]
+        self.problems = (
+            *_unprotected_problems(config, unprotected),
+            *_invalidated_problems(invalid),
+        )
 
-    async def _protect(self, config: ServerConfig, slot: DecodingSlot) -> bool:
+    async def _enable_failover(self, config: ServerConfig, slot: LogicalSlot) -> bool:
         """Make the slot's consumer wait for the standbys, and return True if it does. This needs
         the `failover` flag, which can be set only on an inactive slot, so the consumer of a
         configured slot is disconnected once."""
@@ -122,7 +133,7 @@ class LogicalSlots:
             return False
         if slot.failover:
             return True
-        disconnects = slot.name in config.decoding_slots.keys() - self._disconnected
+        disconnects = slot.name in config.logical_slots.keys() - self._disconnected
         if slot.active and not disconnects:
             return False
         options = {**config.superuser.options, "replication": "database"}
@@ -142,7 +153,7 @@ class LogicalSlots:
     async def finish_promotion(self, config: ServerConfig) -> None:
         """Prepare a new primary for logical consumers before clients can write to it, unless that
         is done already. Raises Refused."""
-        if (noted := await self._files(slot_files.noted_promotion, config)) is None:
+        if (noted := await self._files(slot_files.read_promotion, config)) is None:
             return
         self.problems, (timeline, sent, accepts_loss) = (), noted
         try:
@@ -150,35 +161,35 @@ class LogicalSlots:
                 if (await status_queries.observe(conn)).timeline == timeline:
                     forks = await self._files(timelines.forks, config.data_dir)
                     fork = forks[timeline].switch_lsn
-                    await self._skip_discarded(conn, config, fork, sent, accepts_loss)
-            await self.keep(config, timeout=1.0)
+                    await self._skip_discarded_lsns(conn, config, fork, sent, accepts_loss)
+            await self.maintain(config, timeout=1.0)
         except (Refused, Unavailable) as error:
             text = f"consumers of logical slots may miss commits after a promotion: {error}"
             await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
-        await self._files(remove_file, config.state_dir / slot_files.PROMOTION)
+        await self._files(remove_file, config.state_dir / slot_files.PROMOTION_FILE)
 
-    async def _skip_discarded(
+    async def _skip_discarded_lsns(
         self, conn: sql.Connection, config: ServerConfig, fork: int, sent: int, accepts_loss: bool
     ) -> None:
         """Skip the LSNs that the old primary may have sent to consumers. A consumer that received a
         discarded commit resumes after its LSN, and would miss all new commits with a lower one."""
-        slots = following(config, await slot_queries.decoding_slots(conn))
+        slots = slots_to_preserve(config, await slot_queries.logical_slots(conn))
         # The old primary may have written as much again since its last report.
         ahead = max(0, sent - fork)
-        skipped = await slot_queries.skip_wal(conn, fork + 2 * ahead + UNREPORTED)
+        skipped = await slot_queries.skip_wal(conn, fork + 2 * ahead + UNREPORTED_BYTES)
         exposed = [name for name, slot in slots.items() if not (slot.failover and config.use_slots)]
         if accepts_loss and slots:  # Even `failover` slots wait for nobody while no standby runs.
             text = (
                 f"the operator accepted the loss of WAL after {format_lsn(fork)}: consumers of "
-                f"logical slots {listed(slots)} may have received lost commits, and may miss later "
-                "ones; compare their data with the primary's"
+                f"logical slots {format_names(slots)} may have received lost commits, and may "
+                "miss later ones; compare their data with the primary's"
             )
             await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
         elif ahead and exposed:
             also = "" if skipped > sent else ", and may miss later ones"
             text = (
                 f"a failover discarded WAL from {format_lsn(fork)} to {format_lsn(sent)}: "
-                f"consumers of logical slots {listed(exposed)} may have received discarded "
+                f"consumers of logical slots {format_names(exposed)} may have received discarded "
                 f"commits{also}; compare their data with the primary's"
             )
             await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
@@ -189,9 +200,9 @@ async def drop_copies_beyond_wal(conn: sql.Connection, config: ServerConfig) -> 
     would look like slots whose consumers had read that far. Raises Refused, Unavailable."""
     until = time.monotonic() + REPLAY_TIMEOUT
     while True:
-        ended = await status_queries.startup_waits_for_wal(conn) or time.monotonic() > until
+        ended = await status_queries.is_waiting_for_wal(conn) or time.monotonic() > until
         end = (await status_queries.observe(conn)).replay_lsn
-        slots = following(config, await slot_queries.decoding_slots(conn))
+        slots = slots_to_preserve(config, await slot_queries.logical_slots(conn))
         beyond = [name for name, slot in slots.items() if slot.restart_lsn > end]
         if ended or not beyond:
             break
@@ -202,36 +213,36 @@ async def drop_copies_beyond_wal(conn: sql.Connection, config: ServerConfig) -> 
 
 def are_in_use(config: ServerConfig) -> bool:
     """True if the cluster has logical slots, or some are configured. Blocks."""
-    return bool(config.decoding_slots or slot_files.tracked(config).names)
+    return bool(config.logical_slots or slot_files.read_tracked(config).names)
 
 
-def _unprotected(config: ServerConfig, names: list[str]) -> tuple[Problem, ...]:
+def _unprotected_problems(config: ServerConfig, names: list[str]) -> tuple[Problem, ...]:
     remedy = "list them under `slots`, or disconnect their consumers for ten seconds"
     if config.major < FAILOVER_SINCE:
         remedy = f"only PostgreSQL {FAILOVER_SINCE} and newer can prevent this"
     elif not config.use_slots:
         remedy = "set postgresql.use_slots"
     text = (
-        f"consumers of logical slots {listed(names)} receive commits before the standbys do, so a "
-        f"failover can discard commits that they have received; {remedy}"
+        f"consumers of logical slots {format_names(names)} receive commits before the standbys "
+        f"do, so a failover can discard commits that they have received; {remedy}"
     )
     return (Problem(SLOT_UNPROTECTED, text),) if names else ()
 
 
-def _invalidated(names: list[str]) -> tuple[Problem, ...]:
+def _invalidated_problems(names: list[str]) -> tuple[Problem, ...]:
     text = (
-        f"PostgreSQL has invalidated logical slots {listed(names)} (see max_slot_wal_keep_size): "
-        "drop them, and resynchronize their consumers"
+        f"PostgreSQL has invalidated logical slots {format_names(names)} (see "
+        "max_slot_wal_keep_size): drop them, and resynchronize their consumers"
     )
     return (Problem(SLOT_LOST, text),) if names else ()
 
 
 async def _create(config: ServerConfig, name: str, timeout: float) -> None:
     """Create a configured slot. A failure is logged, and retried later."""
-    slot = config.decoding_slots[name]
+    slot = config.logical_slots[name]
     try:
         async with local_session(config, slot.database) as conn:
-            await slot_queries.create_decoding_slot(conn, name, slot.plugin, timeout=timeout)
+            await slot_queries.create_logical_slot(conn, name, slot.plugin, timeout=timeout)
         log.info("created logical slot %s", name)
     except (Refused, Unavailable) as error:
         log.warning("could not create logical slot %s: %s", name, error)

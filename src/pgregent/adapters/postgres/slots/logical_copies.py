@@ -17,31 +17,36 @@ from dataclasses import dataclass
 
 from pgregent.adapters.postgres import incidents, slot_files, sql
 from pgregent.adapters.postgres.archive import restore_command
-from pgregent.adapters.postgres.atomic_files import Files, fsync_dir, write_file
+from pgregent.adapters.postgres.atomic_files import FileRunner, fsync_dir, write_file
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
-from pgregent.adapters.postgres.queries.slots import DecodingSlot
+from pgregent.adapters.postgres.queries.slots import LogicalSlot
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.slots.logical import are_in_use, following, listed, local_session
+from pgregent.adapters.postgres.slots.logical import (
+    are_in_use,
+    format_names,
+    local_session,
+    slots_to_preserve,
+)
 from pgregent.adapters.postgres.wal.segments import file_errors, segment_size
 from pgregent.adapters.postgres.wal.timelines import newest_history, newest_segments
 from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.core.types import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED, Problem
 from pgregent.ports.postgres import Upstream
 
-MOST_FETCHED = 1 << 30
+MAX_FETCHED_BYTES = 1 << 30
 """The most WAL that is fetched for one slot."""
 RESTART_AFTER, RESTART_AFTER_MAX = 20.0, 600.0
 """Seconds between two restarts for the same slot; doubled after each that did not help."""
 ADVANCE_STEP = 256 << 20
 """Bytes of WAL that one query reads to advance a copy."""
-HELD_FOR = 60.0
+HOLD_TIMEOUT = 60.0
 """The most seconds for which the primary holds a new copy's WAL and catalog rows, until the
 standby's feedback takes over."""
 FEEDBACK_HOPS = 3
 """The most servers between a standby and the primary: a cascading member of a standby cluster has
 its own upstream and the standby leader, which may stream from a standby of the first site."""
-INSTALL_WITHIN = 10.0
+INSTALL_TIMEOUT = 10.0
 """Seconds. Short, because an election may need this standby's vote."""
 POLL = 0.2
 
@@ -49,7 +54,7 @@ log = logging.getLogger("pgregent")
 
 
 @dataclass(frozen=True, slots=True)
-class _Original:
+class _PrimarySlot:
     """A logical slot on the primary: its state file, and the first WAL segment that it needs. While
     the session `holder` is open, the primary keeps what this state of the slot needs."""
 
@@ -57,16 +62,16 @@ class _Original:
     state: bytes
     snapshot: bytes | None
     """See slot_queries.read_snapshot."""
-    first: int
+    first_segment: int
     holder: sql.Connection
 
 
-class StandbySlots:
+class LogicalCopies:
     """The logical slot copies of one standby."""
 
-    def __init__(self, files: Files) -> None:
+    def __init__(self, files: FileRunner) -> None:
         self._files = files
-        self._one = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._restarts: dict[str, tuple[float, float]] = {}
         """For each slot, when a restart was last requested, and the seconds until the next one."""
         self._why_missing: dict[str, str] = {}
@@ -74,111 +79,113 @@ class StandbySlots:
         """The upstream cluster's slots that this standby cluster does not copy."""
         self._invalidated = frozenset[str]()
         """The configured slots that are invalidated on the primary, and so cannot be copied."""
-        self._turn: sql.Connection | None = None
+        self._restart_lock: sql.Connection | None = None
         """A session on the primary. While it is open, no other standby restarts for a slot."""
-        self._holding: asyncio.Task[None] | None = None
+        self._hold_task: asyncio.Task[None] | None = None
 
     def status(
         self, config: ServerConfig, end: int
     ) -> tuple[tuple[str, ...], bool, tuple[Problem, ...]]:
         """Return the usable copies of a standby whose WAL ends at `end`, whether any are missing,
         and the problems. Missing copies are not reported for a nostream standby. Blocks."""
-        tracked, unlisted = slot_files.tracked(config), self._unlisted
-        there = slot_files.usable(config.data_dir) if tracked.names else {}
+        tracked, unlisted = slot_files.read_tracked(config), self._unlisted
+        there = slot_files.usable_logical_slots(config.data_dir) if tracked.names else {}
         copies = (tracked.names & there.keys()) - tracked.foreign
         have = tuple(sorted(name for name in copies if there[name] <= end or not end))
         problems: list[Problem] = []
-        if (lacks := tracked.names.difference(have) | unlisted) and not config.nostream:
-            whys = {
+        if (missing := tracked.names.difference(have) | unlisted) and not config.nostream:
+            reason_of = {
                 **self._why_missing,
                 **dict.fromkeys(tracked.foreign, "created manually on this standby: drop it"),
                 **dict.fromkeys(unlisted, "add it to `slots` or `ignore_slots` in this cluster"),
             }
-            reasons = "".join(f"; {name}: {whys[name]}" for name in sorted(lacks & whys.keys()))
+            reasons = "".join(
+                f"; {name}: {reason_of[name]}" for name in sorted(missing & reason_of.keys())
+            )
             text = (
-                f"this standby has no copy of logical slots {listed(lacks)}: their consumers would "
-                f"miss changes if it became the primary{reasons}"
+                f"this standby has no copy of logical slots {format_names(missing)}: their "
+                f"consumers would miss changes if it became the primary{reasons}"
             )
             problems.append(Problem(SLOT_MISSING, text))
-        if have and config.followed is not None:
+        if have and config.upstream_cluster is not None:
             text = (
-                f"consumers of logical slots {listed(have)} can be ahead of this standby cluster: "
-                "if it is promoted before the upstream cluster is demoted, compare their data "
-                "with the primary's"
+                f"consumers of logical slots {format_names(have)} can be ahead of this standby "
+                "cluster: if it is promoted before the upstream cluster is demoted, compare "
+                "their data with the primary's"
             )
             problems.append(Problem(SLOT_UNPROTECTED, text))
-        return have, bool(lacks - unlisted), tuple(problems)
+        return have, bool(missing - unlisted), tuple(problems)
 
     def report_unlisted(self, config: ServerConfig) -> None:
         """Report the slots that this standby cluster was promoted without. Blocks."""
         if self._unlisted:
             text = (
                 "this standby cluster was promoted without logical slots "
-                f"{listed(self._unlisted)}: their consumers have lost unread changes; "
+                f"{format_names(self._unlisted)}: their consumers have lost unread changes; "
                 "resynchronize the consumers"
             )
             incidents.add(config.state_dir, Problem(SLOT_LOST, text))
             self._unlisted = frozenset[str]()
 
-    async def keep(self, config: ServerConfig, source: Upstream) -> str:
+    async def sync(self, config: ServerConfig, source: Upstream) -> str:
         """Advance the copies to the slots of the primary `source`, and drop unusable ones. Return
         the reason if the server needs a restart, otherwise "". Raises Refused, Unavailable."""
-        if self._one.locked():
+        if self._lock.locked():
             return ""  # Advancing a slot can take long.
-        async with self._one:
-            await self._end_turn()
+        async with self._lock:
+            await self._release_restart_lock()
             if not await self._has_work(config, source):
-                if config.followed is not None and source.host:
+                if config.upstream_cluster is not None and source.host:
                     # The upstream cluster may have slots that this cluster's configuration does not
                     # list. It may also accept only the replication role.
                     with suppress(Refused, Unavailable):
-                        await self._wanted(config, source, frozenset[str]())
+                        await self._fetch_wanted(config, source, frozenset[str]())
                 return ""
-            before = await self._files(slot_files.tracked, config)
+            before = await self._files(slot_files.read_tracked, config)
             if before.timeline and not source.host:
                 newest = await self._files(newest_history, config.data_dir)
                 if newest <= before.timeline:
                     return ""  # A demoted site keeps its slots until the other one is promoted.
-            wanted = await self._wanted(config, source, before.names)
-            await self._files(slot_files.track, config, before.names | wanted.keys())
-            foreign = (await self._files(slot_files.tracked, config)).foreign
+            wanted = await self._fetch_wanted(config, source, before.names)
+            await self._files(slot_files.write_tracked, config, before.names | wanted.keys())
+            foreign = (await self._files(slot_files.read_tracked, config)).foreign
             # Copies need hot_standby_feedback, which a nostream standby cannot send.
             own = {n: s for n, s in wanted.items() if n not in foreign and not config.nostream}
-            missing = await self._keep_copies(config, own, before.names - foreign)
+            missing = await self._advance_or_drop(config, own, before.names - foreign)
             # Without a host, the configured slots are expected but cannot be copied.
             names = (
-                wanted.keys() | self._invalidated if source.host else config.decoding_slots.keys()
+                wanted.keys() | self._invalidated if source.host else config.logical_slots.keys()
             )
-            await self._files(slot_files.track, config, names)
-            await self._files(slot_files.note_made, config, names & config.decoding_slots.keys())
+            await self._files(slot_files.write_tracked, config, names)
+            await self._files(slot_files.add_created, config, names & config.logical_slots.keys())
             # A slot that is used for a few seconds is not worth a restart.
-            due = missing & (before.names | config.decoding_slots.keys())
-            return await self._why_restart(config, source, [wanted[n] for n in sorted(due)])
+            due = missing & (before.names | config.logical_slots.keys())
+            return await self._request_restart(config, source, [wanted[n] for n in sorted(due)])
 
     async def _has_work(self, config: ServerConfig, source: Upstream) -> bool:
-        may_have = source.has_logical_slots or (config.followed is not None and config.decodes)
+        may_have = source.has_logical_slots or (
+            config.upstream_cluster is not None and config.needs_logical_wal
+        )
         return may_have or await self._files(are_in_use, config)
 
-    async def _wanted(
+    async def _fetch_wanted(
         self, config: ServerConfig, source: Upstream, before: frozenset[str]
-    ) -> dict[str, DecodingSlot]:
+    ) -> dict[str, LogicalSlot]:
         """Return the slots on `source` that the next primary needs. Copies hold back VACUUM on the
         primary, so a standby cluster copies only those that it lists or had before."""
         if not source.host:
-            self._why_missing = dict.fromkeys(
-                config.decoding_slots, "standby_cluster.host is unset"
-            )
+            self._why_missing = dict.fromkeys(config.logical_slots, "standby_cluster.host is unset")
             return {}
-        async with restore_command.visit(config, source) as primary:
-            found = await slot_queries.decoding_slots(primary.conn)
-        there, listed_here = following(config, found), config.decoding_slots.keys()
+        async with restore_command.primary_session(config, source) as primary:
+            found = await slot_queries.logical_slots(primary.conn)
+        there, listed_here = slots_to_preserve(config, found), config.logical_slots.keys()
         self._invalidated = frozenset(n for n in found.keys() & listed_here if found[n].lost)
         others = there.keys() - listed_here - before
-        self._unlisted = frozenset[str](others if config.followed is not None else ())
+        self._unlisted = frozenset[str](others if config.upstream_cluster is not None else ())
         return {name: slot for name, slot in there.items() if name not in self._unlisted}
 
-    async def _keep_copies(
-        self, config: ServerConfig, wanted: Mapping[str, DecodingSlot], before: frozenset[str]
+    async def _advance_or_drop(
+        self, config: ServerConfig, wanted: Mapping[str, LogicalSlot], before: frozenset[str]
     ) -> frozenset[str]:
         """Advance or drop each copy. Return the slots that need a restart: those without a copy,
         and those created by PostgreSQL's own synchronization."""
@@ -189,7 +196,7 @@ class StandbySlots:
             status = await status_queries.observe(own)
             if not status.in_recovery:
                 raise Unavailable("postgres", "this standby has been promoted")
-            for name, copy in (await slot_queries.decoding_slots(own)).items():
+            for name, copy in (await slot_queries.logical_slots(own)).items():
                 original = wanted.get(name)
                 if copy.synced or (original is None and name not in before):
                     continue
@@ -203,39 +210,37 @@ class StandbySlots:
                     await slot_queries.drop_copy(own, name)
         return frozenset(missing)
 
-    async def _why_restart(
-        self, config: ServerConfig, source: Upstream, missing: list[DecodingSlot]
+    async def _request_restart(
+        self, config: ServerConfig, source: Upstream, missing: list[LogicalSlot]
     ) -> str:
         new = [slot.name for slot in missing if await self._is_copyable(config, source, slot)]
         if not new:
             return ""
         server = sql.Server(source.host, source.port)
-        self._turn = await sql.connect(server, config.visitor, timeout=5.0)
-        if not await slot_queries.take_turn(self._turn):
-            await self._end_turn()
+        self._restart_lock = await sql.connect(server, config.remote_role, timeout=5.0)
+        if not await slot_queries.try_restart_lock(self._restart_lock):
+            await self._release_restart_lock()
             return ""
         for name in new:
             _, waited = self._restarts.get(name, (0.0, RESTART_AFTER / 2))
             self._restarts[name] = time.monotonic(), min(2 * waited, RESTART_AFTER_MAX)
         return f"PostgreSQL needs a restart to copy logical slots {', '.join(new)}"
 
-    async def _is_copyable(
-        self, config: ServerConfig, source: Upstream, slot: DecodingSlot
-    ) -> bool:
+    async def _is_copyable(self, config: ServerConfig, source: Upstream, slot: LogicalSlot) -> bool:
         """True if a restart would create a copy, and none was requested recently."""
         asked_at, wait = self._restarts.get(slot.name, (float("-inf"), 0.0))
         if time.monotonic() < asked_at + wait:
             return False
         try:
-            async with self._find(config, source, slot) as original:
+            async with self._hold_slot(config, source, slot) as original:
                 return original is not None
         except (Refused, Unavailable) as error:
             self._why_missing[slot.name] = str(error)
             return False
 
-    async def _end_turn(self) -> None:
-        if self._turn is not None:
-            turn, self._turn = self._turn, None
+    async def _release_restart_lock(self) -> None:
+        if self._restart_lock is not None:
+            turn, self._restart_lock = self._restart_lock, None
             await sql.close(turn)
 
     async def install(self, config: ServerConfig, source: Upstream) -> None:
@@ -246,15 +251,17 @@ class StandbySlots:
         held: list[sql.Connection] = []
         async with AsyncExitStack() as sessions:
             try:
-                async with asyncio.timeout(INSTALL_WITHIN):
+                async with asyncio.timeout(INSTALL_TIMEOUT):
                     await self._install_missing(config, source, held, sessions)
             except TimeoutError:
-                log.warning("could not copy all logical slots within %g s", INSTALL_WITHIN)
+                log.warning("could not copy all logical slots within %g s", INSTALL_TIMEOUT)
             except (Refused, Unavailable) as error:
                 log.warning("could not copy logical slots: %s", error)
             if held:
-                await self._let_go()
-                self._holding = asyncio.create_task(_hold(config, held[0], sessions.pop_all()))
+                await self._stop_holding()
+                self._hold_task = asyncio.create_task(
+                    _hold_until_feedback(config, held[0], sessions.pop_all())
+                )
 
     async def _install_missing(
         self,
@@ -263,77 +270,83 @@ class StandbySlots:
         held: list[sql.Connection],
         sessions: AsyncExitStack,
     ) -> None:
-        before = (await self._files(slot_files.tracked, config)).names
+        before = (await self._files(slot_files.read_tracked, config)).names
         if not before:  # A new member expects the configured slots until it has asked the primary.
-            await self._files(slot_files.track, config, config.decoding_slots)
-        wanted = await self._wanted(config, source, before)
-        await self._files(slot_files.track, config, before | wanted.keys())
+            await self._files(slot_files.write_tracked, config, config.logical_slots)
+        wanted = await self._fetch_wanted(config, source, before)
+        await self._files(slot_files.write_tracked, config, before | wanted.keys())
         for name, slot in sorted(wanted.items()):
             if (config.data_dir / "pg_replslot" / name / "state").exists():
                 continue
             try:
-                if original := await sessions.enter_async_context(self._find(config, source, slot)):
+                if original := await sessions.enter_async_context(
+                    self._hold_slot(config, source, slot)
+                ):
                     held.append(original.holder)
                     await self._install(config, source, original)
             except (Refused, Unavailable) as error:
                 log.warning("could not copy logical slot %s: %s", name, error)
 
     @asynccontextmanager
-    async def _find(
-        self, config: ServerConfig, source: Upstream, slot: DecodingSlot
-    ) -> AsyncGenerator[_Original | None]:
+    async def _hold_slot(
+        self, config: ServerConfig, source: Upstream, slot: LogicalSlot
+    ) -> AsyncGenerator[_PrimarySlot | None]:
         """Hold and yield the slot on `source`; None if it does not exist. Raises Refused if it
         cannot be copied, Unavailable."""
         server, name = sql.Server(source.host, source.port), slot.name
-        async with sql.session(server, config.visitor, timeout=2.0, dbname=slot.database) as holder:
-            since = await slot_queries.hold(holder, name)
+        async with sql.session(
+            server, config.remote_role, timeout=2.0, dbname=slot.database
+        ) as holder:
+            since = await slot_queries.pin_logical_slot(holder, name)
             if since is None:
                 yield None
                 return
-            async with restore_command.visit(config, source) as primary:
+            async with restore_command.primary_session(config, source) as primary:
                 # If the slot has advanced meanwhile, its state needs less than what is held.
                 state = await slot_queries.read_state(primary.conn, name)
                 start = slot_files.restart_lsn(state)
                 snapshot = await slot_queries.read_snapshot(primary.conn, start)
-            original = _Original(name, state, snapshot, since // primary.segment_size, holder)
-            most = MOST_FETCHED // primary.segment_size
-            if len(await self._lacking(config, original)) > most:
+            original = _PrimarySlot(name, state, snapshot, since // primary.segment_size, holder)
+            most = MAX_FETCHED_BYTES // primary.segment_size
+            if len(await self._missing_segments(config, original)) > most:
                 raise Refused(
                     f"the slot needs more than {most} WAL segments that only {source.name} has: "
                     "let its consumer catch up"
                 )
             yield original
 
-    async def _lacking(self, config: ServerConfig, original: _Original) -> range:
+    async def _missing_segments(self, config: ServerConfig, original: _PrimarySlot) -> range:
         """Return the segments that the slot needs from before this member's oldest one."""
         have = await self._files(newest_segments, config.data_dir)
-        return range(original.first, min(have, default=original.first))
+        return range(original.first_segment, min(have, default=original.first_segment))
 
-    async def _install(self, config: ServerConfig, source: Upstream, original: _Original) -> None:
-        async with restore_command.visit(config, source) as primary:
-            for number in reversed(await self._lacking(config, original)):
-                path = config.data_dir / "pg_wal" / primary.file_of(number)
+    async def _install(
+        self, config: ServerConfig, source: Upstream, original: _PrimarySlot
+    ) -> None:
+        async with restore_command.primary_session(config, source) as primary:
+            for number in reversed(await self._missing_segments(config, original)):
+                path = config.data_dir / "pg_wal" / primary.segment_name(number)
                 size = primary.segment_size
                 if not await restore_command.download(config, primary, path, size, archived=True):
                     raise Refused(f"{primary.name} has removed {path.name}")
-        if original.name in config.decoding_slots:
-            await self._files(slot_files.note_made, config, [original.name])
+        if original.name in config.logical_slots:
+            await self._files(slot_files.add_created, config, [original.name])
         await self._files(_write_state, config, original)
 
-    async def _let_go(self) -> None:
-        if self._holding is not None:
-            self._holding.cancel()
+    async def _stop_holding(self) -> None:
+        if self._hold_task is not None:
+            self._hold_task.cancel()
             with suppress(asyncio.CancelledError):
-                await self._holding
+                await self._hold_task
 
     async def close(self) -> None:
         """Close all sessions on the primary."""
-        await self._let_go()
-        await self._end_turn()
+        await self._stop_holding()
+        await self._release_restart_lock()
 
 
 async def _advance(
-    config: ServerConfig, copy: DecodingSlot, original: DecodingSlot, oldest: int
+    config: ServerConfig, copy: LogicalSlot, original: LogicalSlot, oldest: int
 ) -> bool:
     """Advance a copy to its original, or as far as this standby has replayed. Return False if the
     copy is unusable. `oldest` is the LSN at which this standby's WAL begins. Raises Unavailable."""
@@ -356,10 +369,12 @@ async def _advance(
     return True
 
 
-async def _hold(config: ServerConfig, primary: sql.Connection, sessions: AsyncExitStack) -> None:
+async def _hold_until_feedback(
+    config: ServerConfig, primary: sql.Connection, sessions: AsyncExitStack
+) -> None:
     """Keep the sessions open until this standby's feedback protects the copies on the primary."""
     with suppress(Refused, Unavailable, TimeoutError):
-        async with sessions, asyncio.timeout(HELD_FOR):
+        async with sessions, asyncio.timeout(HOLD_TIMEOUT):
             await _wait_for_feedback(config, primary)
 
 
@@ -368,7 +383,7 @@ async def _wait_for_feedback(config: ServerConfig, primary: sql.Connection) -> N
     in a cascade, each server forwards it within its status interval."""
     until = float("inf")
     while time.monotonic() < until:
-        if await slot_queries.protects_catalogs(primary, config.slot_of(config.name)):
+        if await slot_queries.has_catalog_xmin(primary, config.slot_of(config.name)):
             return
         if until == float("inf") and (interval := await _feedback_interval(config)):
             until = time.monotonic() + FEEDBACK_HOPS * interval
@@ -383,7 +398,7 @@ async def _feedback_interval(config: ServerConfig) -> float:
     return 0.0
 
 
-def _write_state(config: ServerConfig, original: _Original) -> None:
+def _write_state(config: ServerConfig, original: _PrimarySlot) -> None:
     """Put the slot's files in place. PostgreSQL removes a directory whose name ends in .tmp."""
     slot = config.data_dir / "pg_replslot" / original.name
     unfinished = slot.with_name(f"{original.name}.tmp")

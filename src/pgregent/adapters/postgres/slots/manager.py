@@ -4,13 +4,13 @@ import logging
 import time
 from dataclasses import replace
 
-from pgregent.adapters.postgres.atomic_files import Files
+from pgregent.adapters.postgres.atomic_files import FileRunner
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.slots import physical, physical_copies
 from pgregent.adapters.postgres.slots.idle import IdleSlots
 from pgregent.adapters.postgres.slots.logical import LogicalSlots, are_in_use
-from pgregent.adapters.postgres.slots.logical_copies import StandbySlots
+from pgregent.adapters.postgres.slots.logical_copies import LogicalCopies
 from pgregent.core.errors import Unavailable
 from pgregent.core.types import SLOT_MISSING, PgState, Postgres, Problem
 from pgregent.ports.postgres import KeptSlots, Upstream
@@ -24,38 +24,42 @@ log = logging.getLogger("pgregent")
 class MemberSlots:
     """The other members' slots, the logical slots of a primary, and a standby's copies."""
 
-    def __init__(self, observer: Observer, files: Files) -> None:
+    def __init__(self, observer: Observer, files: FileRunner) -> None:
         self._observer, self._files = observer, files
         self._idle = IdleSlots()
         self._physical_copies = physical_copies.PhysicalCopies(files)
         self.logical = LogicalSlots(files)
-        self.logical_copies = StandbySlots(files)
+        self.logical_copies = LogicalCopies(files)
         self.kept = KeptSlots()
         self._error = ""
         """Why the last update of the copies failed."""
         self._failing_since = 0.0
 
-    async def keep_for_members(
-        self, config: ServerConfig, members: physical.OfMembers, standby: bool
+    async def maintain_member_slots(
+        self, config: ServerConfig, members: physical.SlotMembers, standby: bool
     ) -> None:
         """Create, advance and drop the members' slots. Raises Refused, Unavailable."""
         async with self._observer.connection() as conn:
-            await physical.keep(conn, config, members, self._files)
-            self.kept = await physical.kept(conn, config, members.members)
+            await physical.maintain(conn, config, members, self._files)
+            self.kept = await physical.slot_positions(conn, config, members.members)
             if standby:
-                await self._idle.drop(conn, config, set(map(config.slot_of, members.fed)))
+                await self._idle.drop_expired(
+                    conn, config, set(map(config.slot_of, members.downstream))
+                )
         await self._files(physical_copies.forget_consumers, config)
 
-    async def keep_copies(self, config: ServerConfig, origin: Upstream, publisher: Upstream) -> str:
+    async def sync_copies(
+        self, config: ServerConfig, upstream: Upstream, publisher: Upstream
+    ) -> str:
         """Update a standby's copies of the physical slots of `upstream` and the logical slots of
         `publisher`. Return the reason if the server needs a restart, otherwise "". Raises
         Refused."""
         restart = ""
         try:
             try:
-                await self._physical_copies.keep(config, origin)
+                await self._physical_copies.sync(config, upstream)
             finally:
-                restart = await self.logical_copies.keep(config, publisher)
+                restart = await self.logical_copies.sync(config, publisher)
             self._error = ""
         except Unavailable as error:
             if error.reason != self._error:
@@ -65,7 +69,7 @@ class MemberSlots:
             self._error = error.reason
         return restart
 
-    def add_to(self, config: ServerConfig, seen: Postgres) -> Postgres:
+    def with_slot_status(self, config: ServerConfig, seen: Postgres) -> Postgres:
         """Return `seen` with the usable logical slots and the slot problems added. Blocks."""
         if seen.state is PgState.PRIMARY:
             self.logical_copies.report_unlisted(config)

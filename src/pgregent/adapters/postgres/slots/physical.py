@@ -6,7 +6,7 @@ from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass, field
 
 from pgregent.adapters.postgres import slot_files, sql
-from pgregent.adapters.postgres.atomic_files import Files
+from pgregent.adapters.postgres.atomic_files import FileRunner
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, ServerConfig
@@ -17,7 +17,7 @@ from pgregent.ports.postgres import KeptSlots
 log = logging.getLogger("pgregent")
 
 
-async def begin(
+async def create_after_promotion(
     connection: Callable[[], AbstractAsyncContextManager[sql.Connection]],
     config: ServerConfig,
     standbys: tuple[str, ...],
@@ -36,50 +36,57 @@ async def begin(
 
 
 @dataclass(frozen=True, slots=True)
-class OfMembers:
+class SlotMembers:
     """The members that need slots; see the Postgres port's method that maintains slots."""
 
     members: tuple[str, ...]
-    fed: tuple[str, ...] = ()
-    relayed: Mapping[str, int] = field(default_factory=dict[str, int])
+    downstream: tuple[str, ...] = ()
+    cascaded_lsns: Mapping[str, int] = field(default_factory=dict[str, int])
 
 
-async def keep(conn: sql.Connection, config: ServerConfig, told: OfMembers, files: Files) -> None:
+async def maintain(
+    conn: sql.Connection, config: ServerConfig, request: SlotMembers, files: FileRunner
+) -> None:
     """Create, advance and drop physical slots. A standby keeps member slots only for its downstream
     members. Raises Refused, Unavailable."""
-    await _drop_unwanted(conn, config, files)
-    relayed = {config.slot_of(member): lsn for member, lsn in told.relayed.items()}
-    of_members, fed = set(map(config.slot_of, told.members)), set(map(config.slot_of, told.fed))
-    have = {s.name: s for s in await slot_queries.slots(conn)}
-    idle = {s.name for s in have.values() if not s.active}
-    others = set(have) - config.permanent_slots - config.ignored_slots - {ARCHIVE_SLOT}
+    await _drop_unconfigured(conn, config, files)
+    cascaded_lsns = {config.slot_of(member): lsn for member, lsn in request.cascaded_lsns.items()}
+    member_slots, downstream = (
+        set(map(config.slot_of, request.members)),
+        set(map(config.slot_of, request.downstream)),
+    )
+    existing = {s.name: s for s in await slot_queries.physical_slots(conn)}
+    idle = {s.name for s in existing.values() if not s.active}
+    others = set(existing) - config.permanent_slots - config.ignored_slots - {ARCHIVE_SLOT}
     droppable = idle & others if "*" not in config.ignored_slots else set[str]()
     status = await status_queries.observe(conn)
     if status.in_recovery:
-        for name in sorted(droppable & of_members - fed):
+        for name in sorted(droppable & member_slots - downstream):
             await slot_queries.drop_slot(conn, name)
-        for name in sorted(fed - set(have)) if config.use_slots else ():
+        for name in sorted(downstream - set(existing)) if config.use_slots else ():
             await slot_queries.create_slot(conn, name)
-        await _advance(conn, relayed, {n: have[n] for n in idle & fed})
+        await _advance(conn, cascaded_lsns, {n: existing[n] for n in idle & downstream})
         return
-    if not have.keys() - config.permanent_slots - {ARCHIVE_SLOT} and status.timeline in await files(
-        history_files, config.data_dir
-    ):
+    if not existing.keys() - config.permanent_slots - {
+        ARCHIVE_SLOT
+    } and status.timeline in await files(history_files, config.data_dir):
         # The server may have just been promoted, and the reply lost.
         await files(correct_fork, config.data_dir, status.timeline, config.owner)
-    wanted = (of_members if config.use_slots else set[str]()) | config.permanent_slots
-    lost = {name for name in wanted & idle if have[name].wal_status == "lost"}
+    wanted = (member_slots if config.use_slots else set[str]()) | config.permanent_slots
+    lost = {name for name in wanted & idle if existing[name].wal_status == "lost"}
     for name in sorted(lost | (droppable - wanted)):
         await slot_queries.drop_slot(conn, name)
-    for name in sorted((wanted - set(have)) | lost):
+    for name in sorted((wanted - set(existing)) | lost):
         await slot_queries.create_slot(conn, name)
-    await _advance(conn, relayed, {n: have[n] for n in idle & wanted - lost})
+    await _advance(conn, cascaded_lsns, {n: existing[n] for n in idle & wanted - lost})
 
 
-async def kept(conn: sql.Connection, config: ServerConfig, members: tuple[str, ...]) -> KeptSlots:
+async def slot_positions(
+    conn: sql.Connection, config: ServerConfig, members: tuple[str, ...]
+) -> KeptSlots:
     """Return this server's slots for `members` and its configured slots. Raises Unavailable."""
     of_members = set(map(config.slot_of, members))
-    wanted = of_members | config.permanent_slots | config.decoding_slots.keys()
+    wanted = of_members | config.permanent_slots | config.logical_slots.keys()
     found = {
         name: at for name, at in (await slot_queries.positions(conn)).items() if name in wanted
     }
@@ -88,20 +95,20 @@ async def kept(conn: sql.Connection, config: ServerConfig, members: tuple[str, .
 
 
 async def _advance(
-    conn: sql.Connection, relayed: Mapping[str, int], idle: Mapping[str, slot_queries.Slot]
+    conn: sql.Connection, cascaded_lsns: Mapping[str, int], idle: Mapping[str, slot_queries.Slot]
 ) -> None:
     """Advance the slots of members that may stream elsewhere to the WAL that they need next."""
-    for name in relayed.keys() & idle.keys():
-        await slot_queries.move_idle(conn, idle[name], relayed[name])
+    for name in cascaded_lsns.keys() & idle.keys():
+        await slot_queries.advance_idle(conn, idle[name], cascaded_lsns[name])
 
 
-async def _drop_unwanted(conn: sql.Connection, config: ServerConfig, files: Files) -> None:
+async def _drop_unconfigured(conn: sql.Connection, config: ServerConfig, files: FileRunner) -> None:
     """Drop inactive slots that an agent created from the configuration, but that are no longer
     configured. Slots that users created are not dropped here."""
-    left = await files(slot_files.made, config)
-    for name in sorted(left - config.decoding_slots.keys() - config.permanent_slots):
+    left = await files(slot_files.read_created, config)
+    for name in sorted(left - config.logical_slots.keys() - config.permanent_slots):
         # A standby refuses to drop a copy that PostgreSQL's own synchronization has made.
         with suppress(Refused):
             if await slot_queries.drop_idle(conn, name):
                 left -= {name}
-                await files(slot_files.write_made, config, left)
+                await files(slot_files.write_created, config, left)

@@ -14,8 +14,8 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import incidents, sql
 from pgregent.adapters.postgres.archive import restore_command
-from pgregent.adapters.postgres.atomic_files import Files
-from pgregent.adapters.postgres.monitor.observer import LOOKS_WITHIN, Observer, now
+from pgregent.adapters.postgres.atomic_files import FileRunner
+from pgregent.adapters.postgres.monitor.observer import RECOVERY_POLLS_WITHIN, Observer, now
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries import wal as wal_queries
@@ -30,9 +30,9 @@ from pgregent.ports.postgres import Upstream
 
 RETRY_S = 1.0
 POLL = 0.02
-REPLAY_PATIENCE = 15.0
+REPLAY_TIMEOUT = 15.0
 """Seconds without progress after which replay counts as stuck."""
-READERS_PATIENCE = 2.0
+TERMINATE_QUERIES_AFTER = 2.0
 """Seconds without replay progress after which a promotion terminates conflicting queries."""
 LAST_COMMAND_S = 30.0
 """Seconds that restore_command may take for one file while a promotion waits."""
@@ -40,24 +40,29 @@ ATTEMPTS = 3
 """How many times a promotion tries to read a failing archive."""
 STARTING_BATCH = 256 << 20
 """Bytes of WAL (at least two segments) to restore at once for a server that is starting up."""
-LARGEST_GAP = 56
+MAX_HISTORY_GAP = 56
 """How many missing history files a promotion searches past: earlier releases did not archive those
 of skipped timelines."""
 
 log = logging.getLogger("pgregent")
 
 
-class Feeder:
+class ArchiveRestorer:
     """Restores segments from the archive into pg_wal as recovery needs them."""
 
     def __init__(
-        self, config: ServerConfig, files: Files, observer: Observer, *, promoting: bool = False
+        self,
+        config: ServerConfig,
+        files: FileRunner,
+        observer: Observer,
+        *,
+        promoting: bool = False,
     ) -> None:
         self._config, self._files, self._observer = config, files, observer
         self._promoting = promoting
         self._timeout = LAST_COMMAND_S if promoting else restore_command.COMMAND_S
-        self.timelines = upstream_archive.Timelines(config, self._timeout)
-        self.placed: set[str] = set()
+        self.timelines = upstream_archive.ArchivedTimelines(config, self._timeout)
+        self.restored: set[str] = set()
         """The restored segments in which recovery may still be waiting."""
         self.failed_for = 0.0
         """Seconds for which the archive has lacked a segment that the upstream has removed."""
@@ -70,59 +75,59 @@ class Feeder:
         Do not cancel this because the standby is streaming: a walreceiver also reports that state
         briefly before it learns that the segment is gone.
         """
-        told, needed = "", True
+        last_error, needed = "", True
         while needed:
             # The operator may have corrected restore_command meanwhile.
             config = self._config = self.timelines.config = self._observer.config
             try:
-                await self._feed_for(source)
+                await self._restore_removed(source)
                 needed = config.nostream
             except Unavailable:  # The upstream or this standby did not answer.
                 self._failing_since, self.failed_for = None, 0.0
-                needed = config.followed is None or await self._feed_without_upstream()
+                needed = config.upstream_cluster is None or await self._restore_without_upstream()
             except Refused as error:
                 if not config.nostream:  # With nostream, it may just not be archived yet.
                     absent = isinstance(error, restore_command.NotArchived)
                     self._failing_since = (absent and self._failing_since) or now()
                     self.failed_for = now() - self._failing_since
-                    if str(error) != told:
-                        told = str(error)
+                    if str(error) != last_error:
+                        last_error = str(error)
                         text = (
                             "%s has removed WAL that this standby needs, and restoring it failed: "
                             "%s"
                         )
-                        log.warning(text, source.name, told)
+                        log.warning(text, source.name, last_error)
             await asyncio.sleep(RETRY_S)
 
-    async def _feed_for(self, source: Upstream) -> None:
+    async def _restore_removed(self, source: Upstream) -> None:
         """Restore the WAL on the timeline history of `source` that it no longer has."""
         config = self._config
         async with upstream_host.session(config, source) as conn:
             status = await status_queries.observe(conn)
-            if status.in_recovery and config.followed is None:
+            if status.in_recovery and config.upstream_cluster is None:
                 raise Unavailable("postgres", f"{source.name} is not the primary yet")
             timeline = upstream_host.timeline(status)
             history = await wal_queries.history(conn, timeline)
             size = status.wal_segment_size
             lineage = restore_command.Lineage(status.system_identifier, timeline, history, size)
-            if config.followed is not None and await self._has_left(lineage):
+            if config.upstream_cluster is not None and await self._has_diverged(lineage):
                 return  # The upstream's segments would hide that this standby needs a rewind.
             if config.nostream:
-                await self._files(restore_command.keep_history, config, config.data_dir, lineage)
-            await self._feed(lineage, None if config.nostream else conn)
+                await self._files(restore_command.write_history, config, config.data_dir, lineage)
+            await self._restore_segments(lineage, None if config.nostream else conn)
         self._failing_since, self.failed_for = None, 0.0
 
-    async def _has_left(self, lineage: restore_command.Lineage) -> bool:
+    async def _has_diverged(self, lineage: restore_command.Lineage) -> bool:
         """True if this standby's WAL has diverged from `lineage`."""
-        end = await self._end(await self.until_replayed())
+        end = await self._replay_position(await self.wait_for_replay())
         ours = await self._files(read_history, self._config.data_dir, end.timeline)
-        return divergence.left_at(end, ours, lineage.timeline, lineage.history) != 0
+        return divergence.divergence_point(end, ours, lineage.timeline, lineage.history) != 0
 
-    async def _end(self, status: status_queries.PgStatus) -> Position:
+    async def _replay_position(self, status: status_queries.PgStatus) -> Position:
         lsn, data_dir = status.replay_lsn, self._config.data_dir
         return Position(await self._files(wal_timeline_at, data_dir, lsn) or status.timeline, lsn)
 
-    async def _feed_without_upstream(self) -> bool:
+    async def _restore_without_upstream(self) -> bool:
         """Restore all WAL in the archive. Return False instead if the standby is streaming,
         although its agent cannot connect to the upstream."""
         with contextlib.suppress(Refused, Unavailable):
@@ -130,54 +135,56 @@ class Feeder:
                 receiver = (await status_queries.observe(conn)).walreceiver
             if receiver is not None and receiver.status == "streaming":
                 return False
-            await self.feed_to_end()
+            await self.restore_to_end()
         return True
 
-    async def feed_to_end(self) -> None:
+    async def restore_to_end(self) -> None:
         """Restore all further WAL along the newest archived timeline that this standby can follow.
         Raises Refused at the first segment that cannot be restored, Unavailable."""
-        status = await self.until_replayed()
-        gap = LARGEST_GAP if self._promoting else 0
-        end = await self._end(status)
-        await self._feed(await self.timelines.lineage(status.system_identifier, end, gap), None)
+        status = await self.wait_for_replay()
+        gap = MAX_HISTORY_GAP if self._promoting else 0
+        end = await self._replay_position(status)
+        await self._restore_segments(
+            await self.timelines.lineage(status.system_identifier, end, gap), None
+        )
 
-    async def _feed(
+    async def _restore_segments(
         self, lineage: restore_command.Lineage, upstream: sql.Connection | None
     ) -> None:
         """Restore segments in order, until `upstream` can send the next one."""
         config, number, size = self._config, -1, lineage.segment_size
         while True:
-            wanted = (await self.until_replayed()).replay_lsn // size
+            wanted = (await self.wait_for_replay()).replay_lsn // size
             number = max(number + 1, wanted)
             if upstream is not None and not await _has_removed(upstream, number):
                 return
-            name = lineage.file_of(number)
-            if name in self.placed:
+            name = lineage.segment_name(number)
+            if name in self.restored:
                 continue  # Its last record continues in the next segment.
             path = await restore_command.fetch(config, config.data_dir, name, timeout=self._timeout)
-            self._observer.fed = (number + 1) * size
-            await self._files(self._place, path, name, lineage)
-            self.placed = {n for n in self.placed if segment_number(n, size) >= wanted} | {name}
+            self._observer.restored_lsn = (number + 1) * size
+            await self._files(self._install, path, name, lineage)
+            self.restored = {n for n in self.restored if segment_number(n, size) >= wanted} | {name}
             self._failing_since, self.failed_for = None, 0.0
 
-    def _place(self, path: Path, name: str, lineage: restore_command.Lineage) -> None:
-        restore_command.keep_history(self._config, self._config.data_dir, lineage)
-        restore_command.place(self._config, path, name, lineage)
-        self._observer.fed_at, self._observer.restored = now(), name
+    def _install(self, path: Path, name: str, lineage: restore_command.Lineage) -> None:
+        restore_command.write_history(self._config, self._config.data_dir, lineage)
+        restore_command.install(self._config, path, name, lineage)
+        self._observer.restored_at, self._observer.restored_segment = now(), name
 
-    async def until_replayed(self) -> status_queries.PgStatus:
+    async def wait_for_replay(self) -> status_queries.PgStatus:
         """Wait until recovery needs more WAL, and return the standby's status. Raises Unavailable,
         also if replay is stuck."""
         replayed, moved_at = 0, now()
-        while now() - moved_at < REPLAY_PATIENCE:
+        while now() - moved_at < REPLAY_TIMEOUT:
             async with self._observer.connection() as conn:
-                waits = await status_queries.startup_waits_for_wal(conn)
+                waits = await status_queries.is_waiting_for_wal(conn)
                 status = await status_queries.observe(conn)
                 if waits:
                     return status
                 if status.replay_lsn != replayed:
                     replayed, moved_at = status.replay_lsn, now()
-                elif self._promoting and now() - moved_at >= READERS_PATIENCE:
+                elif self._promoting and now() - moved_at >= TERMINATE_QUERIES_AFTER:
                     await promotion_queries.terminate_sessions_blocking_replay(conn)
             await asyncio.sleep(POLL)
         raise Unavailable("postgres", f"replay is stuck at {format_lsn(replayed)}")
@@ -192,8 +199,8 @@ async def _has_removed(upstream: sql.Connection, number: int) -> bool:
     return not await wal_queries.has_wal(upstream, format_lsn(start + 1))
 
 
-async def feed_starting(
-    config: ServerConfig, files: Files, observer: Observer, source: Upstream, first: int
+async def restore_during_startup(
+    config: ServerConfig, files: FileRunner, observer: Observer, source: Upstream, first: int
 ) -> None:
     """Restore a batch of segments from `first` on that `source` has removed, for a server that does
     not accept connections yet. Use a newer timeline only if replay is certainly before its fork:
@@ -210,46 +217,50 @@ async def feed_starting(
         fork = fork_point(theirs, timeline) or 0
         if first < fork // size and control.min_recovery_end_lsn <= fork:
             lineage = restore_command.Lineage(control.system_identifier, newer, theirs, size)
-            await files(restore_command.keep_history, config, config.data_dir, lineage)
+            await files(restore_command.write_history, config, config.data_dir, lineage)
             end += end == fork // size  # A batch that began at the fork could not decide this.
         for number in range(first, end):
             if not observer.is_starting() or not await _has_removed(upstream, number):
                 return
-            name = lineage.file_of(number)
+            name = lineage.segment_name(number)
             path = await restore_command.fetch(config, config.data_dir, name)
-            observer.fed = (number + 1) * size
-            await files(restore_command.place, config, path, name, lineage)
-            observer.fed_at = now()
+            observer.restored_lsn = (number + 1) * size
+            await files(restore_command.install, config, path, name, lineage)
+            observer.restored_at = now()
 
 
-async def read_to_end(config: ServerConfig, files: Files, observer: Observer) -> int:
+async def replay_whole_archive(config: ServerConfig, files: FileRunner, observer: Observer) -> int:
     """Make a sealed standby replay all WAL that the upstream cluster has archived. Return the
     newest timeline in the archive, or 0 if unknown. Never raises: a failing archive must not
     prevent the promotion."""
     command = await files(upstream_archive.command, config)
     if not command:
         return 0
-    feeder = Feeder(replace(config, restore_command=command), files, observer, promoting=True)
+    restorer = ArchiveRestorer(
+        replace(config, restore_command=command), files, observer, promoting=True
+    )
     # Until recovery has read the new configuration, it may run restore_command itself.
-    await asyncio.sleep(LOOKS_WITHIN)
-    if why := await _why_not_read(feeder):
+    await asyncio.sleep(RECOVERY_POLLS_WITHIN)
+    if why := await _restore_with_retries(restorer):
         text = f"promoted before all WAL in the upstream cluster's archive was replayed: {why}"
         await files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
     with contextlib.suppress(Refused, Unavailable):
         replayed = 0
-        while feeder.placed and replayed < (lsn := (await feeder.until_replayed()).replay_lsn):
+        while restorer.restored and replayed < (
+            lsn := (await restorer.wait_for_replay()).replay_lsn
+        ):
             replayed = lsn
-            await asyncio.sleep(3 * LOOKS_WITHIN)
-    return feeder.timelines.newest
+            await asyncio.sleep(3 * RECOVERY_POLLS_WITHIN)
+    return restorer.timelines.newest
 
 
-async def _why_not_read(feeder: Feeder) -> str:
+async def _restore_with_retries(restorer: ArchiveRestorer) -> str:
     """Restore the archive to its end. Return the error, or "" on success."""
     why = ""
     for attempt in range(ATTEMPTS):
         await asyncio.sleep(RETRY_S if attempt else 0.0)
         try:
-            await feeder.feed_to_end()
+            await restorer.restore_to_end()
         except restore_command.NotArchived:
             return ""
         except Refused as error:

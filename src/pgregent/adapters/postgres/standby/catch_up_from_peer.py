@@ -7,10 +7,10 @@ that is half written.
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Files
+from pgregent.adapters.postgres.atomic_files import FileRunner
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.layout import PAGE
-from pgregent.adapters.postgres.wal.segment_files import PART, NewSegment
+from pgregent.adapters.postgres.wal.segment_files import MAX_PART, NewSegment
 from pgregent.adapters.postgres.wal.segments import file_errors, segment_name, segment_size
 from pgregent.adapters.postgres.wal.timelines import newest_segments
 from pgregent.core.errors import Refused
@@ -20,9 +20,9 @@ Fetch = Callable[[int, int, int], Awaitable[tuple[int, bytes]]]
 it, from the other member."""
 
 
-def read(data_dir: Path, number: int, start: int, end: int) -> tuple[int, bytes]:
+def read_part(data_dir: Path, number: int, start: int, end: int) -> tuple[int, bytes]:
     """Return the timeline of segment `number` and its bytes `start` to `end`. Raises Refused."""
-    if not 0 <= start < end <= min(segment_size(data_dir), start + PART):
+    if not 0 <= start < end <= min(segment_size(data_dir), start + MAX_PART):
         raise Refused(f"invalid byte range {start} to {end} for a WAL segment")
     found = newest_segments(data_dir).get(number)
     if found is None:
@@ -33,21 +33,23 @@ def read(data_dir: Path, number: int, start: int, end: int) -> tuple[int, bytes]
         return timeline, segment.read(end - start)
 
 
-async def complete(config: ServerConfig, files: Files, fetch: Fetch, end: int, until: int) -> None:
+async def fetch_missing_wal(
+    config: ServerConfig, files: FileRunner, fetch: Fetch, end: int, until: int
+) -> None:
     """Add the WAL from this standby's `end` of WAL to `until`. Raises Refused, Unavailable."""
     at, size = end // PAGE * PAGE, await files(segment_size, config.data_dir)
     while at < until:
         number, start = divmod(at, size)
         at = min(until, (number + 1) * size)
         stop = at - number * size
-        timeline, data = await fetch(number, start, min(start + PART, stop))
+        timeline, data = await fetch(number, start, min(start + MAX_PART, stop))
         path = config.data_dir / "pg_wal" / segment_name(timeline, number, size)
         with await files(NewSegment, path, config.owner) as segment:
             if start:
                 await files(segment.copy, path, start)
             await files(segment.write, start, data)
-            for offset in range(start + PART, stop, PART):
-                found, data = await fetch(number, offset, min(offset + PART, stop))
+            for offset in range(start + MAX_PART, stop, MAX_PART):
+                found, data = await fetch(number, offset, min(offset + MAX_PART, stop))
                 if found != timeline:
                     raise Refused(f"the other member changed timeline while sending {path.name}")
                 await files(segment.write, offset, data)

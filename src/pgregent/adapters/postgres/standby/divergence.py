@@ -19,26 +19,26 @@ from pgregent.adapters.postgres.standby import upstream_host
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.layout import CHECKPOINT_REDO, PAGE, written_until
 from pgregent.adapters.postgres.wal.segments import format_lsn, segment_size
-from pgregent.adapters.postgres.wal.timelines import file_of, parse_history, read_history
+from pgregent.adapters.postgres.wal.timelines import parse_history, read_history, segment_in_history
 from pgregent.core.errors import Refused
 from pgregent.core.types import NEEDS_CLONE, Position
 from pgregent.ports.postgres import Upstream
 
-LOOKS = 5
-LOOK_EVERY = 0.1
+CHECKS = 5
+CHECK_INTERVAL = 0.1
 """Check several times: between two segments, recovery that is reading has none open either."""
-ENDLESS = 1 << 64
+END_OF_TIME = 1 << 64
 """The end of the newest timeline: greater than any LSN."""
 COMPARED_BYTES = 65536
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class Comparison:
     """The result of one comparison."""
 
-    left_at: int | None = 0
+    diverged_at: int | None = 0
     """See core.types.Divergence.lsn; 0 if the member can follow; None if unknown."""
-    removed: bool = False
+    wal_removed: bool = False
     """True if the upstream has removed the next WAL. An archive may still have it."""
     no_primary: bool = False
     """True if the upstream cluster has several hosts, and only standbys answer."""
@@ -47,33 +47,42 @@ class Finding:
 
 
 async def compare(
-    config: ServerConfig, observer: Observer, there: Upstream, source: Upstream, before: Finding
-) -> Finding:
+    config: ServerConfig,
+    observer: Observer,
+    cluster: Upstream,
+    source: Upstream,
+    previous: Comparison,
+) -> Comparison:
     """Compare this standby with the upstream `cluster`. `source` is the server that it streams
     from, and `previous` the last result. Raises Refused, Unavailable."""
     async with observer.connection() as conn:
         own = await status_queries.observe(conn)
-        end = await observer.log_end(conn, own)
-    async with upstream_host.session(config, there) as conn:
+        end = await observer.wal_end(conn, own)
+    async with upstream_host.session(config, cluster) as conn:
         status = await status_queries.observe(conn)
         if status.system_identifier != own.system_identifier:
             raise Refused(
-                f"standby_cluster: {there.host} has system identifier {status.system_identifier}, "
-                f"but this cluster has {own.system_identifier}: correct host and port"
+                f"standby_cluster: {cluster.host} has system identifier "
+                f"{status.system_identifier}, but this cluster has {own.system_identifier}: "
+                "correct host and port"
             )
-        no_primary = status.in_recovery and "," in there.host
-        found = Finding(0, False, no_primary, end or before.end, own.replay_lsn)
-        replays = own.replay_lsn != before.replay_lsn
+        no_primary = status.in_recovery and "," in cluster.host
+        found = Comparison(0, False, no_primary, end or previous.end, own.replay_lsn)
+        is_replaying = own.replay_lsn != previous.replay_lsn
         if end is None:
-            return found if replays else replace(found, left_at=None)
-        grows = before.end is not None and end.lsn > before.end.lsn
+            return found if is_replaying else replace(found, diverged_at=None)
+        is_receiving = previous.end is not None and end.lsn > previous.end.lsn
         has_all = own.replay_lsn == upstream_host.wal_end(status)
-        if _streams(own, upstream_host.timeline(status)) and (has_all or (grows and replays)):
+        if _is_streaming(own, upstream_host.timeline(status)) and (
+            has_all or (is_receiving and is_replaying)
+        ):
             return found
         # Without a primary, it is not known yet which standby's WAL will be continued.
         if not no_primary and (left := await _diverged_at(config, conn, status, end)):
-            return replace(found, left_at=left)
-    return replace(found, removed=not grows and not await _has_next(config, source, end))
+            return replace(found, diverged_at=left)
+    return replace(
+        found, wal_removed=not is_receiving and not await _has_next_wal(config, source, end)
+    )
 
 
 async def _diverged_at(
@@ -84,7 +93,7 @@ async def _diverged_at(
     timeline, reached = upstream_host.timeline(status), upstream_host.wal_end(status)
     theirs = await wal_queries.history(conn, timeline)
     ours = await asyncio.to_thread(read_history, config.data_dir, end.timeline)
-    left = left_at(end, ours, timeline, theirs)
+    left = divergence_point(end, ours, timeline, theirs)
     if status.in_recovery:
         return left if left < reached else 0  # Otherwise that standby is just lagging.
     if left and timeline == end.timeline:
@@ -92,11 +101,11 @@ async def _diverged_at(
     size = status.wal_segment_size
 
     async def read(lsn: int, length: int) -> bytes:
-        name = file_of(theirs, timeline, lsn // size, size)
+        name = segment_in_history(theirs, timeline, lsn // size, size)
         return await wal_queries.read_wal(conn, name, lsn % size, length, timeout=5.0)
 
     common = left or min(end.lsn, reached)
-    name = file_of(ours, end.timeline, (common - 1) // size, size)
+    name = segment_in_history(ours, end.timeline, (common - 1) // size, size)
     segment = config.data_dir / "pg_wal" / name
     start, own = await asyncio.to_thread(_last_bytes, segment, common, size)
     if own and await read(start, len(own)) not in (own, b""):
@@ -130,20 +139,20 @@ async def awaited_removed_segment(
     """Return the number of the segment that a starting server waits for, if `source` has removed
     it. Raises Refused, Unavailable."""
     postmaster, awaited = observer.postmaster, set[int | None]()
-    for _ in range(LOOKS):
+    for _ in range(CHECKS):
         if postmaster is None:
             return None
-        awaited.add(await asyncio.to_thread(end_of_wal.awaited, config, postmaster))
-        await asyncio.sleep(LOOK_EVERY)
+        awaited.add(await asyncio.to_thread(end_of_wal.awaited_segment, config, postmaster))
+        await asyncio.sleep(CHECK_INTERVAL)
     number = awaited.pop()
     if awaited or number is None or postmaster != observer.postmaster or not observer.is_starting():
         return None
     size = await asyncio.to_thread(segment_size, config.data_dir)
-    has_it = await _has_next(config, source, Position(0, number * size))
+    has_it = await _has_next_wal(config, source, Position(0, number * size))
     return None if has_it else number
 
 
-def _streams(own: status_queries.PgStatus, timeline: int) -> bool:
+def _is_streaming(own: status_queries.PgStatus, timeline: int) -> bool:
     """True if this standby receives WAL of `timeline` or a newer one."""
     receiver = own.walreceiver
     if receiver is None or receiver.status != "streaming":
@@ -151,7 +160,7 @@ def _streams(own: status_queries.PgStatus, timeline: int) -> bool:
     return receiver.received_timeline >= timeline
 
 
-def left_at(end: Position, ours: bytes, timeline: int, theirs: bytes) -> int:
+def divergence_point(end: Position, ours: bytes, timeline: int, theirs: bytes) -> int:
     """Return where WAL that ends at `end`, with the history file `ours`, diverges from `timeline`,
     with the history file `theirs`; 0 if it is a prefix of that timeline's WAL."""
     other = [(e.timeline, e.switch_lsn) for e in parse_history(theirs)]
@@ -159,7 +168,9 @@ def left_at(end: Position, ours: bytes, timeline: int, theirs: bytes) -> int:
     own = own or [entry for entry in other if entry[0] < end.timeline]
     own.append((end.timeline, end.lsn))
     common = 1
-    for (mine, reached), (found, ended) in zip(own, [*other, (timeline, ENDLESS)], strict=False):
+    for (mine, reached), (found, ended) in zip(
+        own, [*other, (timeline, END_OF_TIME)], strict=False
+    ):
         if mine != found:
             return common
         common = min(reached, ended)
@@ -168,7 +179,7 @@ def left_at(end: Position, ours: bytes, timeline: int, theirs: bytes) -> int:
     return 0
 
 
-async def _has_next(config: ServerConfig, source: Upstream, end: Position) -> bool:
+async def _has_next_wal(config: ServerConfig, source: Upstream, end: Position) -> bool:
     """True unless `source` has removed the WAL that follows `end`."""
     async with upstream_host.session(config, source) as conn:
         reached = upstream_host.wal_end(await status_queries.observe(conn))

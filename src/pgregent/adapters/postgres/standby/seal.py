@@ -12,7 +12,7 @@ import signal
 from typing import LiteralString
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.monitor.probe import first_word
+from pgregent.adapters.postgres.monitor.probe import read_first_message
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Unavailable
@@ -23,7 +23,13 @@ POLL = 0.002
 _IDLE = "RecoveryRetrieveRetryInterval"
 """Before this wait, recovery has withdrawn its request for a walreceiver. After it, recovery
 handles its signals."""
-_REPLAYS = ("RecoveryConflict", "RecoveryPause", "RecoveryApplyDelay", "DataFile", "Buffer")
+_REPLAY_WAIT_EVENTS = (
+    "RecoveryConflict",
+    "RecoveryPause",
+    "RecoveryApplyDelay",
+    "DataFile",
+    "Buffer",
+)
 """Prefixes of the wait events that occur while a record is replayed, other than locks."""
 _POSITIONS = 3
 """Distinct replay positions that prove that a signal was handled. Recovery handles signals before
@@ -36,15 +42,15 @@ FROM pg_stat_activity WHERE backend_type = 'startup'
 _WALRECEIVER: LiteralString = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walreceiver'"
 
 
-async def until_sealed(conn: sql.Connection, config: ServerConfig) -> None:
+async def wait_until_sealed(conn: sql.Connection, config: ServerConfig) -> None:
     """Wait until nothing writes WAL any more. Call this after the reload. Raises Unavailable."""
     try:
         async with asyncio.timeout(TIMEOUT):
             await _until_no_request_follows(conn, config)
-            while not await status_queries.walreceiver_gone(conn):
+            while not await status_queries.is_walreceiver_gone(conn):
                 # Recovery stops it only after replaying all WAL, which a delay or query can block.
                 for row in await sql.fetch(conn, _WALRECEIVER, timeout=1.0):
-                    _send(row["pid"], signal.SIGTERM)
+                    _send_signal(row["pid"], signal.SIGTERM)
                 await asyncio.sleep(POLL)
     except OSError:
         raise Unavailable("postgres", f"walreceiver did not stop within {TIMEOUT:.0f} s") from None
@@ -60,7 +66,7 @@ async def _until_no_request_follows(conn: sql.Connection, config: ServerConfig) 
             pass  # The reload has not arrived, or PostgreSQL rejects the files.
         elif not replayed:
             # The postmaster may be stopped before it has passed the signal on to all children.
-            _send(startup["pid"], signal.SIGHUP)
+            _send_signal(startup["pid"], signal.SIGHUP)
             rows = await sql.fetch(conn, _STARTUP, timeout=1.0)
             replayed.add(rows[0]["replayed"] if rows else "")
             continue
@@ -69,15 +75,15 @@ async def _until_no_request_follows(conn: sql.Connection, config: ServerConfig) 
         elif (
             len(replayed := replayed | {startup["replayed"]}) >= _POSITIONS
             or startup["wait_event_type"] == "Lock"
-            or waits.startswith(_REPLAYS)
+            or waits.startswith(_REPLAY_WAIT_EVENTS)
         ):
             # Recovery handles signals before it requests another walreceiver. A postmaster that
             # answers has served any earlier request.
-            await first_word(config.local, config.superuser.user, timeout=TIMEOUT)
+            await read_first_message(config.local, config.superuser.user, timeout=TIMEOUT)
             return
         await asyncio.sleep(POLL)
 
 
-def _send(pid: int, number: signal.Signals) -> None:
+def _send_signal(pid: int, number: signal.Signals) -> None:
     with contextlib.suppress(ProcessLookupError):
         os.kill(pid, number)

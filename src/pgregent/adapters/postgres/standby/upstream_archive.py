@@ -6,7 +6,7 @@ import time
 from pgregent.adapters.postgres.archive import restore_command
 from pgregent.adapters.postgres.atomic_files import remove_file, write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.standby.divergence import left_at
+from pgregent.adapters.postgres.standby.divergence import divergence_point
 from pgregent.adapters.postgres.wal import timelines
 from pgregent.adapters.postgres.wal.segments import format_lsn, segment_size
 from pgregent.core.errors import Refused, Unavailable
@@ -19,9 +19,9 @@ GAP_SEARCH_S = 5.0
 """Seconds to keep searching for history files after a missing one."""
 
 
-def remember_command(config: ServerConfig) -> None:
+def save_command(config: ServerConfig) -> None:
     """Save a standby cluster's restore_command; in other clusters, remove it. Raises Refused."""
-    if config.followed is not None and config.restore_command:
+    if config.upstream_cluster is not None and config.restore_command:
         write_file(config.state_dir / COMMAND_FILE, config.restore_command)
     else:
         remove_file(config.state_dir / COMMAND_FILE)
@@ -29,7 +29,7 @@ def remember_command(config: ServerConfig) -> None:
 
 def command(config: ServerConfig) -> str:
     """Return this member's current or last restore_command as a standby cluster; "" if none."""
-    if config.followed is not None:
+    if config.upstream_cluster is not None:
         return config.restore_command
     try:
         return (config.state_dir / COMMAND_FILE).read_text()
@@ -37,13 +37,13 @@ def command(config: ServerConfig) -> str:
         return ""
 
 
-def divergence(config: ServerConfig, end: Position) -> tuple[Problem, ...]:
+def divergence_problems(config: ServerConfig, end: Position) -> tuple[Problem, ...]:
     """Report if a server that runs restore_command itself has replayed, up to `end`, WAL that a
     failover discarded. PostgreSQL then fetches the new history file, but stays on its old timeline
     forever. Raises Refused."""
     timeline, theirs = timelines.newest_timeline(config.data_dir)
     ours = timelines.read_history(config.data_dir, end.timeline)
-    if timeline <= end.timeline or not (fork := left_at(end, ours, timeline, theirs)):
+    if timeline <= end.timeline or not (fork := divergence_point(end, ours, timeline, theirs)):
         return ()
     text = (
         f"this standby cluster has replayed WAL past {format_lsn(fork)}, where timeline {timeline} "
@@ -53,7 +53,7 @@ def divergence(config: ServerConfig, end: Position) -> tuple[Problem, ...]:
     return (Problem(STANDBY_STUCK, text),)
 
 
-class Timelines:
+class ArchivedTimelines:
     """The history files found in the archive so far."""
 
     def __init__(self, config: ServerConfig, timeout: float) -> None:
@@ -79,7 +79,7 @@ class Timelines:
             if number > end.timeline and not timelines.is_stub(history)
         }
         for number in sorted(real, reverse=True):
-            if not left_at(end, ours, number, real[number]):
+            if not divergence_point(end, ours, number, real[number]):
                 return restore_command.Lineage(system_id, number, real[number], size)
         return restore_command.Lineage(system_id, end.timeline, ours, size)
 

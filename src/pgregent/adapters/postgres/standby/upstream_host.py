@@ -16,7 +16,7 @@ from pgregent.ports.postgres import Upstream
 async def session(config: ServerConfig, source: Upstream) -> AsyncGenerator[sql.Connection]:
     """Open a session on the host that `choose` picks. Raises Unavailable."""
     one = await choose(config, source)
-    async with sql.session(sql.Server(one.host, one.port), config.visitor, timeout=5.0) as conn:
+    async with sql.session(sql.Server(one.host, one.port), config.remote_role, timeout=5.0) as conn:
         yield conn
 
 
@@ -27,12 +27,12 @@ async def choose(config: ServerConfig, source: Upstream) -> Upstream:
     if len(names) == 1:
         return source
     ports = ports * len(names) if len(ports) == 1 else ports
-    each = (replace(source, host=h.strip(), port=p) for h, p in zip(names, ports, strict=False))
-    asked = [asyncio.create_task(_ask(config, one)) for one in each]
+    hosts = (replace(source, host=h.strip(), port=p) for h, p in zip(names, ports, strict=False))
+    queries = [asyncio.create_task(_query_status(config, one)) for one in hosts]
     standbys: list[tuple[Upstream, status_queries.PgStatus]] = []
     reason = ""
     try:
-        for answer in asyncio.as_completed(asked):
+        for answer in asyncio.as_completed(queries):
             one, status = await answer
             if isinstance(status, str):
                 reason = max(reason, status)  # Independent of the order of the answers.
@@ -41,14 +41,14 @@ async def choose(config: ServerConfig, source: Upstream) -> Upstream:
             else:
                 return one
     finally:
-        for task in asked:
+        for task in queries:
             task.cancel()
     if not standbys:
         raise Unavailable("postgres", reason)
     return max(standbys, key=lambda found: (timeline(found[1]), wal_end(found[1])))[0]
 
 
-async def _ask(
+async def _query_status(
     config: ServerConfig, one: Upstream
 ) -> tuple[Upstream, status_queries.PgStatus | str]:
     """Return the host with its status, or with the error."""

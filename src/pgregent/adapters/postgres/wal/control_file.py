@@ -6,7 +6,7 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import refusal
+from pgregent.adapters.postgres.atomic_files import file_error
 from pgregent.adapters.postgres.wal.segments import file_errors, parse_lsn
 from pgregent.core.errors import Refused, Unavailable
 
@@ -55,17 +55,17 @@ def controldata(bin_dir: Path, data_dir: Path, timeout: float = 10.0) -> Control
     try:
         done = subprocess.run(argv, check=False, capture_output=True, timeout=timeout, env=env)
     except OSError as error:
-        raise refusal(error, f"could not run {argv[0]}") from error
+        raise file_error(error, f"could not run {argv[0]}") from error
     except subprocess.TimeoutExpired as error:
         reason = f"pg_controldata did not finish within {timeout:g} s"
         raise Unavailable("postgres", reason) from error
-    text, complaint = done.stdout.decode("utf-8", "replace"), done.stderr.decode("utf-8", "replace")
+    text, stderr = done.stdout.decode("utf-8", "replace"), done.stderr.decode("utf-8", "replace")
     # With a wrong checksum, pg_controldata only warns (on stdout in PostgreSQL 15), prints garbage
     # and exits with 0.
-    if done.returncode != 0 or "CRC" in text + complaint:
+    if done.returncode != 0 or "CRC" in text + stderr:
         raise Refused(
             f"pg_controldata could not read {data_dir}: "
-            f"{complaint.strip() or 'wrong CRC checksum'}; check that it is a data directory of "
+            f"{stderr.strip() or 'wrong CRC checksum'}; check that it is a data directory of "
             "this PostgreSQL version"
         )
     return parse_controldata(text)

@@ -10,7 +10,7 @@ from pgregent.adapters.postgres.wal.timelines import forks
 _SECTOR = 512
 
 
-def fill_holes(data_dir: Path, end: int = 0) -> tuple[str, ...]:
+def complete_first_segments(data_dir: Path, end: int = 0) -> tuple[str, ...]:
     """Complete each timeline's first segment, up to the fork, from the newest ancestor's file of
     that segment. Return the names of the files that changed.
 
@@ -41,34 +41,34 @@ def fill_holes(data_dir: Path, end: int = 0) -> tuple[str, ...]:
 def _fill(new: Path, old: Path, fork: int, size: int) -> bool:
     """Copy what `new` lacks before the fork from `old`. Return True if anything was missing."""
     changed, before = False, fork % size
-    with open(new, "r+b") as to, open(old, "rb") as of:
+    with open(new, "r+b") as target, open(old, "rb") as parent:
         page = (fork - 1) // PAGE * PAGE
-        if page_header(of, page % size).address != page:
+        if page_header(parent, page % size).address != page:
             return False  # `old` was never written up to the fork.
-        of.seek(0)
+        parent.seek(0)
         for start in range(0, before, CHUNK):
             length = min(CHUNK, before - start)
-            have, whole = to.read(length), of.read(length)
-            completed = have if have == whole else _completed(have, whole)
-            if completed != have:
-                to.seek(start)
-                to.write(completed)
+            ours, theirs = target.read(length), parent.read(length)
+            completed = ours if ours == theirs else _merge_sectors(ours, theirs)
+            if completed != ours:
+                target.seek(start)
+                target.write(completed)
                 changed = True
         if changed:
-            to.flush()
-            os.fsync(to.fileno())
+            target.flush()
+            os.fsync(target.fileno())
     return changed
 
 
-def _completed(have: bytes, whole: bytes) -> bytes:
+def _merge_sectors(partial: bytes, complete: bytes) -> bytes:
     """Return `partial` with its missing or truncated sectors taken from `complete`.
 
     A new segment file starts as zeros, and after a power failure any sector may be missing. A
     sector that differs from `complete` before its trailing zeros was fully written, and is kept.
     """
     sectors: list[bytes] = []
-    for at in range(0, len(whole), _SECTOR):
-        ours, theirs = have[at : at + _SECTOR], whole[at : at + _SECTOR]
+    for at in range(0, len(complete), _SECTOR):
+        ours, theirs = partial[at : at + _SECTOR], complete[at : at + _SECTOR]
         written = ours.rstrip(b"\0")
         sectors.append(theirs if theirs.startswith(written) else ours)
     return b"".join(sectors)

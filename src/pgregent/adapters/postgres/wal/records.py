@@ -11,17 +11,19 @@ from pgregent.adapters.postgres.wal.segments import segment_name, segment_size
 _LAST_PAGES = 64
 
 
-def whole_until(data_dir: Path, timeline: int, start: int, end: int, most: int) -> int:
+def last_complete_record_end(
+    data_dir: Path, timeline: int, start: int, end: int, max_records: int
+) -> int:
     """Return the end of the last completely received record, scanning from the record at `start`.
     WAL was received up to `end`, which is inside a record if the primary died while sending it.
     Return `end` if it is more than `max_records` away, or the files are missing. Raises Refused."""
     size = segment_size(data_dir)
-    with _Log(data_dir, timeline, size) as log:
-        for _ in range(most):
+    with _WalFiles(data_dir, timeline, size) as wal:
+        for _ in range(max_records):
             if start >= end:
                 return end
             begin = record_start(start, size)
-            length = log.length_at(begin)
+            length = wal.length_at(begin)
             if length < RECORD_HEADER:
                 # The server may have switched segments early, as after pg_switch_wal().
                 start += -start % size or size
@@ -32,21 +34,21 @@ def whole_until(data_dir: Path, timeline: int, start: int, end: int, most: int) 
     return end
 
 
-def surely_whole_until(data_dir: Path, timeline: int, end: int) -> int:
+def recent_record_end(data_dir: Path, timeline: int, end: int) -> int:
     """Return the end of some complete record shortly before `end`, the end of received WAL; 0 if
     none is found. Reads only the last pages, however far replay lags. Raises Refused."""
     size, last = segment_size(data_dir), (end - 1) // PAGE * PAGE
-    with _Log(data_dir, timeline, size) as log:
+    with _WalFiles(data_dir, timeline, size) as wal:
         for page in range(last, max(0, last - _LAST_PAGES * PAGE), -PAGE):
             begin = record_start(page, size)
-            header = layout.page_header(*log.locate(page))
+            header = layout.page_header(*wal.locate(page))
             if begin > end or header.address != page:
                 continue
             found, after = 0, record_end(begin, header.continued, size)
             while after <= end:
                 found = after if after != begin else 0
                 start = record_start(after, size)
-                if start >= end or (length := log.length_at(start)) < RECORD_HEADER:
+                if start >= end or (length := wal.length_at(start)) < RECORD_HEADER:
                     break
                 after = record_end(start, length, size)
             if found:
@@ -54,16 +56,16 @@ def surely_whole_until(data_dir: Path, timeline: int, end: int) -> int:
     return 0
 
 
-def end_of(data_dir: Path, timeline: int, begin: int, size: int) -> int:
+def end_for_recovery(data_dir: Path, timeline: int, begin: int, size: int) -> int:
     """Return where recovery continues after the record at `begin`. Only a switch record consists of
     just a header, and it extends to the end of its segment."""
-    with _Log(data_dir, timeline, size) as log:
-        length = log.length_at(begin)
+    with _WalFiles(data_dir, timeline, size) as wal:
+        length = wal.length_at(begin)
     end = record_end(begin, length, size)
     return end + -end % size if length == RECORD_HEADER else end
 
 
-class _Log:
+class _WalFiles:
     """The segment files of a timeline, falling back to those of its parents."""
 
     def __init__(self, data_dir: Path, timeline: int, size: int) -> None:
@@ -71,7 +73,7 @@ class _Log:
         self._number = -1
         self._file: BinaryIO = io.BytesIO()
 
-    def __enter__(self) -> "_Log":
+    def __enter__(self) -> "_WalFiles":
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -9,7 +9,7 @@ from pgregent.adapters.postgres.atomic_files import Owner, fsync_dir, write_file
 from pgregent.adapters.postgres.wal.layout import CHUNK, check_segment
 from pgregent.adapters.postgres.wal.segments import file_errors
 
-PART = 16 << 20
+MAX_PART = 16 << 20
 """The most bytes of a segment to request from another server or agent at once."""
 SLOWEST_RATE = 4 << 20
 """The minimum bytes per second expected of any disk, network or archive."""
@@ -17,7 +17,7 @@ SLOWEST_RATE = 4 << 20
 
 def extra_time(segment_size: int) -> float:
     """Return the seconds to add to a timeout that is sized for 16 MB segments."""
-    return max(0, segment_size - PART) / SLOWEST_RATE
+    return max(0, segment_size - MAX_PART) / SLOWEST_RATE
 
 
 def install_segment(

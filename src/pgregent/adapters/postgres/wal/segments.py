@@ -7,7 +7,7 @@ import struct
 from collections.abc import Generator
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import refusal
+from pgregent.adapters.postgres.atomic_files import file_error
 from pgregent.adapters.postgres.wal.layout import SEGMENT_SIZES
 from pgregent.core.errors import Bug, Refused
 
@@ -25,7 +25,7 @@ def file_errors(failure: str) -> Generator[None]:
     try:
         yield
     except OSError as error:
-        raise refusal(error, failure) from error
+        raise file_error(error, failure) from error
 
 
 def segment_size(data_dir: Path) -> int:
@@ -64,8 +64,8 @@ def file_names(directory: Path) -> list[str]:
 
 def segment_name(timeline: int, number: int, size: int) -> str:
     """Return the file name of a segment of `size` bytes. Segments are numbered from 0."""
-    log, rest = divmod(number, (1 << 32) // size)
-    return f"{timeline:08X}{log:08X}{rest:08X}"
+    high, low = divmod(number, (1 << 32) // size)
+    return f"{timeline:08X}{high:08X}{low:08X}"
 
 
 def segment_number(name: str, size: int) -> int:

@@ -124,7 +124,7 @@ def forks(data_dir: Path) -> dict[int, HistoryEntry]:
     return dict(zip(children, lineage, strict=False))
 
 
-def file_of(history: bytes, timeline: int, number: int, size: int) -> str:
+def segment_in_history(history: bytes, timeline: int, number: int, size: int) -> str:
     """Return the file name of segment `number` on the path to `timeline`, which has this `history`.
     At a fork this is the later timeline's file, which begins with the earlier one's WAL."""
     lineage = parse_history(history)
@@ -135,7 +135,7 @@ def file_of(history: bytes, timeline: int, number: int, size: int) -> str:
 
 def ensure_history(
     data_dir: Path,
-    complete: Mapping[int, bytes | None],
+    known: Mapping[int, bytes | None],
     *,
     below: int,
     owner: Owner | None = None,
@@ -146,10 +146,10 @@ def ensure_history(
     real history replaces a stub, and is never replaced. Raises Refused if two real histories
     differ, which means that two servers were promoted to that timeline.
     """
-    have = history_files(data_dir)
+    existing = history_files(data_dir)
     written: list[int] = []
-    for timeline in sorted({*range(2, below), *(n for n in complete if n >= 2)}):
-        local, given = have.get(timeline), complete.get(timeline)
+    for timeline in sorted({*range(2, below), *(n for n in known if n >= 2)}):
+        local, given = existing.get(timeline), known.get(timeline)
         if given is None or is_stub(given):
             if local is not None or timeline >= below:
                 continue
@@ -179,14 +179,16 @@ def ancestor_histories(history: bytes) -> dict[int, bytes]:
     return found
 
 
-def fill_history(data_dir: Path, timeline: int, history: bytes, owner: Owner | None = None) -> None:
+def write_history_chain(
+    data_dir: Path, timeline: int, history: bytes, owner: Owner | None = None
+) -> None:
     """Write the `history` of `timeline` to pg_wal, and a file for each lower timeline: the real one
     for an ancestor, otherwise a stub. Recovery stops searching for newer timelines at the first
     missing file. Existing real files are kept. Raises Refused."""
-    have, real = history_files(data_dir), {**ancestor_histories(history), timeline: history}
+    existing, real = history_files(data_dir), {**ancestor_histories(history), timeline: history}
     # Highest first: recovery must not find a stub before the real file above it exists.
     for number in range(timeline, 1, -1):
-        local = have.get(number)
+        local = existing.get(number)
         if local is None or (number in real and is_stub(local)):
             write_file(data_dir / "pg_wal" / history_name(number), real.get(number, STUB), owner)
 
@@ -213,7 +215,7 @@ def correct_fork(data_dir: Path, timeline: int, owner: Owner | None = None) -> H
     return fork
 
 
-def remove_late_stubs(data_dir: Path) -> tuple[int, ...]:
+def remove_trailing_stubs(data_dir: Path) -> tuple[int, ...]:
     """Remove the stubs above the newest real timeline, and return their timelines. Call this before
     every start: such a stub makes a standby fail with "unexpected timeline ID". Raises Refused."""
     newest = newest_timeline(data_dir)[0]

@@ -17,14 +17,14 @@ from pgregent.adapters.postgres.wal.segments import file_errors, segment_size
 from pgregent.adapters.postgres.wal.timelines import forks, newest_segments
 
 
-def cut(data_dir: Path, known: int) -> bool:
+def erase(data_dir: Path, known_lsn: int) -> bool:
     """Zero the incomplete record at the end of WAL if it continues in another segment, and return
     True if there was one. `known_lsn` is a position that this server certainly has. Call this only
     while no walreceiver runs. Raises Refused."""
     size = segment_size(data_dir)
     with file_errors(f"could not erase an incomplete record in {data_dir / 'pg_wal'}"):
-        segments = readable_segments(data_dir, known)
-        number = _begun_in(segments, size) if segments else None
+        segments = readable_segments(data_dir, known_lsn)
+        number = _segment_with_record_start(segments, size) if segments else None
         if number is None:
             return False
         with open(segments[number], "r+b") as segment:
@@ -56,15 +56,15 @@ def readable_segments(data_dir: Path, lsn: int) -> dict[int, Path]:
     return found
 
 
-def _begun_in(segments: Mapping[int, Path], size: int) -> int | None:
+def _segment_with_record_start(segments: Mapping[int, Path], size: int) -> int | None:
     """Return the segment with the start of a record that may continue in an incomplete segment."""
     last = max(segments)
     path, start, pages = segments[last], last * size, size // PAGE
     # The last page usually decides, which spares a vote from reading up to 1 GB.
     has_last_page = _header(path, size - PAGE).address == start + size - PAGE
-    if not has_last_page or _written(path, start, pages) < pages:
+    if not has_last_page or _count_written_pages(path, start, pages) < pages:
         end = _continued_until(path, start, size)
-        if end <= start + _written(path, start, (end - start) // PAGE + 1) * PAGE:
+        if end <= start + _count_written_pages(path, start, (end - start) // PAGE + 1) * PAGE:
             return None  # Any incomplete record begins in this segment.
         last -= 1
     while last in segments:
@@ -79,13 +79,13 @@ def _header(path: Path, offset: int) -> layout.PageHeader:
         return layout.page_header(segment, offset)
 
 
-def _written(path: Path, start: int, most: int) -> int:
+def _count_written_pages(path: Path, start: int, limit: int) -> int:
     """Count the leading pages, up to `limit`, that were written in the segment at LSN `start`."""
     with open(path, "rb") as segment:
-        for number in range(most):
+        for number in range(limit):
             if layout.page_header(segment, number * PAGE).address != start + number * PAGE:
                 return number
-    return most
+    return limit
 
 
 def _continued_until(path: Path, start: int, size: int) -> int:
