@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.drill.timing import figures
+from pgregent.drill.downtime import figures
 from tests.cluster.nodes import Nodes
 
 

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from bench.race.competitor import Competitor, Node
-from pgregent.drill.timing import measure_downtime
+from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.verdict import LOST, lost_or_repeated
 from pgregent.drill.writers import ENTRY
 from tests.cluster.processes import wait_for

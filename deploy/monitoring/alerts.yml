@@ -41,7 +41,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.scope }}: the primary {{ $labels.name }} has no standby that can take over; only it has the latest commits"
-          runbook: docs/troubleshooting.md#bring-members-back
+          runbook: docs/messages.md#members-are-missing
 
       - alert: PgregentPostgresDown
         expr: patroni_postgres_running == 0

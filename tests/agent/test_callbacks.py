@@ -12,7 +12,7 @@ import pytest
 from pgregent.agent import callbacks
 from pgregent.agent.callbacks import Callbacks
 from pgregent.config.sections.callbacks import Callbacks as Section
-from pgregent.core.running import Shutdown
+from pgregent.core.running_operations import Shutdown
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Postgres
 from tests.api.members import N1, N2, PRIMARY, STANDBY, primary, standby, with_register

@@ -6,7 +6,11 @@ from dataclasses import replace
 import pytest
 from aiohttp import web
 
-from pgregent.agent.duplicate_name import check_name_unused, check_slot_name_unused, check_system_id
+from pgregent.agent.identity_checks import (
+    check_name_unused,
+    check_slot_name_unused,
+    check_system_id,
+)
 from pgregent.core.codec import Keys, encode
 from pgregent.core.errors import Refused
 from pgregent.core.types import Incarnation, PgState, Record, Register

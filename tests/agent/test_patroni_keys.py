@@ -23,7 +23,7 @@ from pgregent.agent.patroni_keys.writer import (
 from pgregent.api.schedule import ScheduledRestart
 from pgregent.core.codec import Keys, encode
 from pgregent.core.errors import Refused
-from pgregent.core.running import Shutdown
+from pgregent.core.running_operations import Shutdown
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Position, Register, SyncSet
 from pgregent.ports.dcs import CasDone

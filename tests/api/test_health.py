@@ -11,7 +11,7 @@ from pgregent.api import health
 from pgregent.api.node import Node
 from pgregent.core.effects import Clone, Stop
 from pgregent.core.events import Switchover
-from pgregent.core.running import SwitchingOver
+from pgregent.core.running_operations import SwitchingOver
 from pgregent.core.state import ServerRun, State
 from pgregent.core.types import PgState, Position, Postgres
 from tests.api.members import (

@@ -14,7 +14,7 @@ from pgregent.api.signed.config import SignedConfig
 from pgregent.api.ui.site import Site
 from pgregent.ports.dcs import CasDone, CasResult
 from tests.api.members import node, primary
-from tests.api.test_actions import operations as signed_operations
+from tests.api.test_switchover import operations as signed_operations
 
 FILE = Path(__file__).parents[2] / "docs" / "openapi.yaml"
 IMPLIED_METHODS = {"OPTIONS", "HEAD"}

@@ -9,7 +9,7 @@ from pgregent.api.schedule import ScheduledSwitchover, parse_time
 from pgregent.api.signing import HEADER, SCHEDULE, sign
 from pgregent.api.status import status
 from tests.api.members import LOOPBACK, node, primary, served
-from tests.api.test_actions import LATER, PAST, FakeSchedule, operations
+from tests.api.test_switchover import LATER, PAST, FakeSchedule, operations
 
 KEY = b"the cluster's key"
 

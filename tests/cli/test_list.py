@@ -8,9 +8,9 @@ import pytest
 from click.testing import CliRunner
 
 from pgregent.api.client import Statuses
+from pgregent.cli.agent_requests import ROLES, has_role
 from pgregent.cli.list import NO_ANSWER, columns_of, member_rows
 from pgregent.cli.main import main
-from pgregent.cli.operate import ROLES, has_role
 from pgregent.cli.target import Target
 
 N1: dict[str, Any] = {

@@ -2,8 +2,8 @@
 
 import pytest
 
+from pgregent.drill.downtime import measure_downtime, percentile
 from pgregent.drill.history import Attempt, Outcome
-from pgregent.drill.timing import measure_downtime, percentile
 from pgregent.drill.verdict import lost_or_repeated
 from tests.cluster.checkers import (
     late_acknowledgements,

@@ -13,9 +13,9 @@ import psycopg
 import pytest
 
 from pgregent.adapters.faults import frozen, locked
+from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.history import acknowledged
 from pgregent.drill.session import DefiniteError, InDoubtError, Session
-from pgregent.drill.timing import measure_downtime
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import ENTRY, Pace
 from tests.cluster.cluster import Cluster, password_in

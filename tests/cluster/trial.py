@@ -9,8 +9,8 @@ from typing import Generic
 import psycopg
 from typing_extensions import TypeVar
 
+from pgregent.drill.downtime import Downtime, measure_downtime
 from pgregent.drill.history import Attempt, acknowledged
-from pgregent.drill.timing import Downtime, measure_downtime
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import ENTRY
 from tests.cluster.checkers import late_acknowledgements, shared_terms

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import psycopg
 
-from pgregent.drill.timing import measure_downtime
+from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import Pace
 from tests.cluster.checkers import late_acknowledgements

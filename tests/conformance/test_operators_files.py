@@ -10,7 +10,7 @@ import pytest
 
 from pgregent.adapters.postgres import conf_format, sql
 from pgregent.adapters.postgres.atomic_files import write_file
-from pgregent.adapters.postgres.conf import access_files, dry_run, log_files
+from pgregent.adapters.postgres.conf import access_files, dry_run, logging_collector
 from pgregent.adapters.postgres.datadir import clone, replica_method, swap
 from pgregent.adapters.postgres.preflight import check_files
 from pgregent.adapters.postgres.process import tools
@@ -296,8 +296,10 @@ def test_only_the_first_clone_adds_the_bootstrap_lines_in_config_dir(
 def test_the_collector_of_the_base_file_needs_its_directory_too(config: ServerConfig) -> None:
     base = "logging_collector = on # for pgBadger\nlog_directory = '/no/such/o''dir'\n"
     (config.data_dir / conf_format.BASE_CONF).write_text(base)
-    assert "/no/such/o'dir" in log_files.collector_problem(config)
-    assert not log_files.collector_problem(replace(config, parameters={"log_directory": "log"}))
+    assert "/no/such/o'dir" in logging_collector.collector_problem(config)
+    assert not logging_collector.collector_problem(
+        replace(config, parameters={"log_directory": "log"})
+    )
 
 
 @pytest.mark.parametrize("first", ['mkdir "$PGDATA"', 'cd "$PGDATA"'])

@@ -30,17 +30,17 @@ class Mutant:
     """A part of what the catcher's assertion says then; an invariant's name where one is broken."""
 
 
-RULES = "tests/stories/test_mutants_rules.py::"
+RULES = "tests/stories/test_mutants_sync_sets.py::"
 LASTING = "tests/stories/test_lasting_faults.py::"
 HOLES = "tests/conformance/test_wal_holes.py::"
 ELECTIONS = "tests/stories/test_mutants_elections.py::"
 PROMOTIONS = "tests/stories/test_mutants_promotions.py::"
-AUTHORITY = "tests/stories/test_mutants_authority.py::"
-AMNESIA = "tests/stories/test_mutants_amnesia.py::"
+AUTHORITY = "tests/stories/test_mutants_lease.py::"
+AMNESIA = "tests/stories/test_mutants_dcs_restore.py::"
 READER = "tests/stories/test_mutants_reader.py::"
 GATE = "tests/stories/test_mutants_gate.py::"
 REGISTER = "tests/stories/test_mutants_register.py::"
-RULE_STORIES = "tests/stories/test_rules.py::"
+RULE_STORIES = "tests/stories/test_sync_sets.py::"
 DCS_STORIES = "tests/stories/test_dcs.py::"
 LOOP = "tests/agent/test_loop.py::"
 REAL = "tests/mutants/test_real_postgres.py::"
@@ -599,7 +599,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="serving without authority",
-        file="core/publish.py",
+        file="core/heartbeat.py",
         old="        and has_lease(state)\n",
         new="",
         why="The same, where the guard is late.",
@@ -672,7 +672,7 @@ state.read_at = state.now
 """,
         new="",
         why="After a power failure the member does not know that it has voted.",
-        caught_by="tests/agent/test_store_syncs.py::test_a_save_is_on_disk_when_it_returns",
+        caught_by="tests/agent/test_state_file_syncs.py::test_a_save_is_on_disk_when_it_returns",
         says="was not synced after its write",
     ),
     Mutant(
@@ -918,7 +918,7 @@ state.read_at = state.now
         old="slot, (self._number, data) = max(",
         new="slot, (_, data) = max(",
         why="A new agent overwrites the newest state, and the next one loads that before it.",
-        caught_by="tests/agent/test_store.py::test_the_newest_save_is_loaded",
+        caught_by="tests/agent/test_state_file.py::test_the_newest_save_is_loaded",
         says="assert 4 == 7",
     ),
     Mutant(

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.drill.timing import measure_downtime
+from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import ENTRY, Pace
 from tests.cluster.processes import wait_for

@@ -52,7 +52,7 @@ from pgregent.core.events import (
     RegisterRead,
     Tick,
 )
-from pgregent.core.publish import serving
+from pgregent.core.heartbeat import serving
 from pgregent.core.state import State
 from pgregent.core.step import step
 from pgregent.core.synchronous_standbys import placeholder_names, synchronous_standby_names

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from pgregent.core.effects import Announce
-from pgregent.core.publish import serving
+from pgregent.core.heartbeat import serving
 from pgregent.core.rejoin import is_accepted_loss
 from pgregent.core.state import State
 from pgregent.core.types import Incarnation, PgState, Register

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pgregent.core import cluster_view, primary, publish, standby, step, synchronous_standbys
+from pgregent.core import cluster_view, heartbeat, primary, standby, step, synchronous_standbys
 from pgregent.core.effects import ApplySyncSet, Follow
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import Sealed
@@ -136,7 +136,7 @@ def stale_grants(patch: Patch) -> None:
 
     patch.setattr("pgregent.core.lease.guard_deadline", forever)
     patch.setattr(primary, "lease_end", forever)
-    for module in (primary, publish):
+    for module in (primary, heartbeat):
         patch.setattr(module, "has_lease", always)
 
 

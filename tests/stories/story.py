@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from pgregent.core.publish import serving
+from pgregent.core.heartbeat import serving
 from pgregent.core.types import PgState, Postgres, Register
 from tests.sim.cluster import Cluster
 from tests.sim.node import Node

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from pgregent.core.events import PeerHeard
-from pgregent.core.publish import PUT_EVERY
+from pgregent.core.heartbeat import PUT_EVERY
 from pgregent.core.types import Incarnation, PgState, Position, Record, Register, SyncSet, Term
 from tests.stories.story import Story
 

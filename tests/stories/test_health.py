@@ -3,7 +3,7 @@
 import pytest
 
 from pgregent.core.explain import explain_failover, explain_failures
-from pgregent.core.publish import record_of
+from pgregent.core.heartbeat import record_of
 from pgregent.core.types import DURABILITY_REDUCED, Fault, Problem
 from tests.stories.story import Story
 

@@ -1,7 +1,7 @@
 """Problems are published while they last, and announced once."""
 
 from pgregent.core import explain
-from pgregent.core.publish import record_of
+from pgregent.core.heartbeat import record_of
 from pgregent.core.types import ARCHIVE_FAILING, FAILOVER_LAG, STANDBY_STUCK, Problem
 from tests.stories.story import Story
 

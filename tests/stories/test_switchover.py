@@ -6,8 +6,8 @@ import pytest
 
 from pgregent.core import explain
 from pgregent.core.events import RestoreDcs, Switchover
+from pgregent.core.heartbeat import record_of
 from pgregent.core.operations.switchover import switchover_refusal
-from pgregent.core.publish import record_of
 from tests.sim.port import Port
 from tests.sim.world import Work
 from tests.stories.story import Story

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres.process.environment import callback_environment
 from pgregent.config.sections.callbacks import Callbacks as Section
-from pgregent.core.publish import serving
+from pgregent.core.heartbeat import serving
 from pgregent.core.state import State
 from pgregent.core.types import PgState
 

@@ -14,7 +14,7 @@ from pgregent.adapters.postgres.preflight import (
     without_parameters,
 )
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.agent.duplicate_name import check_name_unused, check_scope, check_slot_name_unused
+from pgregent.agent.identity_checks import check_name_unused, check_scope, check_slot_name_unused
 from pgregent.agent.open_dcs import keys
 from pgregent.agent.patroni_keys.reader import Entries, read_patroni_state
 from pgregent.agent.patroni_keys.writer import check_no_patroni

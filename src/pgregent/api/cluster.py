@@ -8,8 +8,8 @@ from typing import Any
 from aiohttp import web
 
 from pgregent.api import patroni_documents
-from pgregent.api.ask_members import query_peers
 from pgregent.api.node import Node
+from pgregent.api.query_peers import query_peers
 from pgregent.api.server import read_routes
 
 _KEYS = ("tags", "pending_restart", "pending_restart_reason", "scheduled_restart")

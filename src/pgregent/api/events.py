@@ -6,9 +6,9 @@ from collections.abc import Callable, Sequence
 
 from aiohttp import web
 
-from pgregent.api.ask_members import query_peers
 from pgregent.api.client import EVENTS_PATH, Event, parse_events
 from pgregent.api.node import Node
+from pgregent.api.query_peers import query_peers
 from pgregent.api.server import read_routes
 
 VERSION = 1

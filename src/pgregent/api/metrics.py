@@ -9,7 +9,7 @@ from pgregent import __version__
 from pgregent.api.node import Node
 from pgregent.api.patroni_documents import COMPATIBLE_VERSION
 from pgregent.core import types
-from pgregent.core.publish import record_of
+from pgregent.core.heartbeat import record_of
 from pgregent.core.types import PgState
 
 STATES = {

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 
 from pgregent.api.schedule import ScheduledRestart, ScheduledSwitchover
 from pgregent.core.effects import Clone, Initdb, Start, Stop
+from pgregent.core.heartbeat import serving
 from pgregent.core.lease import lease_end
-from pgregent.core.publish import serving
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Record, SyncSet
 from pgregent.ports.postgres import KeptSlots

@@ -7,7 +7,7 @@ from typing import Any
 from pgregent import __version__
 from pgregent.api.node import Node, format_lsn, is_silent, patroni_state
 from pgregent.core import explain
-from pgregent.core.publish import record_of
+from pgregent.core.heartbeat import record_of
 from pgregent.core.types import PgState, Record
 
 COMPATIBLE_VERSION = "4.1.4"

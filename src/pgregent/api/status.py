@@ -12,7 +12,7 @@ from pgregent.api.server import read_routes
 from pgregent.core import explain
 from pgregent.core.codec import plain
 from pgregent.core.effects import Clone
-from pgregent.core.publish import record_of, serving
+from pgregent.core.heartbeat import record_of, serving
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Record, Register
 

@@ -14,8 +14,8 @@ from pgregent.api.schedule import ScheduledSwitchover, SwitchoverSchedule, parse
 from pgregent.api.server import text_response, with_slash
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Switchover
+from pgregent.core.heartbeat import serving
 from pgregent.core.operations.switchover import switchover_refusal
-from pgregent.core.publish import serving
 from pgregent.core.state import State
 from pgregent.core.types import Register
 

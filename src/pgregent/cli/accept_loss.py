@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from pgregent.api.signing import ACCEPT_LOSS
-from pgregent.cli.operate import Progress, call_agent, follow_operation, state_message
+from pgregent.cli.agent_requests import Progress, call_agent, follow_operation, state_message
 from pgregent.cli.options import confirm
 from pgregent.cli.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable

@@ -6,7 +6,7 @@ import click
 
 from pgregent.api.client import Statuses
 from pgregent.api.signing import RESTORE_DCS
-from pgregent.cli.operate import call_agent
+from pgregent.cli.agent_requests import call_agent
 from pgregent.cli.target import Target, poll_agents_or_fail, target_options
 from pgregent.core.errors import Refused
 

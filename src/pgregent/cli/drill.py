@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import click
 
 from pgregent.api.signing import SWITCHOVER
-from pgregent.cli.operate import call_agent
+from pgregent.cli.agent_requests import call_agent
 from pgregent.cli.options import print_table
 from pgregent.cli.target import Target, poll_agents, target_options
 from pgregent.core.errors import Refused

@@ -3,7 +3,7 @@
 import click
 
 from pgregent.api.client import Statuses
-from pgregent.cli.operate import has_role, role_option
+from pgregent.cli.agent_requests import has_role, role_option
 from pgregent.cli.target import Target, cluster_argument, poll_agents_or_fail, target_options
 from pgregent.core.errors import Refused
 

@@ -11,7 +11,7 @@ from typing import Any, cast
 import click
 
 from pgregent.api.signing import EDIT_CONFIG, SHOW_CONFIG
-from pgregent.cli.operate import TIMEOUT_S, call_agent
+from pgregent.cli.agent_requests import TIMEOUT_S, call_agent
 from pgregent.cli.options import as_yaml, confirm, force_option
 from pgregent.cli.target import Target, cluster_argument, poll_agents_or_fail, target_options
 from pgregent.core.errors import Refused

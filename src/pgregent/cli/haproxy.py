@@ -120,7 +120,7 @@ def watch_command(files: tuple[str, ...], socket: str) -> None:
     more write downtime. It runs in the foreground. FILE.yml... are as for `haproxy config`.
     """
     from pgregent.api.tls import client_context
-    from pgregent.cli.haproxy_watch import run_watch
+    from pgregent.cli.haproxy_watcher import run_watch
 
     configs = _load(files)
     secret = configs[0].secret

@@ -6,7 +6,7 @@ from typing import Any
 import click
 
 from pgregent.api.signing import REINITIALIZE
-from pgregent.cli.operate import (
+from pgregent.cli.agent_requests import (
     call_agent,
     find_member,
     follow_operation,

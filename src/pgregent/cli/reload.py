@@ -3,7 +3,7 @@
 import click
 
 from pgregent.api.signing import RELOAD
-from pgregent.cli.operate import call_agent, role_option, select_members
+from pgregent.cli.agent_requests import call_agent, role_option, select_members
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import Target, poll_agents_or_fail, target_options
 from pgregent.core.errors import Refused, Unavailable

@@ -6,7 +6,13 @@ from typing import Any
 import click
 
 from pgregent.api.signing import REMOVE
-from pgregent.cli.operate import Progress, call_agent, find_member, follow_operation, state_message
+from pgregent.cli.agent_requests import (
+    Progress,
+    call_agent,
+    find_member,
+    follow_operation,
+    state_message,
+)
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import Target, poll_agents_or_fail, target_options
 from pgregent.core.errors import Refused, Unavailable

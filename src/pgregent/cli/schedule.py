@@ -8,7 +8,7 @@ import click
 
 from pgregent.api.client import Statuses
 from pgregent.api.signing import SCHEDULE
-from pgregent.cli.operate import call_agent, require_status
+from pgregent.cli.agent_requests import call_agent, require_status
 from pgregent.cli.options import confirm
 from pgregent.cli.target import Target
 from pgregent.core.errors import Refused

@@ -6,8 +6,8 @@ from typing import Any
 
 import click
 
+from pgregent.cli.agent_requests import find_member
 from pgregent.cli.edit_config import read_stored, store_config
-from pgregent.cli.operate import find_member
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.problems import warnings
 from pgregent.cli.target import Target, cluster_argument, poll_agents, target_options

@@ -6,7 +6,7 @@ from typing import Any
 import click
 
 from pgregent.api.signing import SWITCHOVER
-from pgregent.cli.operate import Steps, call_agent, find_member
+from pgregent.cli.agent_requests import Steps, call_agent, find_member
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.schedule import parse_scheduled, schedule_switchover, scheduled_option
 from pgregent.cli.target import (

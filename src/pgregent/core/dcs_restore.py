@@ -10,7 +10,7 @@ If the newest copy is from an election or a switchover, there may be a new prima
 member knows of. In that case, and if members are missing, only the operator can confirm that
 nothing is lost, or accept the loss.
 
-tests/model/amnesia.py checks this argument.
+tests/model/dcs_restore.py checks this argument.
 """
 
 from dataclasses import replace

@@ -29,7 +29,7 @@ from pgregent.core.operations.switchover import (
     why_dcs_unavailable,
 )
 from pgregent.core.requests import request, write_register
-from pgregent.core.running import Shutdown
+from pgregent.core.running_operations import Shutdown
 from pgregent.core.standby import reclone_if_promoted_manually, run_standby
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import make_sync_set

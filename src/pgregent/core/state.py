@@ -11,7 +11,7 @@ from pgregent.core.effects import (
     WriteRegister,
 )
 from pgregent.core.events import Promoted
-from pgregent.core.running import (
+from pgregent.core.running_operations import (
     AcceptingLoss,
     Leaving,
     Reinitializing,

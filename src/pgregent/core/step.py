@@ -53,6 +53,7 @@ from pgregent.core.events import (
     Switchover,
     Tick,
 )
+from pgregent.core.heartbeat import publish
 from pgregent.core.lease import set_deadline
 from pgregent.core.operations.accepted_loss import begin_accepted_loss, plan_accepted_loss
 from pgregent.core.operations.reinitialize import begin_reinitialize, plan_reinitialize
@@ -66,7 +67,6 @@ from pgregent.core.operations.switchover import (
 )
 from pgregent.core.primary import plan_primary
 from pgregent.core.problems import note_problems
-from pgregent.core.publish import publish
 from pgregent.core.standby import plan_standby
 from pgregent.core.standby_cluster import plan_demotion, plan_standby_cluster
 from pgregent.core.state import State

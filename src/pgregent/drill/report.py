@@ -8,10 +8,10 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
+from pgregent.drill.downtime import Figures, figures
 from pgregent.drill.history import Attempt
 from pgregent.drill.rounds import Round
 from pgregent.drill.run import Drill
-from pgregent.drill.timing import Figures, figures
 from pgregent.drill.verdict import LOST, REPEATED, Violation
 
 VERSION = 1

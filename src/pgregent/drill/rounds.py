@@ -8,9 +8,9 @@ from typing import Protocol
 
 from pgregent.api.client import Statuses
 from pgregent.core.errors import Unavailable
+from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.faults import FAULTS
 from pgregent.drill.redundancy import why_not_redundant
-from pgregent.drill.timing import measure_downtime
 from pgregent.drill.writers import ENTRY, Writers
 
 _RECOVERY_TIMEOUT_S = 180.0

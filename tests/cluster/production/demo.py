@@ -21,8 +21,8 @@ from typing import Any
 import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
+from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.history import Attempt
-from pgregent.drill.timing import measure_downtime
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import ENTRY, Pace
 from tests.cluster.checkers import late_acknowledgements

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from pgregent.api.node import Node, is_silent
 from pgregent.core import explain
-from pgregent.core.publish import record_of
+from pgregent.core.heartbeat import record_of
 
 INTERVAL_S = 5
 """Seconds between two stored readings."""

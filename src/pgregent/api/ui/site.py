@@ -7,11 +7,11 @@ from typing import Any
 from aiohttp import web
 
 from pgregent import __version__
-from pgregent.api.ask_members import query_peers
 from pgregent.api.events import Events
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
 from pgregent.api.patroni_documents import version_of
+from pgregent.api.query_peers import query_peers
 from pgregent.api.server import read_routes
 from pgregent.api.ui.files import StaticFiles
 from pgregent.api.ui.last_hour import LastHour

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, cast
 
 from pgregent.adapters.postgres import preflight
-from pgregent.adapters.postgres.conf import log_files
+from pgregent.adapters.postgres.conf import logging_collector
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.agent.settings import (
@@ -60,7 +60,7 @@ def check_file(file: str, environ: Mapping[str, str]) -> CheckResult:
             warnings[:0] = _hba_warnings(parsed.document, server)
             if on_its_host and (lacking := watchdog_error(config)):
                 warnings.append(parsed.document.finding(("watchdog", "device"), lacking))
-            if on_its_host and (why := log_files.collector_problem(server)):
+            if on_its_host and (why := logging_collector.collector_problem(server)):
                 warnings.append(_locate(parsed.document, why, 0))
         except Refused as refused:
             messages = str(refused).splitlines()

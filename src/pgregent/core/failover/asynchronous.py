@@ -3,7 +3,7 @@
 Seals do not stop an asynchronous primary: it may keep acknowledging commits that no voter has. So a
 member that lacks commits is promoted only after the old primary's lease has expired. That lease is
 renewed by the DCS, or by all members of its sync set together, and a member that has voted no
-longer renews it (tests/model/authority.py). If the old primary's agent responds, the members wait
+longer renews it (tests/model/lease.py). If the old primary's agent responds, the members wait
 for its vote instead, and nothing is lost.
 """
 

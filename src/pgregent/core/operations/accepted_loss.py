@@ -35,7 +35,7 @@ from pgregent.core.failover.election import (
 from pgregent.core.operations.switchover import why_dcs_unavailable
 from pgregent.core.rejoin import accepted_loss
 from pgregent.core.requests import write_register
-from pgregent.core.running import AcceptingLoss
+from pgregent.core.running_operations import AcceptingLoss
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import make_sync_set
 from pgregent.core.types import PgState, Position, Record, Register, SyncSet

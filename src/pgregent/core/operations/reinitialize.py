@@ -5,7 +5,7 @@ from pgregent.core.effects import Clone, Rewind, Stop
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.switchover import is_still_in_sync_set
 from pgregent.core.requests import request
-from pgregent.core.running import Reinitializing
+from pgregent.core.running_operations import Reinitializing
 from pgregent.core.standby import can_be_spared, primary_serves
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Register

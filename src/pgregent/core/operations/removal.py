@@ -10,9 +10,9 @@ from dataclasses import replace
 
 from pgregent.core.effects import RemoveMember
 from pgregent.core.events import Remove
+from pgregent.core.heartbeat import serving
 from pgregent.core.operations.accepted_loss import ALIVE_WITHIN
 from pgregent.core.operations.switchover import why_dcs_unavailable
-from pgregent.core.publish import serving
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import streaming_members
 from pgregent.core.types import Register

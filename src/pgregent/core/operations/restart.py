@@ -7,7 +7,7 @@ any stop, it first confirms in the DCS that it is still the primary.
 from pgregent.core.effects import Checkpoint, Clone, Rewind, Stop
 from pgregent.core.operations.switchover import why_dcs_unavailable
 from pgregent.core.requests import request
-from pgregent.core.running import Restarting
+from pgregent.core.running_operations import Restarting
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Register, Stage
 

@@ -10,7 +10,7 @@ from pgregent.core.failover.slot_preference import missing_slots, slots_refusal
 from pgregent.core.failover.standby_leader import leader_candidates
 from pgregent.core.rejoin import MAX_TERMS
 from pgregent.core.requests import request, write_register
-from pgregent.core.running import Leaving, Shutdown, SwitchingOver
+from pgregent.core.running_operations import Leaving, Shutdown, SwitchingOver
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import (
     is_outranked,

@@ -15,11 +15,11 @@ from pgregent.adapters.postgres.atomic_files import (
 from pgregent.adapters.postgres.conf import (
     access_files,
     auto_conf,
-    local_files,
-    log_files,
+    logging_collector,
     operator_pgpass,
     post_bootstrap,
     socket_dirs,
+    tls_files,
     wal_sizes,
 )
 from pgregent.adapters.postgres.conf.access_files import write_hba
@@ -69,7 +69,7 @@ def prepare_start(
     owner, data = config.owner, config.data_dir
     post_bootstrap.check_not_failed(data)
     remove_stale_pid_file(data, config.state_dir)
-    local_files.restore(config)
+    tls_files.restore(config)
     _make_socket_dir(config)
     if not config.conf_dir.exists():
         # The operator's restore command could have created it, but has not.
@@ -80,7 +80,7 @@ def prepare_start(
     strip_auto_conf(config)
     control = controldata(config.bin_dir, data) if standby else None
     raised = write_static(config, control)
-    if why := log_files.collector_problem(config):
+    if why := logging_collector.collector_problem(config):
         log.warning("%s", why)
     socket_dirs.prepare(config, _socket_directories(config))
     write_hba(config, open_to_clients=standby)
@@ -115,7 +115,7 @@ def write_static(
     raised = control is not None and raise_to_primary_values(parameters, control)
     if config.major < NO_TRIGGER_FILE_SINCE:
         parameters["promote_trigger_file"] = ""
-    if log_files.collector_problem(config):
+    if logging_collector.collector_problem(config):
         parameters["logging_collector"] = "off"
     logical_slots = slot_files.logical_slot_names(config.data_dir)
     if config.logical_slots or logical_slots & (

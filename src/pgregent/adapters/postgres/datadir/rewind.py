@@ -4,7 +4,7 @@ from contextlib import ExitStack
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.atomic_files import FileRunner
-from pgregent.adapters.postgres.conf import local_files
+from pgregent.adapters.postgres.conf import tls_files
 from pgregent.adapters.postgres.conf.passfile import prepare_tools_login
 from pgregent.adapters.postgres.datadir import rewind_wal
 from pgregent.adapters.postgres.postmaster import remove_stale_pid_file
@@ -30,8 +30,8 @@ async def rewind(config: ServerConfig, files: FileRunner, source: Upstream) -> N
     cleanup = ExitStack()
     try:
         held = await files(rewind_wal.hold_open, config.data_dir, cleanup)
-        await files(local_files.save, config)
-        await files(cleanup.enter_context, local_files.make_writable(config.data_dir))
+        await files(tls_files.save, config)
+        await files(cleanup.enter_context, tls_files.make_writable(config.data_dir))
         outcome = await tools.rewind(
             config.bin_dir,
             config.data_dir,

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import tablespaces
 from pgregent.adapters.postgres.atomic_files import fsync_dir, write_file
-from pgregent.adapters.postgres.conf import access_files, local_files
+from pgregent.adapters.postgres.conf import access_files, tls_files
 from pgregent.adapters.postgres.datadir import clone
 from pgregent.adapters.postgres.datadir.clone import new_data_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -24,7 +24,7 @@ def swap(config: ServerConfig) -> Path | None:
     """Move the complete new data directory into place. Return where the old one was moved."""
     data = tablespaces.real_data_dir(config)
     aside: Path | None = None
-    local_files.save(config)
+    tls_files.save(config)
     access_files.append_bootstrap_hba(config)
     if data.exists() and any(data.iterdir()):
         aside = _next_aside(data)

@@ -7,7 +7,7 @@ from pgregent.adapters import dns, http
 from pgregent.adapters.postgres.server_config import patroni_slot_name
 from pgregent.agent.open_dcs import keys
 from pgregent.agent.patroni_keys.reader import Entries
-from pgregent.api.ask_members import get_json
+from pgregent.api.query_peers import get_json
 from pgregent.config.schema import AgentConfig
 from pgregent.core.cluster_view import is_foreign_register
 from pgregent.core.codec import Keys, api_address, decode

@@ -3,7 +3,7 @@
 import pytest
 
 from pgregent.core.events import Switchover
-from pgregent.core.publish import record_of
+from pgregent.core.heartbeat import record_of
 from pgregent.core.state import Peer, State
 from pgregent.core.synchronous_standbys import streaming_members
 from pgregent.core.types import (

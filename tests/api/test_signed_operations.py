@@ -33,7 +33,7 @@ from pgregent.core.events import (
 )
 from pgregent.core.state import State
 from tests.api.members import LOOPBACK, N2, node, primary, served, standby
-from tests.api.test_actions import operations
+from tests.api.test_switchover import operations
 
 KEY = b"the cluster's key"
 ANOTHER = b"another one's key"

@@ -13,7 +13,7 @@ from pgregent.api import restart
 from pgregent.api.restart import RestartService
 from pgregent.core.effects import Clone
 from pgregent.core.events import Event, Reinitialize, Restart
-from pgregent.core.running import Reinitializing, Restarting
+from pgregent.core.running_operations import Reinitializing, Restarting
 from pgregent.core.state import State
 from pgregent.core.types import Postgres
 from tests.api.members import LOOPBACK, N1, node, primary, served, standby

@@ -4,7 +4,7 @@ import pytest
 
 from pgregent.core.events import Switchover
 from pgregent.core.explain import failover_candidates
-from pgregent.core.publish import record_of
+from pgregent.core.heartbeat import record_of
 from tests.stories.story import Story
 
 

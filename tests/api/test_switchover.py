@@ -22,7 +22,7 @@ from pgregent.api.signed.operations import SignedOperations
 from pgregent.api.switchover import SwitchoverService
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Switchover
-from pgregent.core.running import SwitchingOver
+from pgregent.core.running_operations import SwitchingOver
 from pgregent.core.state import State
 from pgregent.core.types import PgState, SyncSet
 from tests.api.members import (
