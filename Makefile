@@ -79,6 +79,7 @@ check: dev
 	$(BIN)/lint-imports
 	$(BIN)/pyright
 	$(BIN)/python -m tests.docs.check
+	$(BIN)/python -m tests.docs.words
 
 SEEDS = 1-500
 sim: dev

@@ -71,9 +71,11 @@ def texts(node: ast.AST) -> list[str]:
 
 
 def strings(node: ast.AST) -> Iterator[str]:
-    """All texts below a node but docstrings and what is raised."""
+    """All texts below a node but docstrings, exceptions and log lines."""
     match node:
         case ast.Raise() | ast.Expr(value=ast.Constant()):
+            return
+        case ast.Call(func=ast.Attribute(value=ast.Name("log"))):
             return
         case ast.FunctionDef(name=name) | ast.Assign(targets=[ast.Name(name)]) if name in NO_WHY:
             return
