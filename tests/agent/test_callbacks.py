@@ -28,7 +28,7 @@ class Scripts:
     """A script that writes its arguments to a file, and then does what `then` says."""
 
     def __init__(self, folder: Path, then: str = "") -> None:
-        self.calls_file, self.file = folder / "told", folder / "script"
+        self.calls_file, self.file = folder / "calls", folder / "script"
         self.file.write_text(f'#!/bin/sh\necho "$@" >> {self.calls_file}\n{then}\n')
         self.file.chmod(stat.S_IRWXU)
         actions = ("on_start", "on_stop", "on_role_change", "on_reload")
@@ -128,16 +128,16 @@ async def test_a_primary_that_cannot_start_again(tmp_path: Path, watch: Watch) -
     await scripts.wait_for_calls(1)
     state.start_failures = 1  # As after any server that ends soon after its start.
     await observe(one, state, STOPPED)
-    told = ["on_start primary demo", "on_stop primary demo"]
-    assert await scripts.wait_for_calls(2) == told
+    expected = ["on_start primary demo", "on_stop primary demo"]
+    assert await scripts.wait_for_calls(2) == expected
     await observe(one, state, STARTING, STOPPED)
     state.start_error = 'unrecognized configuration parameter "foo"'
     await observe(one, state, STOPPED, STARTING, STOPPED)
-    told += ["on_role_change demoted demo"]
-    assert await scripts.wait_for_calls(3) == told
+    expected += ["on_role_change demoted demo"]
+    assert await scripts.wait_for_calls(3) == expected
     state.start_error = ""
     await observe(one, state, STANDBY)
-    assert await scripts.wait_for_calls(4) == [*told, "on_role_change replica demo"]
+    assert await scripts.wait_for_calls(4) == [*expected, "on_role_change replica demo"]
 
 
 async def test_on_reload_runs_only_while_postgresql_runs(tmp_path: Path, watch: Watch) -> None:
@@ -237,7 +237,7 @@ async def test_an_agent_that_leaves_postgresql_running_does_not_wait(
         await one.close()
 
 
-async def test_the_agents_end_does_not_wait_for_ever(
+async def test_the_wait_for_callbacks_at_exit_is_limited(
     tmp_path: Path, watch: Watch, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(callbacks, "LAST_LIMIT", 0.1)

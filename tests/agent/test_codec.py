@@ -51,11 +51,11 @@ def test_unknown_fields_survive_a_change_of_the_register() -> None:
     both = with_set_appended(found, WITH_N2, "n2 streams")
     content = rewritten(replace(both, terms=(*both.terms, Term(2, N2, 1, 50))))
     assert (content["colour"], content["others"]) == ({"of": ["the", "register"]}, 1)
-    assert [rule.get("colour") for rule in content["rules"]] == ["rules", None]
+    assert [sync_set.get("colour") for sync_set in content["rules"]] == ["rules", None]
     assert [term.get("colour") for term in content["terms"]] == ["terms", None]
-    assert [rule.get("colour") for rule in rewritten(with_old_sets_dropped(both, ""))["rules"]] == [
-        None
-    ]
+    assert [
+        sync_set.get("colour") for sync_set in rewritten(with_old_sets_dropped(both, ""))["rules"]
+    ] == [None]
 
 
 def test_unknown_fields_survive_in_the_state_file(tmp_path: Path) -> None:
@@ -67,7 +67,7 @@ def test_unknown_fields_survive_in_the_state_file(tmp_path: Path) -> None:
     assert (again.promoted, again.others) == (1, {"colour": "green"})
 
 
-def test_a_later_format_is_refused() -> None:
+def test_a_newer_format_is_refused() -> None:
     content = {**rewritten(REGISTER), "v": 2}
     with pytest.raises(Refused, match="format version 2"):
         decode(Register, json.dumps(content).encode(), "the test")
@@ -80,13 +80,13 @@ class NewerTerm(Term):
     colour: str = "green"
 
 
-def test_a_copy_from_an_older_member_is_no_older_register() -> None:
-    """Else the member would hold that the DCS has forgotten something."""
-    whole = replace(REGISTER, terms=(NewerTerm(1, N1, 0, 0),))
+def test_a_copy_from_an_older_release_is_not_a_lost_register() -> None:
+    """Otherwise the member would conclude that the DCS has lost data."""
+    complete = replace(REGISTER, terms=(NewerTerm(1, N1, 0, 0),))
     state = State(Settings("n2"), Durable(N2), started_at=0.0, now=9.0)
     step(state, PeerHeard(Record(N1, 1, PgState.PRIMARY, register=REGISTER)), 10.0)
     assert state.register is REGISTER
-    step(state, RegisterRead(whole, 10.1), 10.2)
+    step(state, RegisterRead(complete, 10.1), 10.2)
     assert not state.register_lost
     assert state.read_at == 10.1
-    assert state.register is whole, "the DCS shows more of the same"
+    assert state.register is complete, "the DCS shows more of the same"

@@ -75,16 +75,16 @@ async def until(what: str, holds: Callable[[], bool]) -> None:
 @asynccontextmanager
 async def watched(config: DynamicConfig) -> AsyncIterator[list[Dynamic]]:
     """Watch the configuration, and yield the list of the changes that were applied."""
-    told: list[Dynamic] = []
+    applied: list[Dynamic] = []
 
     async def use(dynamic: Dynamic) -> None:
         if dynamic.maximum_lag_on_failover == UNUSABLE:
             raise Refused("it cannot be used")
-        told.append(dynamic)
+        applied.append(dynamic)
 
     task = asyncio.create_task(config.watch(use))
     try:
-        yield told
+        yield applied
         assert not task.done()
     finally:
         task.cancel()
@@ -221,14 +221,14 @@ async def test_unknown_keys_cannot_be_added(dcs: LocalDcs, tmp_path: Path) -> No
     await put(dcs, NEWER)
     config = member(dcs, tmp_path, "n1")
     await load(config)
-    for changes, said in (
+    for changes, message in (
         ({"colour": "blue"}, "colour: unknown key"),
         ({"shape": None, "tll": 40}, 'tll: unknown key; did you mean "ttl"'),
         ({"postgresql": {"use_slot": True}}, 'use_slot: unknown key; did you mean "use_slots"'),
     ):
-        with pytest.raises(Refused, match=said):
+        with pytest.raises(Refused, match=message):
             await config.patch(changes)
-        with pytest.raises(Refused, match=said):
+        with pytest.raises(Refused, match=message):
             await config.replace(merge_patch(json.loads(NEWER), changes))
     with pytest.raises(Refused, match="shape: unknown key"):
         await config.replace({**json.loads(NEWER), "shape": None})
@@ -241,11 +241,11 @@ async def test_unknown_keys_cannot_be_added(dcs: LocalDcs, tmp_path: Path) -> No
 
 
 async def empty(dcs: LocalDcs, path: Path) -> None:
-    """A new file takes the place of the one that all had."""
+    """Replace the DCS file with a new one."""
     for suffix in ("", "-wal", "-shm"):
         with suppress(FileNotFoundError):
             os.rename(f"{path}{suffix}", f"{path}.aside{suffix}")
-    # A connection to the old file that ends takes the log along that has the name of its own.
+    # Closing a connection to the old file deletes the SQLite WAL file of the same name.
     with pytest.raises(Unavailable):
         await dcs.put(KEY, b"")
     with pytest.raises(Unavailable):
@@ -297,10 +297,10 @@ async def test_the_configuration_is_restored_to_an_emptied_dcs(
 async def test_a_change_is_used_and_kept(dcs: LocalDcs, away: MemoryDcs, tmp_path: Path) -> None:
     config = member(dcs, tmp_path, "n1")
     await load(config)
-    async with watched(config) as told:
+    async with watched(config) as applied:
         await put_elsewhere(tmp_path, THEIRS)
         await until("it is used", lambda: config.current.maximum_lag_on_failover == 222)
-        assert [dynamic.maximum_lag_on_failover for dynamic in told] == [222]
+        assert [dynamic.maximum_lag_on_failover for dynamic in applied] == [222]
         await empty(dcs, tmp_path / "dcs.sqlite")
         await stored_again(dcs, THEIRS)
     assert (await load(member(away, tmp_path, "n1"))).maximum_lag_on_failover == 222
@@ -312,10 +312,12 @@ async def test_a_wrong_change_is_an_error_and_not_kept(
 ) -> None:
     config = member(dcs, tmp_path, "n1")
     await load(config)
-    async with watched(config) as told:
+    async with watched(config) as applied:
         await put(dcs, wrong)
-        await until("it is said", lambda: f"configuration: the DCS key {KEY}" in caplog.text)
-        assert told == []
+        await until(
+            "the error is logged", lambda: f"configuration: the DCS key {KEY}" in caplog.text
+        )
+        assert applied == []
         await put(dcs, THEIRS)
         await until("it goes on", lambda: config.current.maximum_lag_on_failover == 222)
     assert json.loads((tmp_path / "n1" / COPY_FILE).read_text()) == json.loads(THEIRS)
@@ -340,7 +342,7 @@ async def test_a_change_that_cannot_be_used_is_not_kept(
     await load(config)
     async with watched(config):
         await put(dcs, f'{{"synchronous_mode": true, "maximum_lag_on_failover": {UNUSABLE}}}')
-        await until("it is said", lambda: "it cannot be used" in caplog.text)
+        await until("the error is logged", lambda: "it cannot be used" in caplog.text)
     assert config.current.maximum_lag_on_failover == 111
     assert json.loads((tmp_path / "n1" / COPY_FILE).read_text()) == json.loads(OURS)
 

@@ -47,7 +47,7 @@ class Member:
 
 @dataclass
 class World:
-    """A store, in which other clients put requests."""
+    """A DCS, in which other clients put requests."""
 
     connect: Callable[[], Awaitable[Dcs]]
     dcs: Dcs
@@ -61,11 +61,11 @@ class World:
 
     @asynccontextmanager
     async def member(self, state: State) -> AsyncGenerator[Member]:
-        subject, posted, told = node(state), asyncio.Queue[Event](), asyncio.Queue[Announce]()
+        subject, posted, announced = node(state), asyncio.Queue[Event](), asyncio.Queue[Announce]()
         dcs = await self.connect()
-        key = FailoverKey(dcs, KEY, subject, post=posted.put_nowait, announce=told.put_nowait)
+        key = FailoverKey(dcs, KEY, subject, post=posted.put_nowait, announce=announced.put_nowait)
         tasks = [asyncio.create_task(work) for work in (key.watch(), key.run())]
-        yield Member(key, subject, posted, told)
+        yield Member(key, subject, posted, announced)
         for task in tasks:
             task.cancel()
         await asyncio.wait(tasks)
@@ -110,11 +110,11 @@ async def test_a_request_is_carried_out_once(world: World) -> None:
 async def test_a_request_is_refused_with_an_event(world: World) -> None:
     async with asyncio.timeout(30), world.member(primary()) as leader:
         await world.dcs.put(KEY, b'{"leader": "n2"}')
-        told = await leader.announced.get()
+        announced = await leader.announced.get()
         await world.until_it_holds(NO_REQUEST)
     where = f"rejected the switchover request in the DCS key {KEY}"
     why = "leader name does not match: n1 is the leader"
-    assert told == Announce("refused", f"{where}: {why}", 3)
+    assert announced == Announce("refused", f"{where}: {why}", 3)
     assert leader.posted.empty()
 
 

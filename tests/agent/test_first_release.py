@@ -34,7 +34,7 @@ N1, N2, N3 = (
 
 
 def round_trips(found: object, content: bytes) -> bool:
-    """Whether what it wrote is written as it was, maybe with more beside it."""
+    """True if encoding reproduces the old content, possibly with more fields."""
     now = json.loads(encode(found))
     return now == now | json.loads(content)
 
@@ -124,12 +124,14 @@ read = [
 json.dump({"known": known, "read": read}, sys.stdout)
 """
 
+OLD_CLASS_NAMES = {"SyncSet": "Rule"}
+
 
 def misread(value: Any, theirs: Any, known: Mapping[str, list[str]], at: str) -> Iterator[str]:
-    """Where an older release found something else in the fields that it knows."""
+    """Yield the fields that an older release knows, but read differently."""
     if dataclasses.is_dataclass(value):
         name = type(value).__name__
-        for field in known[name]:
+        for field in known[OLD_CLASS_NAMES.get(name, name)]:
             ours = getattr(value, field)
             default = next(f.default for f in dataclasses.fields(value) if f.name == field)
             if field in theirs or ours != default:
@@ -146,14 +148,14 @@ def misread(value: Any, theirs: Any, known: Mapping[str, list[str]], at: str) ->
 def test_the_first_release_reads_records_registers_and_state(old: Path, kind: type) -> None:
     values = [sample(kind, number) for number in range(12)]
     given = json.dumps([(kind.__name__, encode(value).decode()) for value in values])
-    told = json.loads(run_with(old, _READ, given.encode()))
-    for value, theirs in zip(values, told["read"], strict=True):
-        assert not list(misread(value, theirs, told["known"], kind.__name__))
+    output = json.loads(run_with(old, _READ, given.encode()))
+    for value, theirs in zip(values, output["read"], strict=True):
+        assert not list(misread(value, theirs, output["known"], kind.__name__))
 
 
 @pytest.mark.needs("git")
 def test_a_register_from_the_first_release_is_the_same_register(old: Path) -> None:
-    """Else a member of today would hold that the DCS has forgotten something."""
+    """Otherwise a current member would conclude that the DCS has lost data."""
     register: Register = sample(Register, 1)
     given = json.dumps([("Register", encode(register).decode())])
     (theirs,) = json.loads(run_with(old, _READ, given.encode()))["read"]

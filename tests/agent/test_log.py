@@ -111,7 +111,7 @@ def test_tracebacks_at_the_level_debug_only(capsys: pytest.CaptureFixture[str]) 
 
 
 def test_logging_does_not_block_on_a_hung_disk(tmp_path: Path) -> None:
-    """A pipe that nobody reads takes its place. What there was no room for is counted."""
+    """A pipe that nobody reads stands in for the disk. Dropped lines are counted."""
     os.mkfifo(tmp_path / FILE)
     reader = os.open(tmp_path / FILE, os.O_RDWR | os.O_NONBLOCK)
     try:

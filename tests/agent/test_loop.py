@@ -46,7 +46,7 @@ class Clock:
 
 
 class SlowDcs(MemoryDcs):
-    """Whose answers are `ANSWER_TAKES` seconds under way, by the clock; it answers one read."""
+    """A DCS whose responses take `ANSWER_TAKES` seconds on the clock. Answers one read."""
 
     def __init__(self, clock: Clock) -> None:
         super().__init__()
@@ -94,16 +94,16 @@ class Listener:
         self.state_dir = state_dir
         self.published: list[tuple[Register | None, Register | None]] = []
         self.knows = asyncio.Event()
-        """They were told of a register."""
+        """Set once a register was published."""
 
     def set_peers(self, peers: Mapping[str, tuple[str, int]]) -> None:
         pass
 
     def publish(self, payload: bytes) -> None:
-        told = decode(Record, payload, "a record").register
+        sent = decode(Record, payload, "a record").register
         on_disk = StateFile(self.state_dir).load("n1").register if self.state_dir.exists() else None
-        self.published.append((told, on_disk))
-        if told is not None:
+        self.published.append((sent, on_disk))
+        if sent is not None:
             self.knows.set()
 
 
@@ -168,7 +168,7 @@ async def test_state_is_on_disk_before_it_is_published(tmp_path: Path) -> None:
     agent, listener = member(tmp_path, dcs, clock)
     async with running(agent):
         await listener.knows.wait()
-    assert [(told, disk) for told, disk in listener.published if told != disk] == []
+    assert [(sent, disk) for sent, disk in listener.published if sent != disk] == []
 
 
 async def test_state_that_cannot_be_saved_is_not_acted_on(tmp_path: Path) -> None:
@@ -184,10 +184,10 @@ async def test_state_that_cannot_be_saved_is_not_acted_on(tmp_path: Path) -> Non
         assert ended, "it goes on"
         with pytest.raises(Unavailable, match="could not save"):
             await task
-    assert not any(told for told, _ in listener.published)
+    assert not any(sent for sent, _ in listener.published)
 
 
-async def test_a_cancellation_from_a_library_is_no_regular_end(tmp_path: Path) -> None:
+async def test_a_cancellation_from_a_library_is_not_a_clean_exit(tmp_path: Path) -> None:
     class Cancelling(MemoryDcs):
         async def read(self, prefix: str) -> Mapping[str, Versioned]:
             raise asyncio.CancelledError

@@ -177,8 +177,8 @@ async def test_what_a_standby_writes(world: World) -> None:
 
 
 def test_the_quorum_in_the_sync_key() -> None:
-    rule = SyncSet(N1, 1, (N2, N3))
-    document = documents.sync(node(with_register(primary(), rules=(rule,))))
+    sync_set = SyncSet(N1, 1, (N2, N3))
+    document = documents.sync(node(with_register(primary(), rules=(sync_set,))))
     assert document == {"leader": "n1", "sync_standby": "n2,n3", "quorum": 1}
     alone = documents.sync(node(with_register(primary(), rules=(SyncSet(N1, 0, ()),))))
     assert alone == {"leader": "n1", "sync_standby": None, "quorum": 0}
@@ -223,7 +223,7 @@ async def test_the_leader_key_is_removed_when_the_primary_stops_serving(world: W
         await world.until("it is back", leader("n1"))
 
 
-async def test_a_leader_that_a_dead_agent_left_goes_if_it_is_this_member(world: World) -> None:
+async def test_a_stale_leader_key_is_removed_if_it_names_this_member(world: World) -> None:
     state = primary()
     state.demoting = Shutdown(0.0, holding=True)
     await world.put("leader", "n1")
@@ -251,7 +251,9 @@ async def test_a_new_primary_takes_the_key_and_keeps_it(world: World) -> None:
             await world.until("n1 had a round", lambda s: '"timeline":4' in s.get("members/n1", ""))
             old.demoting = Shutdown(0.0, holding=True)
             old.postgres = replace(old.postgres, state=PgState.STOPPED)
-            await world.until("n1 said so", lambda s: '"state":"running"' not in s["members/n1"])
+            await world.until(
+                "n1 has updated its key", lambda s: '"state":"running"' not in s["members/n1"]
+            )
             assert (await world.versions())[f"{BASE}/leader"] == before
 
 
@@ -301,7 +303,7 @@ async def test_an_exiting_agent_removes_its_keys(world: World) -> None:
     assert set(await world.seen()) == {"initialize", "sync", "status", "history"}
 
 
-async def test_a_write_under_way_does_not_outlive_the_agent(
+async def test_a_write_in_progress_does_not_outlive_the_agent(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A request that has been sent takes effect even if its sender is cancelled."""

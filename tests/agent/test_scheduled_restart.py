@@ -39,7 +39,7 @@ async def test_a_scheduled_restart_starts_when_due() -> None:
 
 
 @pytest.mark.parametrize(
-    ("in_s", "asked", "said"),
+    ("in_s", "asked", "reason"),
     [
         (-MAX_OVERDUE_S - 1, {}, ": 16 s overdue"),
         (0, {"role": "replica"}, ": its conditions are not satisfied"),
@@ -47,13 +47,13 @@ async def test_a_scheduled_restart_starts_when_due() -> None:
     ],
 )
 def test_a_scheduled_restart_is_skipped(
-    in_s: float, asked: dict[str, Any], said: str, caplog: pytest.LogCaptureFixture
+    in_s: float, asked: dict[str, Any], reason: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     subject = member(in_s, **asked)
     with caplog.at_level(logging.INFO):
         assert not pop_due_restart(subject)
     assert subject.scheduled_restart is None
-    assert "skipped the restart" in caplog.text and said in caplog.text
+    assert "skipped the restart" in caplog.text and reason in caplog.text
 
 
 def test_another_restart_cancels_a_scheduled_one() -> None:

@@ -1,4 +1,4 @@
-"""What an agent makes of its configuration at its start."""
+"""How an agent applies its configuration at startup."""
 
 from pathlib import Path
 

@@ -29,6 +29,6 @@ def test_a_key_of_its_own_takes_the_place_of_the_password() -> None:
 
 
 def test_a_wrong_key_is_not_shown() -> None:
-    config, [mistake] = check_config(MINIMAL + 'pgregent: {key: "s3cret\\0"}\n')
-    assert (config, mistake.key) == (None, "pgregent.key")
-    assert "s3cret" not in mistake.text
+    config, [error] = check_config(MINIMAL + 'pgregent: {key: "s3cret\\0"}\n')
+    assert (config, error.key) == (None, "pgregent.key")
+    assert "s3cret" not in error.text

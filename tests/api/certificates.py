@@ -1,4 +1,4 @@
-"""Certificates for tests: an authority, and what it signs."""
+"""Certificates for tests: a CA, and what it signs."""
 
 import subprocess
 from pathlib import Path
@@ -34,7 +34,7 @@ class Authority:
         return certificate, key
 
     def revoke(self, certificate: Path) -> tuple[Path, Path]:
-        """The list of what is revoked, which is this one, as a file and as a folder."""
+        """Return a CRL that revokes this certificate, as a file and as a directory."""
         folder, config = self._place / "revoked", self._place / "revoke.cnf"
         folder.mkdir()
         (self._place / "index.txt").touch()

@@ -99,8 +99,8 @@ def state(me: Incarnation, postgres: Postgres, **settings: Any) -> State:
         why="all is well",
     )
     for other in {N1, N2, N3} - {me}:
-        told = record(other, PRIMARY if other == N1 else STANDBY, serving=other == N1)
-        made.peers[other.name] = Peer(record=told, heard_at=NOW - 0.1)
+        reported = record(other, PRIMARY if other == N1 else STANDBY, serving=other == N1)
+        made.peers[other.name] = Peer(record=reported, heard_at=NOW - 0.1)
     return made
 
 

@@ -62,9 +62,11 @@ def basic(text: str) -> dict[str, str]:
 )
 async def test_user_and_password(headers: Mapping[str, str], expected: tuple[int, str]) -> None:
     async with port(authentication=AUTHENTICATION) as at:
-        status, text, told = await send(at, headers=headers)
+        status, text, response_headers = await send(at, headers=headers)
         assert (status, text) == expected
-        assert (told.get("WWW-Authenticate") == 'Basic realm="Patroni"') == (status == 401)
+        assert (response_headers.get("WWW-Authenticate") == 'Basic realm="Patroni"') == (
+            status == 401
+        )
 
 
 @pytest.mark.parametrize("verb", ["GET", "POST"])
@@ -125,7 +127,7 @@ async def test_allowlist(
         assert (status, text) == ((200, "changed") if may else (403, "Access is denied"))
 
 
-async def test_the_address_comes_before_the_password() -> None:
+async def test_the_address_is_checked_before_the_password() -> None:
     async with port(allowlist=["192.0.2.1"], authentication=AUTHENTICATION) as at:
         assert (await send(at, headers=basic("admin:a:pass word")))[0] == 403
     async with port(allowlist=[LOOPBACK], authentication=AUTHENTICATION) as at:

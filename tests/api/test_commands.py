@@ -161,21 +161,21 @@ def test_invalid_commands_are_rejected(agent: Agent) -> None:
     assert_refused(setting, "n1: the new configuration: tttl: unknown key", "ttl")
     for command in ("edit-config", "show-config", "list", "failover"):
         refused = agent.cli(command, "another")
-        assert_refused(refused, f"no cluster 'another' here: {agent.file} belongs to 'demo'")
+        assert_refused(refused, f"wrong cluster name 'another': {agent.file} belongs to 'demo'")
     assert_refused(agent.cli("failover", "--force"), "--candidate: missing")
     for command in ("failover", "switchover"):
         refused = agent.cli(command, "--force", "--candidate", "n1")
-        assert_refused(refused, "--candidate n1: it is the primary already")
+        assert_refused(refused, "--candidate n1: this member is already the primary")
     Path(agent.file).write_text(Path(agent.file).read_text().replace("two", "another"))
-    assert_refused(agent.cli("show-config"), "is this the file of another cluster")
+    assert_refused(agent.cli("show-config"), "check that the file belongs to this cluster")
 
 
 def test_reload_reports_its_result(agent: Agent) -> None:
     agent.reloads = [["namespace was changed"], Refused("a.yml:1: x"), Unavailable("postgres", "?")]
     reload = ("reload", "demo", "n1", "--force")
     result = agent.cli(*reload)
-    said = ["n1: its file was read again", "  namespace was changed"]
-    assert (result.exit_code, result.stdout.splitlines()) == (0, said)
+    expected = ["n1: configuration reloaded", "  namespace was changed"]
+    assert (result.exit_code, result.stdout.splitlines()) == (0, expected)
     result = agent.cli(*reload)
     assert (result.exit_code, result.stderr) == (1, "failed: n1: a.yml:1: x\n")
     result = agent.cli(*reload)
@@ -195,7 +195,9 @@ def test_read_only_commands(agent: Agent) -> None:
         assert agent.cli("dsn", *option).stdout == f"host={LOOPBACK} port=5432\n"
     assert_refused(agent.cli("dsn", "-m", "n9"), "--member n9: no such member; known: n1, n2, n3")
     assert_refused(agent.cli("dsn", "-r", "standby-leader"), "primary: n1")
-    assert_refused(agent.cli("dsn", "-m", "n1", "--read-only"), "--role and --member: give one")
+    assert_refused(
+        agent.cli("dsn", "-m", "n1", "--read-only"), "use only one of --role and --member"
+    )
     rows = json.loads(agent.cli("history", "-f", "json").stdout)
     assert [row.pop("Timestamp")[:2] for row in rows] == ["20", "20"]
     assert rows == [
@@ -221,7 +223,7 @@ def test_list_is_shown_again_until_ctrl_c(agent: Agent) -> None:
         titles = 0
         while titles < 2:
             line = watching.stdout.readline()
-            assert line, "it ended"
+            assert line, "the command has exited"
             titles += "Cluster: demo" in line
         watching.send_signal(signal.SIGINT)
         _, errors = watching.communicate(timeout=30)

@@ -233,7 +233,7 @@ async def test_a_body_beyond_the_limits(there: Agent, body: Any, words: str) -> 
 async def test_only_the_first_errors_are_listed(there: Agent) -> None:
     status, answer = await there.ask("PATCH", MANY)
     assert status == 422
-    assert answer["error"].startswith("15000 mistakes in the new configuration, the first 30")
+    assert answer["error"].startswith("15000 errors in the new configuration, showing the first 30")
     assert answer["error"].count("unknown key") == FINDINGS_MAX
 
 

@@ -29,7 +29,7 @@ from tests.api.members import (
 )
 
 URL = f"http://{LOOPBACK}:8008/patroni"
-"""Is only shown: no test here has an agent asked."""
+"""Only displayed: no test here queries an agent."""
 
 
 def own(document: dict[str, Any]) -> dict[str, Any]:
@@ -202,9 +202,9 @@ def test_timestamps_and_replication_connections() -> None:
     senders = (Walsender(N2.label, True, END, "replicator", "10.0.0.2"), by_socket)
     made = node(primary(), server_version=lambda: 150004)
     made.state.postgres = replace(PRIMARY, started_at=STARTED, walsenders=senders)
-    told = patroni_documents.member(made)
-    assert told["postmaster_start_time"] == str(datetime.fromtimestamp(STARTED, UTC))
-    assert [(r["usename"], r["client_addr"]) for r in told["replication"]] == [
+    reported = patroni_documents.member(made)
+    assert reported["postmaster_start_time"] == str(datetime.fromtimestamp(STARTED, UTC))
+    assert [(r["usename"], r["client_addr"]) for r in reported["replication"]] == [
         ("replicator", "10.0.0.2"),
         ("backup", None),
     ]
@@ -216,9 +216,9 @@ def test_timestamps_and_replication_connections() -> None:
 
     restores = replace(STANDBY, streaming=False, has_restore_command=True, replayed_at=REPLAYED)
     behind = node(standby(postgres=restores))
-    told = patroni_documents.member(behind)
-    assert told["replication_state"] == "in archive recovery"
-    assert told["xlog"]["replayed_timestamp"] == str(datetime.fromtimestamp(REPLAYED, UTC))
+    reported = patroni_documents.member(behind)
+    assert reported["replication_state"] == "in archive recovery"
+    assert reported["xlog"]["replayed_timestamp"] == str(datetime.fromtimestamp(REPLAYED, UTC))
     found = parse_metrics(metrics.render(behind))
     assert found["patroni_xlog_replayed_timestamp"] == REPLAYED
     assert found["patroni_postgres_in_archive_recovery"] == 1
@@ -234,7 +234,7 @@ def test_a_dead_member_is_forgotten_as_patroni_does() -> None:
 
     assert names() == ["n1", "n3"]
     forgotten = status.status(node(made), dict)["forgotten"]
-    assert forgotten == {"n2": "not heard for 31 s; commits or an election may need it"}
+    assert forgotten == {"n2": "no heartbeat for 31 s; commits or a failover may need this member"}
     silent.beat_changed_at = NOW - 5.0
     assert names() == ["n1", "n2", "n3"], "it still writes to the DCS"
     silent.beat_changed_at, made.dcs_ok = NOW - 31.0, False
@@ -325,12 +325,12 @@ async def test_documents_over_http() -> None:
 def test_pending_restart() -> None:
     found = {"max_connections": ("100", "200")}
     subject = node(primary(), pending_restart=found)
-    told = {"max_connections": {"old_value": "100", "new_value": "200"}}
+    reported = {"max_connections": {"old_value": "100", "new_value": "200"}}
     assert patroni_documents.member(subject)["pending_restart"] is True
-    assert patroni_documents.member(subject)["pending_restart_reason"] == told
+    assert patroni_documents.member(subject)["pending_restart_reason"] == reported
     of_n2 = {"pending_restart": True, "pending_restart_reason": {}}
     own, other, third = patroni_documents.cluster(subject, {"n2": of_n2})["members"]
-    assert (own["name"], own["pending_restart_reason"]) == ("n1", told)
+    assert (own["name"], own["pending_restart_reason"]) == ("n1", reported)
     assert other | of_n2 == other
     assert "pending_restart" not in third
     assert parse_metrics(metrics.render(subject))["patroni_pending_restart"] == 1

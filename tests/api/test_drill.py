@@ -39,7 +39,7 @@ def postmaster() -> Iterator[int]:
 
 @contextlib.asynccontextmanager
 async def agent(postmaster: int, *, allowed: bool) -> AsyncIterator[Ask]:
-    """The agent of that postmaster; yields what asks it for a fault."""
+    """The agent of that postmaster; yields a function that requests a fault."""
     member = node(primary(), drill=allowed)
     processes = {"agent": None, "guard": None, "postmaster": postmaster}
     async with served(member, Drill(member, KEY, lambda: processes).routes()) as port:
@@ -84,10 +84,11 @@ async def test_no_fault_is_injected_unless_drills_are_enabled(postmaster: int) -
         await until(lambda: not is_alive(postmaster))
 
 
-async def test_a_refused_partition_says_why(postmaster: int) -> None:
+async def test_a_rejected_partition_reports_the_reason(postmaster: int) -> None:
     async with agent(postmaster, allowed=True) as ask:
         code, error = await ask("partition", NOW)
-        assert (code, error[:41]) == (409, "another member is on this machine (127.0.")
+        assert code == 409
+        assert "another member is on this machine (127.0." in error
 
 
 async def test_killed_processes_die_with_their_children(postmaster: int) -> None:

@@ -42,7 +42,7 @@ def test_at_most_one_member_passes_the_primary_check() -> None:
 
 
 def test_a_frozen_primary_does_not_pass_when_it_wakes() -> None:
-    """Its core has had no event yet that could tell it; only the clock has moved on."""
+    """Its core has not received any event since the freeze; only the clock has advanced."""
     story = Story(lease=2.0)
     agent = story["n1"].agent
     assert agent is not None

@@ -24,8 +24,8 @@ def with_problems() -> State:
     state = primary()
     state.postgres = replace(PRIMARY, problems=(GAP,))
     for member, heard_at in ((N2, NOW), (N3, NOW - 60)):
-        told = record(member, STANDBY, problems=(MISSING,))
-        state.peers[member.name] = Peer(record=told, heard_at=heard_at)
+        reported = record(member, STANDBY, problems=(MISSING,))
+        state.peers[member.name] = Peer(record=reported, heard_at=heard_at)
     return state
 
 

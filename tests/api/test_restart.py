@@ -122,7 +122,7 @@ async def test_a_rejected_restart_reports_the_reason() -> None:
         asked.state.dcs_ok, asked.state.dcs_error = False, "no answer"
         code, text = await asked.ask("/restart/", {})
         assert code == 503
-        assert text.startswith("restart failed: the DCS does not answer (no answer)")
+        assert text.startswith("restart failed: the DCS is unavailable (no answer)")
         assert asked.events == []
 
 
@@ -153,7 +153,7 @@ async def test_conditions(conditions: dict[str, Any], holds: bool) -> None:
 async def test_no_restart_without_pending_parameters_or_a_known_version() -> None:
     async with agent(serving()) as asked:
         assert (await asked.ask("/restart", {"restart_pending": True}))[0] == 503
-        # No server has told its version.
+        # No server has reported its version.
         assert (await asked.ask("/restart", {"postgres_version": "99.0"}))[0] == 503
         assert asked.events == []
 
@@ -240,8 +240,8 @@ async def test_an_aborted_reinitialize_reports_the_reason() -> None:
         state.reinitializing, state.why = None, "an election has begun"
 
     async with agent(healthy_standby(), in_steps(waits, no_more)) as asked:
-        said = "reinitialize failed: an election has begun"
-        assert await asked.ask("/reinitialize") == (503, said)
+        message = "reinitialize failed: an election has begun"
+        assert await asked.ask("/reinitialize") == (503, message)
 
 
 async def test_a_slow_reinitialize_counts_as_started(monkeypatch: pytest.MonkeyPatch) -> None:

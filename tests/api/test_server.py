@@ -201,11 +201,11 @@ async def test_a_silent_channel_is_not_an_idle_connection(monkeypatch: pytest.Mo
     monkeypatch.setattr(server, "IDLE_S", IDLE_S)
     monkeypatch.setattr(server, "WRITE_S", IDLE_S)
     key = derive_key("secret", "demo")
-    heard: list[PeerEvent] = []
+    received: list[PeerEvent] = []
     met = asyncio.Event()
 
     def on_event(event: PeerEvent) -> None:
-        heard.append(event)
+        received.append(event)
         met.set()
 
     agent = PeerChannel("n1", key, lambda event: None)
@@ -217,16 +217,18 @@ async def test_a_silent_channel_is_not_an_idle_connection(monkeypatch: pytest.Mo
             agent.publish(b"first")
             gate.set_peers({"n1": (LOOPBACK, port)})
             async with asyncio.timeout(WITHIN_S):
-                while not any(isinstance(event, PeerMessage) for event in heard):
+                while not any(isinstance(event, PeerMessage) for event in received):
                     met.clear()
                     await met.wait()
                 # Nothing is awaited here but the time in which nothing must happen.
                 await asyncio.sleep(3 * IDLE_S)
                 agent.publish(b"last")
-                while not any(isinstance(e, PeerMessage) and e.payload == b"last" for e in heard):
+                while not any(
+                    isinstance(e, PeerMessage) and e.payload == b"last" for e in received
+                ):
                     met.clear()
                     await met.wait()
-            assert not [event for event in heard if isinstance(event, PeerClosed)]
+            assert not [event for event in received if isinstance(event, PeerClosed)]
         finally:
             await gate.close()
             await agent.close()

@@ -31,7 +31,7 @@ class Agent:
     reloads: list[Exception | Sequence[str]] = field(
         default_factory=list[Exception | Sequence[str]]
     )
-    """How the next ones end."""
+    """The outcomes of the next reloads."""
 
     async def reload(self) -> Sequence[str]:
         end = self.reloads.pop(0)

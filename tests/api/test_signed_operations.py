@@ -47,7 +47,7 @@ class Agent:
     events: list[Event] = field(default_factory=list[Event])
 
     async def post(self, path: str, body: bytes, mac: str | None) -> tuple[int, str]:
-        """The status and the error's sentence."""
+        """The status and the error message."""
         headers = {} if mac is None else {HEADER: mac}
         url = f"http://{LOOPBACK}:{self.port}{path}"
         limit = aiohttp.ClientTimeout(total=5)
@@ -104,7 +104,7 @@ async def test_a_restart_request_cannot_be_replayed() -> None:
         state.dcs_ok = False
         code, error = await asked.ask(RESTART, {"started_at": run_id(state)})
         assert code == 409
-        assert "the DCS does not answer" in error
+        assert "the DCS is unavailable" in error
         assert asked.events == [Restart()]
 
 
@@ -126,14 +126,14 @@ async def test_accept_loss_and_remove() -> None:
     async with agent(alone) as asked:
         body = {"seq": 7, "missing": ["n1", "n3"]}
         code, error = await asked.ask(ACCEPT_LOSS, body)
-        assert code == 409 and "have all commits" in error, "n2 is a synchronous standby"
+        assert code == 409 and "no commits need to be lost" in error, "n2 is a synchronous standby"
         alone.durable = replace(alone.durable, incarnation=replace(N2, id="recloned"))
         assert await asked.ask(ACCEPT_LOSS, body) == (202, "")
         assert asked.events == [AcceptLoss(7, ("n1", "n3"))]
     serving.peer("n3").heard_at = serving.now - 60.0
     async with agent(serving) as asked:
         code, error = await asked.ask(REMOVE, {"name": "n3", "beat": 4})
-        assert code == 409 and "look again" in error
+        assert code == 409 and "n3 has sent a heartbeat in the meantime" in error
         assert await asked.ask(REMOVE, {"name": "n3", "beat": 5}) == (202, "")
         assert asked.events == [Remove("n3", 5)]
 
@@ -213,12 +213,12 @@ async def test_a_body_that_is_not_understood(path: str, asked: object) -> None:
         (standby(), SWITCHOVER, {"term": 3, "candidate": ""}, "n2 is not the primary"),
         (primary(), SWITCHOVER, {"term": 2, "candidate": ""}, "term"),
         (primary(), SWITCHOVER, {"term": 3, "candidate": "n3"}, "n3"),
-        (standby(), ACCEPT_LOSS, {"seq": 6, "missing": []}, "look again"),
-        (standby(), ACCEPT_LOSS, {"seq": 7, "missing": ["n1"]}, "others are missing by now"),
-        (standby(), ACCEPT_LOSS, {"seq": 7, "missing": []}, "n1's agent answers"),
+        (standby(), ACCEPT_LOSS, {"seq": 6, "missing": []}, "state has changed in the meantime"),
+        (standby(), ACCEPT_LOSS, {"seq": 7, "missing": ["n1"]}, "unreachable members has changed"),
+        (standby(), ACCEPT_LOSS, {"seq": 7, "missing": []}, "the agent of n1 is running"),
         (primary(), REMOVE, {"name": "n1", "beat": 5}, "n1 is the primary"),
         (primary(), REMOVE, {"name": "n3", "beat": 5}, "stop its agent"),
-        (standby(), REMOVE, {"name": "n3", "beat": 5}, "only a primary"),
+        (standby(), REMOVE, {"name": "n3", "beat": 5}, "needs a primary that accepts writes"),
         (primary(), RESTORE_DCS, {"seq": 7}, "nothing to restore"),
         (
             with_lost_register(primary()),

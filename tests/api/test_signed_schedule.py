@@ -25,8 +25,8 @@ async def test_each_request_counts_once() -> None:
                 return answer.status, (await answer.json()).get("error", "")
 
         def body(action: str, **asked: Any) -> bytes:
-            told = status(subject, dict)
-            seen = {key: told[key] for key in ("started_at", "schedules")}
+            reported = status(subject, dict)
+            seen = {key: reported[key] for key in ("started_at", "schedules")}
             return json.dumps({"action": action, "asked": asked, **seen}).encode()
 
         restart = body("restart", schedule=LATER)

@@ -121,7 +121,7 @@ def aborts(state: State, event: Event) -> None:
 
     def ends() -> None:
         state.switchover, state.switchovers_ended = None, state.switchovers_ended + 1
-        state.switchover_failure = "its candidate cannot take over any more"
+        state.switchover_failure = "the candidate can no longer take over"
 
     asyncio.get_running_loop().call_later(0.2, ends)
 
@@ -163,10 +163,10 @@ async def test_switchover_and_failover_succeed(
     path: str, body: Any, event: Event, text: str
 ) -> None:
     async with agent(ready_for_switchover(), takes_over) as asked:
-        code, said = await asked.ask(path, body)
+        code, message = await asked.ask(path, body)
         assert code == 200
-        assert said.startswith(text)
-        assert said.endswith(' over to "n2"')
+        assert message.startswith(text)
+        assert message.endswith(' over to "n2"')
         assert asked.events == [event]
 
 
@@ -186,7 +186,12 @@ async def test_response_names_a_primary_other_than_the_candidate() -> None:
         ("/switchover", {"leader": "n2"}, 412, "leader name does not match"),
         ("/switchover", {"leader": "n1", "candidate": "n9"}, 412, "candidate does not exists"),
         ("/failover", {"candidate": "n1"}, 412, "n1 is already the leader"),
-        ("/switchover", {"leader": "n1", "candidate": "n3"}, 412, "n3 does not have all commits"),
+        (
+            "/switchover",
+            {"leader": "n1", "candidate": "n3"},
+            412,
+            "n3 is not a synchronous standby",
+        ),
         ("/switchover", {"leader": "n1", "scheduled_at": "soon"}, 422, "Unable to parse scheduled"),
         ("/switchover", {"leader": "n1", "scheduled_at": LATER[:-6]}, 400, "Timezone information"),
         ("/switchover", {"leader": "n1", "scheduled_at": PAST}, 422, "Cannot schedule switchover"),
@@ -222,8 +227,8 @@ async def test_a_switchover_is_scheduled_and_cancelled() -> None:
         none = await asked.ask("/switchover", {}, "DELETE")
         assert none == (404, "no switchover is scheduled")
         asked.later.fails = Unavailable("dcs", "silent")
-        said = "failed to write failover key into DCS: dcs: silent"
-        assert await asked.ask("/switchover", body) == (503, said)
+        message = "failed to write failover key into DCS: dcs: silent"
+        assert await asked.ask("/switchover", body) == (503, message)
         assert (await asked.ask("/switchover", {}, "DELETE"))[0] == 503
         asked.later.fails = Refused("changed")
         assert await asked.ask("/switchover", {}, "DELETE") == (409, "changed")
@@ -249,7 +254,7 @@ async def test_an_aborted_switchover_reports_the_reason() -> None:
         began = time.monotonic()
         code, text = await asked.ask("/switchover", {"leader": "n1"})
         assert code == 503
-        assert text == "Switchover failed: its candidate cannot take over any more"
+        assert text == "Switchover failed: the candidate can no longer take over"
         assert time.monotonic() - began < 1.5
 
 
@@ -266,11 +271,11 @@ async def test_switchover_fails_if_the_old_primary_serves_again() -> None:
     state = standby()
 
     async def begin(api_url: str, asked: Switchover) -> None:
-        said = state.peers["n1"]
-        served_before, said.record = said.record, record(N1, STANDBY)
+        peer = state.peers["n1"]
+        served_before, peer.record = peer.record, record(N1, STANDBY)
 
         def again() -> None:
-            said.record = served_before
+            peer.record = served_before
 
         asyncio.get_running_loop().call_later(0.3, again)
 
@@ -284,8 +289,8 @@ async def test_switchover_fails_if_the_old_primary_serves_again() -> None:
 
 async def test_a_standby_forwards_the_request_to_the_primary() -> None:
     leader = ready_for_switchover()
-    told: list[Event] = []
-    async with served(node(leader), operations(node(leader), told.append).routes()) as port:
+    posted: list[Event] = []
+    async with served(node(leader), operations(node(leader), posted.append).routes()) as port:
         state = standby()
         peer = state.peers["n1"]
         assert peer.record
@@ -300,10 +305,10 @@ async def test_a_standby_forwards_the_request_to_the_primary() -> None:
 
         async with agent(state, ask=begin) as asked:
             code, text = await asked.ask("/switchover", {"leader": "n1", "candidate": "n3"})
-            assert (code, told) == (412, [])
-            assert "n3 does not have all commits" in text
+            assert (code, posted) == (412, [])
+            assert "n3 is not a synchronous standby" in text
             answer = await asked.ask("/switchover", {"leader": "n1"})
-            assert told == [Switchover(3, "")]
+            assert posted == [Switchover(3, "")]
             assert answer == (200, 'Successfully switched over to "n2"')
 
 

@@ -143,7 +143,7 @@ async def test_certificates_of_clients(
 async def test_ctl_configures_the_client_context(
     authority: Authority, agent: tuple[Path, Path], place: Path
 ) -> None:
-    """Another authority's certificate, and a name that it is not for."""
+    """Another CA's certificate, and a name that it is not for."""
     other = Authority(place, "other")
     elsewhere = other.issue("elsewhere", "DNS:db.example")
     own = authority.issue("client")
@@ -153,7 +153,7 @@ async def test_ctl_configures_the_client_context(
     sections: dict[str, dict[str, Any]] = {
         "insecure": {"insecure": True},
         "by name": {"cacert": str(other.file)},
-        "whole": {
+        "complete": {
             "insecure": True,
             "certfile": str(own[0]),
             "keyfile": str(locked),
@@ -169,9 +169,9 @@ async def test_ctl_configures_the_client_context(
             assert refused is not None
             with pytest.raises(aiohttp.ClientError):
                 await asked(at, refused)
-        whole = clients["whole"]
-        assert whole is not None
-        assert (await asked(at, whole))[0] == 200
+        complete = clients["complete"]
+        assert complete is not None
+        assert (await asked(at, complete))[0] == 200
 
 
 @pytest.mark.parametrize(
@@ -276,7 +276,7 @@ async def test_the_peer_channel_works_over_tls(
 async def test_a_peer_that_is_killed_is_known_to_be_gone(
     authority: Authority, agent: tuple[Path, Path]
 ) -> None:
-    """Its kernel says so, without a goodbye of TLS."""
+    """Its kernel closes the connection, without a TLS close_notify."""
     rest = security(authority, agent, verify_client="required")
     one = Peer("n1", rest)
     async with one.started() as at:
@@ -315,7 +315,7 @@ async def test_an_agent_with_an_untrusted_certificate_cannot_connect(
         one.channel.set_peers({"n2": (LOOPBACK, at_two)})
         two.channel.set_peers({"n1": (LOOPBACK, at_one)})
         await until(
-            "n1 was turned away", lambda: "cannot connect" in one.channel.reasons().get("n2", "")
+            "n1 is rejected", lambda: "could not connect" in one.channel.reasons().get("n2", "")
         )
         assert not any(isinstance(e, PeerConnected) for e in (*one.events, *two.events))
 
@@ -328,7 +328,10 @@ async def test_an_agent_without_tls_reports_the_failed_connection(
     async with one.started() as at_one, two.started() as at_two:
         one.channel.set_peers({"n2": (LOOPBACK, at_two)})
         two.channel.set_peers({"n1": (LOOPBACK, at_one)})
-        await until("n1 says why", lambda: "cannot connect" in one.channel.reasons().get("n2", ""))
+        await until(
+            "n1 reports the reason",
+            lambda: "could not connect" in one.channel.reasons().get("n2", ""),
+        )
 
 
 def renew(files: Sequence[Path], new: Sequence[Path]) -> None:
@@ -337,7 +340,7 @@ def renew(files: Sequence[Path], new: Sequence[Path]) -> None:
 
 
 @pytest.mark.parametrize("section", ["restapi", "ctl"])
-async def test_renewed_files_count_for_the_next_connection(
+async def test_renewed_files_apply_to_the_next_connection(
     tmp_path: Path, section: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     old, new = Authority(tmp_path, "old"), Authority(tmp_path, "new")
@@ -353,7 +356,7 @@ async def test_renewed_files_count_for_the_next_connection(
         renewed = new.issue("renewed")
         renew(own[:1], renewed[:1])
         assert (await asked(at, client))[0] == 200, "a certificate whose key has not come yet"
-        assert "the earlier certificates stay in use: restapi.certfile" in caplog.text
+        assert "keeping the previous ones: restapi.certfile" in caplog.text
         renew((*own, *other, old.file), (*renewed, *renewed, new.file))
         assert (await asked(at, client))[0] == 200
         current = anonymous_client(new)

@@ -1,6 +1,6 @@
-"""A peer as a process of its own: prints its port, and says that it is alive until it is killed.
+"""A peer as a process of its own: prints its port, and sends heartbeats until it is killed.
 
-Arguments: its name, the port of n1, certificate, key, authorities.
+Arguments: its name, the port of n1, certificate, key, CA file.
 """
 
 import asyncio

@@ -37,7 +37,7 @@ def agent(file: Path) -> int:
         "primary": "n1",
         "serving": False,
         "why": "no primary yet",
-        "succession": "nobody could take over now",
+        "succession": "no standby could take over now",
         "if_dies": {},
         "members": [{"name": config.name, "state": "running", "role": "replica"}],
     }

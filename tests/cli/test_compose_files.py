@@ -32,9 +32,9 @@ def test_haproxy_cfg_is_up_to_date(
 
 @pytest.mark.parametrize("name", NODES)
 def test_the_files_pass_config_check(name: str) -> None:
-    said = pgregent("config", "check", str(COMPOSE / name))
-    assert "ZooKeeper zoo:2181" in said
-    assert "warning" not in said
+    output = pgregent("config", "check", str(COMPOSE / name))
+    assert "ZooKeeper zoo:2181" in output
+    assert "warning" not in output
 
 
 def test_pgadmin_knows_both_nodes_and_the_entry_point() -> None:

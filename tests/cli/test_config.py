@@ -42,10 +42,10 @@ def test_the_example_files_pass() -> None:
 
 def test_downtime_is_estimated_from_the_settings(tmp_path: Path) -> None:
     file = variant(tmp_path, "tags:", "pgregent: {suspect_after: 4}\ntags:")
-    (line,) = [text for text in check(file).stdout.splitlines() if "cut off (silence)" in text]
+    (line,) = [text for text in check(file).stdout.splitlines() if "host freezes" in text]
     assert line.split("  ")[-2:] == [
         "about 4.5 s",
-        "the node of the primary frozen or cut off (silence): suspect_after 4 s + takeover",
+        "primary's host freezes, loses power or is cut off: suspect_after 4 s + takeover",
     ]
 
 
@@ -56,16 +56,16 @@ def test_all_errors_of_all_files_are_reported(tmp_path: Path) -> None:
     assert done.exit_code == 2
     assert "member postgresql1" in done.stdout
     assert f"{file}:39: postgresql.data_dri: unknown key; did you mean" in done.stderr
-    assert f"{file}:36: postgresql.data_dir: missing, expected the data directory" in done.stderr
-    assert f"cannot read the configuration {missing}" in done.stderr
+    assert f"{file}:36: postgresql.data_dir: missing, expected the absolute path" in done.stderr
+    assert f"could not read configuration file {missing}" in done.stderr
 
 
-def test_a_pg_hba_that_keeps_standbys_out_is_the_first_warning(tmp_path: Path) -> None:
+def test_a_pg_hba_that_rejects_standbys_is_the_first_warning(tmp_path: Path) -> None:
     done = check(
         variant(tmp_path, "\npostgresql:", "\npostgresql:\n pg_hba: [host all all all md5]")
     )
     assert done.exit_code == 0, done.output
-    assert "lets replicator in from no other host" in done.stdout.split("  warning: ")[1]
+    assert "replicator cannot connect from other hosts" in done.stdout.split("  warning: ")[1]
 
 
 def test_what_an_agent_would_refuse_is_refused(tmp_path: Path) -> None:
@@ -112,8 +112,8 @@ def test_a_copied_file_has_the_address_of_another_member(tmp_path: Path) -> None
     done = check(SEED / "postgres0.yml", SEED / "postgres1.yml", link, copied)
     assert done.exit_code == 2
     for key, port in (("postgresql.connect_address", 5432), ("restapi.connect_address", 8008)):
-        why = f"found pg-master:{port}, which is {key} in {SEED / 'postgres0.yml'}: expected an"
-        assert f"{copied}: {key}: {why} address of its own" in done.stderr
+        why = f"found pg-master:{port}, which is also {key} in {SEED / 'postgres0.yml'}"
+        assert f"{copied}: {key}: {why}: give each member its own address" in done.stderr
     assert str(link) not in done.stderr
 
 
@@ -128,16 +128,19 @@ def test_all_errors_are_reported_before_warnings(tmp_path: Path) -> None:
     lines = {line.split(":")[0]: n for n, line in reversed([*enumerate(text.splitlines(), 1)])}
     done = check(file)
     assert done.exit_code == 2
-    said = [line.removeprefix(f"{file}:") for line in done.stderr.splitlines()]
+    messages = [line.removeprefix(f"{file}:") for line in done.stderr.splitlines()]
     for place, words in (
         ("   ttl", 'bootstrap.dcs.ttl: found "fast"'),
         ("       fsync", "postgresql.parameters.fsync: found off"),
         ("       work_mem", "postgresql.parameters: PostgreSQL would not start: invalid value"),
         ("consul", "consul: not supported yet"),
     ):
-        assert [one for one in said if one.startswith(f"{lines[place]}: {words}")], (words, said)
-    warnings = [n for n, line in enumerate(said) if line.startswith("warning: ")]
-    assert warnings == list(range(min(warnings), len(said)))
+        assert [one for one in messages if one.startswith(f"{lines[place]}: {words}")], (
+            words,
+            messages,
+        )
+    warnings = [n for n, line in enumerate(messages) if line.startswith("warning: ")]
+    assert warnings == list(range(min(warnings), len(messages)))
     assert "unix_sokket: no effect: the installed PostgreSQL does not recognize" in done.stderr
     assert "archive_command: `test ! -f … && cp` has two faults" in done.stderr
 

@@ -79,7 +79,7 @@ def test_a_reader_that_went_away_does_not_raise() -> None:
     printer.show(own_event("progress", "unheard"))
 
 
-def test_people_get_the_connection_strings_and_what_to_try(
+def test_text_output_has_connection_strings_and_suggestions(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     members = [{"name": "n1", "api_url": "http://127.0.0.1:8008"}]

@@ -30,8 +30,8 @@ ELECTING: dict[str, Any] = {
     "serving": False,
     "term": 3,
     "register": {"seq": 7, "round": 4, "term": 3, "electing": True},
-    "why": "an election is under way (round 4): n2 is gone",
-    "succession": "nobody could take over from n2: that takes 2 of n1, n3 (eligible, running)",
+    "why": "an election is in progress (round 4): n2 is gone",
+    "succession": "no standby could take over from n2: a failover needs 2 of n1, n3 to be running",
     "members": [],
 }
 
@@ -57,8 +57,8 @@ class Handler(BaseHTTPRequestHandler):
     server: Agent
 
     def do_GET(self) -> None:
-        told = self.server.statuses
-        self._answer(200, told.pop(0) if len(told) > 1 else told[0])
+        statuses = self.server.statuses
+        self._answer(200, statuses.pop(0) if len(statuses) > 1 else statuses[0])
 
     def do_POST(self) -> None:
         self.server.requests += 1
@@ -98,17 +98,17 @@ def test_there_is_no_primary(agent: Agent, place: Path, status: Any):
     result = failover(agent, place, status)
     assert (result.exit_code, agent.requests) == (1, 0), result.output
     assert "waiting for a primary to be elected: an election is" in result.stderr
-    assert "nobody could take over from n2: that takes 2 of n1, n3" in result.stderr
+    assert "no standby could take over from n2: a failover needs 2 of n1, n3" in result.stderr
 
 
 def test_the_primary_cancels_the_switchover(agent: Agent, place: Path):
-    under_way = {**SERVING, "switchover": True}
+    in_progress = {**SERVING, "switchover": True}
     # The first requests discover the members and the primary.
-    given_up = {**SERVING, "switchovers_ended": 1, "switchover_failure": "n3 has left"}
-    result = failover(agent, place, SERVING, SERVING, SERVING, under_way, given_up)
+    cancelled = {**SERVING, "switchovers_ended": 1, "switchover_failure": "n3 was shut down"}
+    result = failover(agent, place, SERVING, SERVING, SERVING, in_progress, cancelled)
     assert (result.exit_code, agent.requests) == (1, 1), result.output
     assert "n1 is still the primary after" in result.stderr
-    assert result.stderr.rstrip().endswith("n3 has left")
+    assert result.stderr.rstrip().endswith("n3 was shut down")
 
 
 def test_another_member_became_primary(agent: Agent, place: Path):

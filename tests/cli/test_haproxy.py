@@ -95,7 +95,7 @@ def test_two_members_with_one_address(place: Path, key: str):
     Path(b).write_text(Path(b).read_text().replace(f"b:{port}", f"a:{port}"))
     refused = run("config", a, b).exception
     assert isinstance(refused, Refused)
-    assert f"{b}: {key}: found a:{port}, which is {key} in {a}" in str(refused)
+    assert f"{b}: {key}: found a:{port}, which is also {key} in {a}" in str(refused)
 
 
 def with_tls(file: str, section: str) -> str:
@@ -157,7 +157,7 @@ def test_watcher_logs_unreachable_agents_and_exits_on_sigterm(place: Path):
         )
     try:
         deadline = time.monotonic() + 20
-        while f"a at {address}: cannot connect" not in log.read_text():
+        while f"a at {address}: could not connect" not in log.read_text():
             assert time.monotonic() < deadline, log.read_text()
             time.sleep(0.02)
         watch.send_signal(signal.SIGTERM)

@@ -39,7 +39,7 @@ def run(*arguments: str) -> Result:
 
 def test_haproxy_holds_for_as_long_as_the_files_say(place: Path) -> None:
     files = [write(place, "a", 2.4), write(place, "b", 2.4)]
-    assert "A client is held for 2.4 s" in run(*files).stdout
+    assert "Hold a new connection for up to 2.4 s" in run(*files).stdout
     assert "retries 30\n" in run(*files).stdout
     assert "retries 100\n" in run(*files, "--hold", "8").stdout
 

@@ -47,10 +47,10 @@ def test_optional_columns_are_shown_if_a_member_has_a_value():
 
 
 def test_an_expired_member_is_listed_only_if_its_agent_answers():
-    told = {**N1, "forgotten": {"n2": "not heard for 40 s"}}
-    rows = member_rows(TARGET, Statuses({"n1": told, "n2": None}))
+    reported = {**N1, "forgotten": {"n2": "no heartbeat for 40 s"}}
+    rows = member_rows(TARGET, Statuses({"n1": reported, "n2": None}))
     assert [row["Member"] for row in rows] == ["n1"]
-    rows = member_rows(TARGET, Statuses({"n1": told, "n2": {"name": "n2"}}))
+    rows = member_rows(TARGET, Statuses({"n1": reported, "n2": {"name": "n2"}}))
     assert [row["Member"] for row in rows] == ["n1", "n2"]
 
 

@@ -92,7 +92,7 @@ def test_a_missing_or_old_postgresql_is_refused(tmp_path: Path) -> None:
     for name in REQUIRED:
         (tmp_path / name).write_text("#!/bin/sh\necho 'postgres (PostgreSQL) 9.6.24'\n")
         (tmp_path / name).chmod(0o755)
-    with pytest.raises(Refused, match=r"holds PostgreSQL 9.6"):
+    with pytest.raises(Refused, match=r"contains PostgreSQL 9.6"):
         plan.choose_server(tmp_path)
 
 

@@ -212,8 +212,8 @@ def test_list_why_ps_and_dsn_show_the_agents_status(ups: Callable[..., Up]) -> N
         assert [row["Member"] for row in rows] == ["n1", "n2", "n3"]
         assert rows[0]["Host"] == f"127.0.0.1:{cluster.nodes[0].port}"
         assert rows[2]["Why"] == "its agent does not answer"
-        assert "nobody could take over now" in run("list", *directory).stdout
-        assert "nobody could take over now" in run("why", *directory).stdout
+        assert "no standby could take over now" in run("list", *directory).stdout
+        assert "no standby could take over now" in run("why", *directory).stdout
         assert "n3: its agent does not answer" in run("why", *directory).stdout
     finally:
         os.kill(agent, signal.SIGCONT)

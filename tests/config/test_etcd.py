@@ -104,8 +104,8 @@ def test_the_v2_section_is_read_with_one_warning(
     assert config is not None, found
     assert config.etcd3 is not None
     assert config.etcd3.members == (HostPort("a", 2379), HostPort("b", 2379))
-    (remark,) = [one for one in found if one.text.startswith("read as `etcd3`")]
-    assert (remark.key, remark.variable) == where
+    (warning,) = [one for one in found if one.text.startswith("read as `etcd3`")]
+    assert (warning.key, warning.variable) == where
 
 
 def test_url_hosts_and_host_have_patronis_precedence() -> None:

@@ -14,16 +14,16 @@ from tests.config.test_warnings import with_key
 
 
 def found(key: str, value: Any = "x") -> tuple[bool, Finding]:
-    config, said = check_config(with_key(key, value))
-    (one,) = said
+    config, findings = check_config(with_key(key, value))
+    (one,) = findings
     return config is not None, one
 
 
 @pytest.mark.parametrize("key", IGNORED_KEYS)
 def test_an_ignored_key_gets_one_warning(key: str) -> None:
-    accepted, remark = found(key)
-    assert (accepted, remark.key, remark.text) == (True, key, f"{NO_EFFECT}: {IGNORED_KEYS[key]}")
-    assert remark.line
+    accepted, warning = found(key)
+    assert (accepted, warning.key, warning.text) == (True, key, f"{NO_EFFECT}: {IGNORED_KEYS[key]}")
+    assert warning.line
 
 
 @pytest.mark.parametrize(
@@ -42,16 +42,16 @@ def test_an_ignored_key_gets_one_warning(key: str) -> None:
     ],
 )
 def test_an_unknown_key_gets_one_warning(key: str, hint: str) -> None:
-    accepted, remark = found(key)
+    accepted, warning = found(key)
     assert accepted
-    assert (remark.key, remark.text) == (
+    assert (warning.key, warning.text) == (
         key,
         f"{NO_EFFECT}: unknown key, which Patroni ignores too{hint}",
     )
 
 
 @pytest.mark.parametrize(
-    ("key", "meant"),
+    ("key", "suggested"),
     [
         ("pgregent.leese", "lease"),
         ("bootstrap.dcs.synchronus_mode", "synchronous_mode"),
@@ -62,37 +62,37 @@ def test_an_unknown_key_gets_one_warning(key: str, hint: str) -> None:
         ("tags.nofailoverr", "nofailover"),
     ],
 )
-def test_a_key_whose_loss_would_be_dangerous_is_refused(key: str, meant: str) -> None:
-    accepted, mistake = found(key)
+def test_a_key_whose_loss_would_be_dangerous_is_refused(key: str, suggested: str) -> None:
+    accepted, error = found(key)
     assert not accepted
-    assert (mistake.key, mistake.text) == (key, f'unknown key; did you mean "{meant}"?')
+    assert (error.key, error.text) == (key, f'unknown key; did you mean "{suggested}"?')
 
 
 def test_a_misplaced_synchronous_mode_says_what_it_costs() -> None:
-    accepted, remark = found("postgresql.synchronous_mode", "on")
+    accepted, warning = found("postgresql.synchronous_mode", "on")
     assert accepted
-    assert 'can lose commits; move this key to "bootstrap.dcs.synchronous_mode"' in remark.text
+    assert 'can lose commits; move this key to "bootstrap.dcs.synchronous_mode"' in warning.text
 
 
 def test_nothing_is_lost_if_the_right_key_is_given_too() -> None:
     text = MINIMAL + "bootstrap: {synchronous_mode: on, dcs: {synchronous_mode: on}}\n"
-    config, (remark,) = check_config(text)
+    config, (warning,) = check_config(text)
     assert config is not None
-    assert remark.key == "bootstrap.synchronous_mode"
+    assert warning.key == "bootstrap.synchronous_mode"
 
 
 def test_a_disabled_unsupported_feature_is_accepted() -> None:
     text = "citus:\nbootstrap: {dcs: {standby_cluster: {}}}\n"
-    config, said = check_config(MINIMAL + text)
-    assert (config is not None, said) == (True, ())
+    config, findings = check_config(MINIMAL + text)
+    assert (config is not None, findings) == (True, ())
 
 
 def test_roles_of_the_environment_are_not_created() -> None:
     environ = {"PATRONI_approle_PASSWORD": "s3cret", "PATRONI_approle_OPTIONS": "createdb"}
-    config, (remark,) = check_config(MINIMAL, environ)
+    config, (warning,) = check_config(MINIMAL, environ)
     assert config is not None
-    assert remark.variable == "PATRONI_approle_PASSWORD"
-    assert "no roles are created" in remark.text
+    assert warning.variable == "PATRONI_approle_PASSWORD"
+    assert "no roles are created" in warning.text
 
 
 def test_patronis_dynamic_configuration_may_have_ignored_keys() -> None:

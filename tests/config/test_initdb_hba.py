@@ -29,10 +29,10 @@ def initdb(local: str, host: str) -> tuple[str, ...]:
 def lines(text: str) -> tuple[tuple[str, ...], list[str]]:
     config, found = check_config(text)
     assert config is not None, found
-    remarks = [one.key for one in found if "md5" not in one.text]
+    warnings = [one.key for one in found if "md5" not in one.text]
     return build_server_config(
         config, initial_dynamic_config(config), Path("/"), None
-    ).initial_hba, remarks
+    ).initial_hba, warnings
 
 
 @pytest.mark.parametrize(
@@ -47,8 +47,8 @@ def lines(text: str) -> tuple[tuple[str, ...], list[str]]:
 )
 def test_lines_are_added_to_those_of_initdb(options: str, expected: tuple[str, ...]) -> None:
     bootstrap = f"bootstrap: {{initdb: {options}, pg_hba: [{OURS[0]}]}}\n"
-    remarks = ["bootstrap.pg_hba"] if options == "[]" else []
-    assert lines(MINIMAL + bootstrap) == ((*expected, *OURS), remarks)
+    warnings = ["bootstrap.pg_hba"] if options == "[]" else []
+    assert lines(MINIMAL + bootstrap) == ((*expected, *OURS), warnings)
 
 
 def test_other_lines_take_the_place_of_all() -> None:

@@ -31,8 +31,8 @@ def read(text: str) -> tuple[AgentConfig, list[str]]:
     ],
 )
 def test_postgresql_listens_on_5432_if_no_port_is_given(listen: str, host: str, port: int) -> None:
-    config, said = read(MINIMAL.replace(LISTEN, f"listen: {listen}"))
-    assert (config.postgresql.listen, said) == (HostPort(host, port), [])
+    config, warnings = read(MINIMAL.replace(LISTEN, f"listen: {listen}"))
+    assert (config.postgresql.listen, warnings) == (HostPort(host, port), [])
 
 
 def test_an_api_without_a_host_listens_everywhere() -> None:
@@ -42,14 +42,14 @@ def test_an_api_without_a_host_listens_everywhere() -> None:
 
 def test_connect_address_is_derived_from_the_other_section() -> None:
     text = MINIMAL.replace(LISTEN, "listen: '*:5433'").replace("127.0.0.1:8008", "db1:8008")
-    config, said = read(text)
+    config, warnings = read(text)
     assert config.postgresql.address == HostPort("db1", 5433)
-    assert said == [
+    assert warnings == [
         "postgresql.connect_address: not set: using db1:5433, derived from restapi.listen"
     ]
-    config, said = read(text.replace("'*:5433'", "db1:5433\n  connect_address: 0.0.0.0:5433"))
+    config, warnings = read(text.replace("'*:5433'", "db1:5433\n  connect_address: 0.0.0.0:5433"))
     assert config.postgresql.address == HostPort("db1", 5433)
-    assert "found the wildcard address" in said[0]
+    assert "found the wildcard address" in warnings[0]
 
 
 def test_a_host_without_an_address_is_refused() -> None:
@@ -66,8 +66,8 @@ def test_logins_in_patronis_older_places() -> None:
         .replace("  authentication:\n    superuser", "  name: n7\n  pg_rewind")
         .replace("    replication", "  replication")
     )
-    config, said = read(text)
-    assert (config.name, said) == ("n7", [])
+    config, warnings = read(text)
+    assert (config.name, warnings) == ("n7", [])
     assert config.restapi.authentication is not None
     assert config.restapi.authentication.username == "me"
     assert config.restapi.authentication.password.get_secret_value() == "on:e"
@@ -78,14 +78,14 @@ def test_logins_in_patronis_older_places() -> None:
 
 def test_only_the_replication_password_is_needed() -> None:
     one, two = ", password: s3cret-one", ", password: s3cret-two"
-    config, said = read(MINIMAL.replace(one, ""))
-    assert (config.postgresql.authentication.superuser.secret, said) == ("", [])
+    config, warnings = read(MINIMAL.replace(one, ""))
+    assert (config.postgresql.authentication.superuser.secret, warnings) == ("", [])
     superuser = "    superuser: {username: postgres, password: s3cret-one}\n"
-    config, said = read(MINIMAL.replace(superuser, ""))
+    config, warnings = read(MINIMAL.replace(superuser, ""))
     assert config.postgresql.authentication.superuser.username == "postgres"
-    assert said == ["postgresql.authentication.superuser.username: not set: using postgres"]
-    _, (remark,) = read(MINIMAL.replace(two, ""))
-    assert "the agents have no key" in remark
+    assert warnings == ["postgresql.authentication.superuser.username: not set: using postgres"]
+    _, (warning,) = read(MINIMAL.replace(two, ""))
+    assert "the agents have no key" in warning
     login = {"PATRONI_RESTAPI_USERNAME": "admin", "PATRONI_RESTAPI_PASSWORD": "s3cret"}
     config, found = check_config(MINIMAL.replace(two, ""), login)
     assert config is None
@@ -93,16 +93,16 @@ def test_only_the_replication_password_is_needed() -> None:
 
 
 def test_a_password_of_digits_is_text() -> None:
-    config, said = read(MINIMAL.replace("s3cret-one", "123456"))
-    assert (config.postgresql.authentication.superuser.secret, said) == ("123456", [])
+    config, warnings = read(MINIMAL.replace("s3cret-one", "123456"))
+    assert (config.postgresql.authentication.superuser.secret, warnings) == ("123456", [])
 
 
 def test_members_own_keys_may_stand_in_the_dynamic_configuration() -> None:
     shared = "bootstrap: {dcs: {postgresql: {callbacks: {on_start: /a}, use_unix_socket: on}}}\n"
-    config, said = read(MINIMAL + shared)
+    config, warnings = read(MINIMAL + shared)
     assert config.postgresql.callbacks.on_start == "/a"
     assert config.postgresql.use_unix_socket
-    assert [text.partition(": ")[2][:26] for text in said] == [
+    assert [text.partition(": ")[2][:26] for text in warnings] == [
         "read as postgresql.callbac",
         "read as postgresql.use_uni",
     ]
@@ -114,9 +114,9 @@ def test_members_own_keys_may_stand_in_the_dynamic_configuration() -> None:
     "methods", ["[basebackup]", "basebackup", "{basebackup: {checkpoint: fast}}"]
 )
 def test_pg_basebackup_as_a_replica_method(methods: str) -> None:
-    config, said = read(MINIMAL + f"  create_replica_methods: {methods}\n")
+    config, warnings = read(MINIMAL + f"  create_replica_methods: {methods}\n")
     assert config.postgresql.create_replica_methods == (ReplicaMethod("basebackup"),)
-    assert said == []
+    assert warnings == []
 
 
 def test_a_replica_method_is_a_section_with_a_command() -> None:
@@ -134,21 +134,21 @@ def test_a_replica_method_is_a_section_with_a_command() -> None:
 
 def test_recovery_conf_and_its_place_among_the_parameters() -> None:
     given = "{restore_command: a, recovery_min_apply_delay: 5, recovery_target_timeline: latest}"
-    config, said = read(MINIMAL + f"  recovery_conf: {given}\n")
+    config, warnings = read(MINIMAL + f"  recovery_conf: {given}\n")
     dcs = config.bootstrap.dcs
-    assert (config.restore_command(dcs), said) == ("a", [])
+    assert (config.restore_command(dcs), warnings) == ("a", [])
     assert config.server_parameters(dcs) == {"recovery_min_apply_delay": "5"}
     shared = "bootstrap: {dcs: {postgresql: {parameters: {restore_command: b}}}}\n"
-    config, said = read(MINIMAL + shared)
-    assert (config.restore_command(config.bootstrap.dcs), said) == ("b", [])
-    _, said = read(MINIMAL + "  recovery_conf: {recovery_target_time: now}\n")
-    assert "no effect: the agent sets this parameter" in said[0]
+    config, warnings = read(MINIMAL + shared)
+    assert (config.restore_command(config.bootstrap.dcs), warnings) == ("b", [])
+    _, warnings = read(MINIMAL + "  recovery_conf: {recovery_target_time: now}\n")
+    assert "no effect: the agent sets this parameter" in warnings[0]
 
 
 def test_initdb_makes_a_cluster_where_the_method_has_no_command() -> None:
     for method in ("initdb", "barman"):
-        _, said = read(MINIMAL + f"bootstrap: {{method: {method}}}\n")
-        assert said == [
+        _, warnings = read(MINIMAL + f"bootstrap: {{method: {method}}}\n")
+        assert warnings == [
             "bootstrap.method: no effect: without a `command`, initdb creates the cluster"
         ]
 
@@ -158,13 +158,13 @@ RESTORE = "bootstrap: {{method: mine, mine: {{command: {}, colour: 1, recovery_c
 
 def test_a_command_that_restores_a_backup() -> None:
     recovery = "{recovery_target_time: 2026-12-18 16:52:00+01, recovery_target_action: shutdown}"
-    config, said = read(MINIMAL + RESTORE.format("a b", recovery))
+    config, warnings = read(MINIMAL + RESTORE.format("a b", recovery))
     found = config.bootstrap.method
     assert found is not None
     assert found.method.command == ("a", "b", "--colour=1")
     assert found.recovery == {"recovery_target_time": "2026-12-18 16:52:00+01:00"}
     key = "bootstrap.mine.recovery_conf.recovery_target_action"
-    assert said == [f"{key}: no effect: recovery always ends with a promotion"]
+    assert warnings == [f"{key}: no effect: recovery always ends with a promotion"]
 
 
 @pytest.mark.parametrize(
@@ -196,9 +196,11 @@ def test_keys_may_be_directly_below_the_root() -> None:
 
 
 def test_the_last_duplicate_key_wins() -> None:
-    config, said = read("scope: a\n" + MINIMAL)
+    config, warnings = read("scope: a\n" + MINIMAL)
     assert config.scope == "demo"
-    assert said == ["scope: given twice, first in line 1: the last value is used, as in Patroni"]
+    assert warnings == [
+        "scope: given twice, first in line 1: the last value is used, as in Patroni"
+    ]
 
 
 def test_mappings_in_the_environment_may_lack_their_braces() -> None:
@@ -216,9 +218,9 @@ def test_relative_paths_count_from_the_working_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    config, said = read(MINIMAL.replace("/srv/demo/data", "data/n1"))
+    config, warnings = read(MINIMAL.replace("/srv/demo/data", "data/n1"))
     assert config.postgresql.data_dir == tmp_path / "data" / "n1"
-    assert [one.split(": ")[:2] for one in said] == [["postgresql.data_dir", "found data/n1"]]
+    assert [one.split(": ")[:2] for one in warnings] == [["postgresql.data_dir", "found data/n1"]]
 
 
 @pytest.mark.parametrize(

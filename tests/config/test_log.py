@@ -11,8 +11,8 @@ from tests.config.test_load import MINIMAL
 
 
 def found(log: dict[str, Any], **environ: str) -> tuple[Log | None, list[tuple[str, str]]]:
-    config, said = check_config(MINIMAL + yaml.safe_dump({"log": log}), environ)
-    return config.log if config else None, [(f.key, f.text) for f in said]
+    config, findings = check_config(MINIMAL + yaml.safe_dump({"log": log}), environ)
+    return config.log if config else None, [(f.key, f.text) for f in findings]
 
 
 def test_patronis_section_is_read() -> None:
@@ -21,9 +21,9 @@ def test_patronis_section_is_read() -> None:
         "  format: [levelname, message, {asctime: time}], static_fields: {app: db}, dir: /log,\n"
         "  mode: 0640, file_num: 2, file_size: 1000, loggers: {aiohttp.access: FATAL}}\n"
     )
-    config, said = check_config(text)
+    config, findings = check_config(text)
     assert config is not None
-    assert not said
+    assert not findings
     assert config.log == Log.model_construct(
         type="json",
         level="warning",
@@ -65,38 +65,40 @@ def test_patronis_section_is_read() -> None:
     ],
 )
 def test_errors(log: dict[str, Any], key: str, words: str) -> None:
-    config, said = found(log)
+    config, findings = found(log)
     assert config is None
-    assert [k for k, _ in said] == [key]
-    assert words in said[0][1]
+    assert [k for k, _ in findings] == [key]
+    assert words in findings[0][1]
 
 
 def test_keys_without_effect_get_a_warning() -> None:
-    config, said = found(
+    config, findings = found(
         {
             "static_fields": {"app": "db"},
             "loggers": {"patroni.postmaster": "WARNING", "pgregent": "info"},
         }
     )
     assert config is not None
-    assert all(text.startswith("no effect: ") for _, text in said)
-    assert {key for key, _ in said} == {
+    assert all(text.startswith("no effect: ") for _, text in findings)
+    assert {key for key, _ in findings} == {
         "log.static_fields",
         "log.loggers.patroni.postmaster",
     }
 
 
 def test_variables() -> None:
-    config, said = found(
+    config, findings = found(
         {},
         PATRONI_LOGFORMAT="%(message)s",
         PATRONI_LOG_DATEFMT="%H",
         PATRONI_LOG_MODE="0600",
         PATRONI_LOG_LOGGERS="{a: error}",
     )
-    assert config is not None, said
+    assert config is not None, findings
     assert (config.format, config.dateformat, config.mode) == ("%(message)s", "%H", 0o600)
     assert config.loggers == {"a": "error"}
-    config, said = found({}, PATRONI_LOG_TYPE="json", PATRONI_LOG_FORMAT="[message, {asctime: t}]")
-    assert config is not None, said
+    config, findings = found(
+        {}, PATRONI_LOG_TYPE="json", PATRONI_LOG_FORMAT="[message, {asctime: t}]"
+    )
+    assert config is not None, findings
     assert config.format == (("message", "message"), ("asctime", "t"))

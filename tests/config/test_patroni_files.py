@@ -136,7 +136,7 @@ def test_the_result_matches_the_table(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_the_agent_and_the_members_get_in(name: str) -> None:
+def test_the_agent_and_the_members_can_log_in(name: str) -> None:
     """An agent would not start otherwise."""
     config, _ = read(name)
     if config is not None:
@@ -154,11 +154,11 @@ def test_the_agent_connects_to_an_ipv6_address_in_a_list() -> None:
     assert (server.listen_host, server.local) == ("::1,10.20.0.11", Server("::1", 5432))
 
 
-def test_a_replication_password_that_pg_hba_asks_for_is_missed() -> None:
+def test_a_replication_password_is_required_if_pg_hba_needs_one() -> None:
     text = re.sub(r"(replicator \S+) trust", r"\1 md5", (FILES / "009.yml").read_text())
     config, _ = check_config(text)
     assert config is not None
-    with pytest.raises(Refused, match="pg_hba asks replicator for a password"):
+    with pytest.raises(Refused, match="pg_hba requires a password for replicator"):
         check_own_login(
             build_server_config(config, initial_dynamic_config(config), Path("/"), None)
         )

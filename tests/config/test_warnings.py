@@ -26,12 +26,12 @@ NO_EFFECT: list[tuple[str, Any, Any]] = [
 
 
 @pytest.mark.parametrize(("mode", "priority"), [("on", 10), ("quorum", 1)])
-def test_a_quorum_knows_no_priorities(mode: str, priority: int) -> None:
+def test_quorum_mode_ignores_sync_priority(mode: str, priority: int) -> None:
     more = f"tags: {{sync_priority: 10}}\nbootstrap: {{dcs: {{synchronous_mode: {mode}}}}}\n"
-    config, said = check_config(MINIMAL + more)
+    config, findings = check_config(MINIMAL + more)
     assert config is not None
     assert build_settings(config, config.bootstrap.dcs).sync_priority == priority
-    assert [remark.key for remark in said] == ["tags.sync_priority"] * (mode == "quorum")
+    assert [warning.key for warning in findings] == ["tags.sync_priority"] * (mode == "quorum")
 
 
 def with_key(key: str, value: Any) -> str:
@@ -48,28 +48,28 @@ def with_key(key: str, value: Any) -> str:
 def test_keys_without_effect_are_validated_and_warned_about(
     key: str, value: Any, wrong: Any
 ) -> None:
-    config, said = check_config(with_key(key, value))
-    assert config is not None, said
-    (remark,) = said
-    assert (remark.key, remark.line > 0) == (key, True)
-    assert remark.text.startswith("no effect: ")
-    config, said = check_config(with_key(key, wrong))
+    config, findings = check_config(with_key(key, value))
+    assert config is not None, findings
+    (warning,) = findings
+    assert (warning.key, warning.line > 0) == (key, True)
+    assert warning.text.startswith("no effect: ")
+    config, findings = check_config(with_key(key, wrong))
     assert config is None
-    assert [found.key for found in said] == [key]
+    assert [found.key for found in findings] == [key]
 
 
 @pytest.mark.parametrize(
-    ("tags", "remarks"),
+    ("tags", "warnings"),
     [
         ({"nofailover": False, "failover_priority": 0}, ["tags.failover_priority"]),
         ({"nosync": False, "sync_priority": 0}, ["tags.sync_priority"]),
         ({"nofailover": True, "failover_priority": 0}, []),
     ],
 )
-def test_a_flag_that_contradicts_a_priority_wins(tags: dict[str, Any], remarks: list[str]) -> None:
-    config, said = check_config(with_key("tags", tags))
+def test_a_flag_that_contradicts_a_priority_wins(tags: dict[str, Any], warnings: list[str]) -> None:
+    config, findings = check_config(with_key("tags", tags))
     assert config is not None
-    assert [remark.key for remark in said] == remarks
+    assert [warning.key for warning in findings] == warnings
 
 
 def test_the_dynamic_configuration_gets_the_same_warnings() -> None:

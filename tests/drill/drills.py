@@ -14,7 +14,7 @@ EVERY_S = 10.0
 
 
 def drill(outages_ms: Sequence[tuple[str, int]], lose: int = 0, trouble: str = "") -> Drill:
-    """A drill with these faults, each with its outage, that lost so many acknowledged rows."""
+    """A drill with these faults, each with its downtime, that lost `lose` acknowledged rows."""
     rounds = [
         Round(fault, ["n1"], BEGAN + 1 + EVERY_S * n, ms, ms / 1000 + 4.0, errors=1)
         for n, (fault, ms) in enumerate(outages_ms)

@@ -46,7 +46,7 @@ def test_what_is_missing_is_named(change: Change, why: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("n2", "n3", "whole"),
+    ("n2", "n3", "redundant"),
     [
         ({}, {"nosync": True}, True),
         ({}, {"nostream": True}, True),
@@ -56,10 +56,12 @@ def test_what_is_missing_is_named(change: Change, why: str) -> None:
         ({}, {"sync_priority": 2}, False),
     ],
 )
-def test_tags_may_exclude_a_standby_from_the_sync_set(n2: object, n3: object, whole: bool) -> None:
+def test_tags_may_exclude_a_standby_from_the_sync_set(
+    n2: object, n3: object, redundant: bool
+) -> None:
     state = with_register(primary(), rules=(SyncSet(N1, 1, (N2,)),))
     answers = {"n1": status(node(state), dict), "n2": {"tags": n2}, "n3": {"tags": n3}}
-    assert (why_not_redundant(Statuses(answers)) == "") == whole
+    assert (why_not_redundant(Statuses(answers)) == "") == redundant
 
 
 def test_an_agent_that_does_not_answer() -> None:

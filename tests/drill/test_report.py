@@ -25,10 +25,13 @@ def test_the_next_report_is_compared_with_the_last(tmp_path: Path) -> None:
     (tmp_path / "20261203T000000Z.json").write_text('{"v": 2}')
     found = report(drill(FAULTS), "demo", read_previous(tmp_path))
     assert (found.previous_median("postgres"), found.previous_median("freeze")) == (400, None)
-    told = json.loads(as_json(found))
-    assert told["last"]["file"] == "20261201T000000Z.json"
-    assert told["outage_ms"] == {"median": 350, "p95": 1200, "worst": 1200}
-    assert [(f["fault"], f["rounds"]) for f in told["faults"]] == [("postgres", 2), ("freeze", 1)]
+    document = json.loads(as_json(found))
+    assert document["last"]["file"] == "20261201T000000Z.json"
+    assert document["outage_ms"] == {"median": 350, "p95": 1200, "worst": 1200}
+    assert [(f["fault"], f["rounds"]) for f in document["faults"]] == [
+        ("postgres", 2),
+        ("freeze", 1),
+    ]
 
 
 def test_lost_rows_are_counted_and_named() -> None:
@@ -41,19 +44,19 @@ def test_lost_rows_are_counted_and_named() -> None:
 
 
 @pytest.mark.needs("chromium")
-def test_the_page_stands_alone_and_escapes_every_text(tmp_path: Path) -> None:
+def test_the_page_is_self_contained_and_escapes_every_text(tmp_path: Path) -> None:
     file = tmp_path / "drill.html"
     played = drill(FAULTS, lose=1, trouble="freeze: </p><script>document.title = 'x'</script>")
     file.write_text(page(report(played, "<i>demo", None), played))
     asked: list[str] = []
-    mistakes: list[str] = []
+    errors: list[str] = []
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(
             executable_path=CHROMIUM, chromium_sandbox=os.geteuid() != 0
         )
         shown = browser.new_page()
         shown.on("request", lambda request: asked.append(request.url))
-        shown.on("console", lambda message: mistakes.append(message.text))
+        shown.on("console", lambda message: errors.append(message.text))
         shown.goto(file.as_uri())
         assert shown.title().startswith("Drill of <i>demo")
         assert shown.locator("h1").text_content() == "1 acknowledged row lost"
@@ -64,4 +67,4 @@ def test_the_page_stands_alone_and_escapes_every_text(tmp_path: Path) -> None:
         assert widths[0] / widths[1] == pytest.approx(300 / 1200, rel=0.02)
         browser.close()
     assert asked == [file.as_uri()]
-    assert mistakes == []
+    assert errors == []

@@ -23,13 +23,13 @@ def verify(unit: Path) -> str:
         timeout=30,
         check=False,
     )
-    said = done.stdout + done.stderr
-    assert not (done.returncode and not said), f"exit code {done.returncode}"
-    return said
+    output = done.stdout + done.stderr
+    assert not (done.returncode and not output), f"exit code {done.returncode}"
+    return output
 
 
 def installed(unit: Path, folder: Path) -> Path:
-    """A copy whose command is one that there is."""
+    """Return a copy of the unit whose command exists."""
     text = unit.read_text()
     assert f"ExecStart={COMMAND} " in text
     copy = folder / unit.name
@@ -42,7 +42,7 @@ def test_a_unit_is_verified(name: str, tmp_path: Path) -> None:
     assert verify(installed(UNITS / name, tmp_path)) == ""
 
 
-def test_a_mistake_in_a_unit_is_found(tmp_path: Path) -> None:
+def test_an_error_in_a_unit_is_found(tmp_path: Path) -> None:
     unit = installed(UNITS / "pgregent.service", tmp_path)
     unit.write_text(unit.read_text().replace("KillMode=process", "KillModus=process"))
     assert "KillModus" in verify(unit)

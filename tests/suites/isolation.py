@@ -16,7 +16,7 @@ from tests import places
 from tests.suites import leftovers, per_file
 
 _GRACE_S = 5.0
-"""For a process that was told to end."""
+"""The time that a signalled process gets to exit."""
 _FAILED = pytest.StashKey[bool]()
 _TMP_PATHS = pytest.StashKey[Path]()
 

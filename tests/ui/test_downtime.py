@@ -18,7 +18,7 @@ Announcements = list[tuple[Announce, Mapping[str, int]]]
 
 
 @pytest.fixture
-def told(monkeypatch: pytest.MonkeyPatch) -> Announcements:
+def announcements(monkeypatch: pytest.MonkeyPatch) -> Announcements:
     """The announcements of new primaries, with the phases that their agents recorded."""
     found: Announcements = []
     outages: dict[int, DowntimeTimer] = defaultdict(DowntimeTimer)
@@ -41,12 +41,14 @@ def told(monkeypatch: pytest.MonkeyPatch) -> Announcements:
     return found
 
 
-def test_a_failover_has_all_phases_and_a_switchover_no_election(told: Announcements) -> None:
+def test_a_failover_has_all_phases_and_a_switchover_no_election(
+    announcements: Announcements,
+) -> None:
     story = Story()
     story["n1"].kill_server()
     story.primary_is("n2", within=1.0)
     story.well()
-    (created, nothing), (failover, parts) = told
+    (created, nothing), (failover, parts) = announcements
     assert (created.member, nothing) == ("n1", {})
     assert failover.member == "n2"
     assert tuple(parts) == PHASES
@@ -55,15 +57,15 @@ def test_a_failover_has_all_phases_and_a_switchover_no_election(told: Announceme
     assert old is not None
     old.post(Switchover(2, "n3"))
     story.primary_is("n3", within=7.0)  # Its checkpoint takes up to 5 s.
-    switchover, parts = told[-1]
+    switchover, parts = announcements[-1]
     assert tuple(parts) == ("appointed", "promoted", "committed", "opened")
     assert sum(parts.values()) == round(switchover.outage * 1000)
 
 
 def test_downtime_does_not_count_while_a_primary_serves_without_its_agent(
-    told: Announcements,
+    announcements: Announcements,
 ) -> None:
     story = Story()
     story["n1"].kill_agent()
     story.until("another serves", lambda: story.serves("n2") or story.serves("n3"), 15.0)
-    assert 0 < told[-1][0].outage < 2.0, story.transcript()
+    assert 0 < announcements[-1][0].outage < 2.0, story.transcript()

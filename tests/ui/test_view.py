@@ -35,13 +35,13 @@ def test_who_is_the_primary_and_what_commits_wait_for() -> None:
         assert members["n2"]["streams_from"] == "n1"
         assert [name for name, member in members.items() if member["waited_for"]] == ["n2"]
         assert (found["commits"]["k"], found["commits"]["members"]) == (1, ["n2"])
-        assert members["n3"]["if_dies"] == "writes go on: no commit waits for it"
+        assert members["n3"]["if_dies"] == "writes would continue: no commit waits for this member"
     assert members["n2"]["why"] == "all is well"
 
 
 def test_asynchronous_replication_has_no_synchronous_standby() -> None:
-    rule = SyncSet(N1, 0, (N2, N3), lease=5.0)
-    found = shown(with_register(standby(), rules=(rule,)))
+    sync_set = SyncSet(N1, 0, (N2, N3), lease=5.0)
+    found = shown(with_register(standby(), rules=(sync_set,)))
     assert found["commits"]["asynchronous"]
     assert not any(member["waited_for"] for member in found["members"])
 
@@ -55,9 +55,9 @@ def test_a_standby_that_is_missing() -> None:
 
 def test_an_election_shows_when_the_downtime_began() -> None:
     made = with_register(standby(), electing=True)
-    told = made.peers["n1"].record
-    assert told is not None
-    made.peers["n1"].record = replace(told, serving=False)
+    reported = made.peers["n1"].record
+    assert reported is not None
+    made.peers["n1"].record = replace(reported, serving=False)
     made.served_at = NOW - 0.5
     found = shown(made)
     assert (found["electing"], found["served_at"]) == (True, EPOCH - 0.5)
