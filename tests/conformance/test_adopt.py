@@ -164,17 +164,17 @@ async def test_what_could_lose_commits_is_refused(host: Host) -> None:
     )
     host.remove("members/b")
     host.put(leader="a")
-    await host.assert_refused("adopt", "found the keys of a, expected none")
+    await host.assert_refused("adopt", "found the keys of a; pause it")
     host.remove("leader")
     identifier = str((await host.server.status()).system_identifier)
     host.remove("initialize")
-    await host.assert_refused("adopt", "no key `initialize` of Patroni's in this scope")
+    await host.assert_refused("adopt", "no Patroni cluster: the key `initialize` is missing")
     host.put(initialize="77")
     await host.assert_refused(
-        "adopt", f"has system identifier {identifier}, the cluster in this scope 77"
+        "adopt", f"has system identifier {identifier}, and the cluster in this scope has 77"
     )
     host.put(initialize=identifier, sync={"leader": "b", "sync_standby": "a"})
-    await host.assert_refused("adopt", "Patroni's last primary is b, by its key `sync`, and not a")
+    await host.assert_refused("adopt", "Patroni's last primary is b (key `sync`), not a")
     host.put(sync={"leader": None, "sync_standby": None})
     await host.assert_refused(
         "adopt", "Patroni's keys `leader` and `sync` name no primary, so another"
@@ -185,7 +185,7 @@ async def test_what_could_lose_commits_is_refused(host: Host) -> None:
     )
     host.put(sync={"leader": "a"}, history=[[1, 25000000, "no recovery target specified"]])
     await host.assert_refused(
-        "adopt", "on timeline 1, and Patroni's key `history` shows that timeline 2"
+        "adopt", "on timeline 1, but Patroni's key `history` shows timeline 2"
     )
     host.put(history=[], status={"optime": 1 << 40})
     await host.assert_refused("adopt", "before the position in Patroni's key `status`")
@@ -241,7 +241,7 @@ async def test_a_standby_waits_for_its_primary(host: Host, servers: pg.Servers) 
     again = await standby.run("adopt")
     assert again.code == 0, again.message
     standby.server.stop()
-    await standby.assert_refused("release", "release the primary's host first, which is a's")
+    await standby.assert_refused("release", "release the primary, a, first")
 
 
 async def test_adopted_released_and_adopted_again(host: Host) -> None:
@@ -286,7 +286,7 @@ async def test_adopted_released_and_adopted_again(host: Host) -> None:
     assert done.code == 0 and "nothing to be done" in done.out, done.message
     agent = await host.run("agent")
     assert agent.code == 2, agent.message
-    assert "given back to Patroni on a's host; `pgregent adopt` takes it over" in agent.err
+    assert "released to Patroni on a; run `pgregent adopt` to take the cluster over" in agent.err
     done = await host.run("adopt")
     assert done.code == 0, done.message
     second = host.register()
@@ -303,7 +303,7 @@ async def test_patroni_was_started_again_before_the_agents(host: Host) -> None:
     assert (await host.run("adopt")).code == 0
     host.put(sync={"leader": "b", "sync_standby": "a"})
     agent = await host.run("agent")
-    assert agent.code == 2 and "by its keys b was made the primary since" in agent.err
+    assert agent.code == 2 and "its keys show that it has promoted b since" in agent.err
     assert host.server.process and host.server.process.poll() is None
     done = await host.run("release")
     assert done.code == 0, done.message
@@ -326,7 +326,7 @@ async def test_interrupted_before_the_register_was_written(host: Host) -> None:
     store = StateFile(host.state_dir)
     store.save(type(first)(first.incarnation, promoted=1))
     agent = await host.run("agent")
-    assert agent.code == 1 and "PostgreSQL runs in" in agent.message, agent.message
+    assert agent.code == 1 and "PostgreSQL is running in" in agent.message, agent.message
     assert host.server.process and host.server.process.poll() is None
     assert (await host.run("adopt")).code == 0
     register = host.register()
@@ -340,7 +340,7 @@ async def test_an_agent_does_not_stop_an_unmanaged_server(host: Host) -> None:
     host.put(config={"synchronous_mode": True})
     agent = await host.run("agent")
     assert agent.code == 1, agent.message
-    assert "which pgregent did not start" in agent.message
+    assert "but was not started by pgregent" in agent.message
     assert host.server.process and host.server.process.poll() is None
 
 

@@ -108,7 +108,7 @@ async def test_patroni_was_started_again_where_the_register_was_lost(host: Host)
     host.put(sync={"leader": "b"}, history=[[1, 25000000, "no recovery target specified", "", "b"]])
     for command in ("agent", "adopt"):
         done = await host.run(command)
-        assert done.code == 2 and "by its keys b was made the primary since" in done.err
+        assert done.code == 2 and "its keys show that it has promoted b since" in done.err
     done = await host.run("release")
     assert done.code == 0, done.message
     register = host.register()

@@ -23,7 +23,7 @@ async def test_adopted_once_all_patronis_are_stopped(host: Host) -> None:
     async with await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1") as rest:
         port = rest.sockets[0].getsockname()[1]
         host.put(leader="a", members__a=key(free_port()), members__b=key(port))
-        await host.assert_refused("adopt", "Patroni still runs in this scope: found the keys of b,")
+        await host.assert_refused("adopt", "Patroni still runs in this scope: found the keys of b;")
     done = await host.run("adopt")
     assert done.code == 0 and "a is adopted as the primary" in done.out, done.message
     assert [host.value(k) for k in ("leader", "members/a", "members/b")] == [None] * 3
@@ -31,7 +31,7 @@ async def test_adopted_once_all_patronis_are_stopped(host: Host) -> None:
 
 async def test_an_address_that_leads_to_this_machine_proves_nothing(host: Host) -> None:
     host.put(members__b=key(free_port(), postgres="10.0.0.2"))
-    await host.assert_refused("adopt", "Patroni still runs in this scope: found the keys of b,")
+    await host.assert_refused("adopt", "Patroni still runs in this scope: found the keys of b;")
 
 
 async def test_a_standby_with_another_members_file(host: Host, servers: pg.Servers) -> None:

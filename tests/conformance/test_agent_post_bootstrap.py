@@ -64,10 +64,12 @@ async def test_post_bootstrap_runs_once_and_its_failure_creates_no_cluster(
         bootstrap={"dcs": {"synchronous_mode": True}, "post_init": f"{script} 'a word'"},
     )
     words = agent.file.parent / "data.pgregent" / "post_bootstrap.log"
-    await logged(agent, f"{script} ended with code 3; what it said is in {words}")
+    await logged(agent, f"{script} failed with exit code 3; its output is in {words}")
     assert words.read_text() == "CREATE DATABASE\nout of luck\n"
     assert words.stat().st_mode & 0o077 == 0
-    await logged(agent, "post_bootstrap failed, or was interrupted: the cluster is not created")
+    await logged(
+        agent, "post_bootstrap: the command failed or was interrupted; the cluster is not created"
+    )
     expected = f"a word dbname=postgres user=postgres host=127.0.0.1 port={port}\n"
     assert told.read_text() == expected
     assert not await serves(agent)

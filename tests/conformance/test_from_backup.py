@@ -178,7 +178,7 @@ async def test_a_failed_bootstrap_is_reported_and_leaves_no_data_directory(
     data = agent.file.parent / "data"
     words = data.with_name("data.pgregent") / "bootstrap.log"
     why = "bootstrap.mine: could not create the cluster from the backup: "
-    await logged(agent, f"{why}{script} ended with code 3; what it said is in {words}")
+    await logged(agent, f"{why}{script} failed with exit code 3; its output is in {words}")
     assert words.read_text() == "out of luck\n"
     script.write_text("#!/bin/sh\n")
     await logged(

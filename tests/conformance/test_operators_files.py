@@ -232,7 +232,7 @@ async def test_a_failed_clone_leaves_no_task(members: Members) -> None:  # noqa:
     n1, n2 = await members.add("n1"), await members.add("n2", postgresql=method)
     await members.start_primary(n1)
     before = asyncio.all_tasks()
-    with pytest.raises(Refused, match="restored no data directory"):
+    with pytest.raises(Refused, match="did not restore a data directory"):
         await n2.clone(upstream(n1))
     assert not asyncio.all_tasks() - before
 
@@ -249,7 +249,7 @@ async def test_statements_reach_postgres_without_memfd_create(
 
 async def test_a_command_may_make_config_dir(config: ServerConfig) -> None:
     config = replace(config, config_dir=config.data_dir.with_name("etc"), restoration=BACKUP)
-    with pytest.raises(Refused, match="found no directory"):
+    with pytest.raises(Refused, match="no such directory"):
         await check_files(config)
     (config.data_dir / "PG_VERSION").unlink()
     await check_files(config)

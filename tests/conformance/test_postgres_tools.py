@@ -124,7 +124,7 @@ async def test_initdb_refuses_a_folder_that_is_not_empty(servers: Servers) -> No
 
 
 def test_controldata_of_what_is_no_data_directory(servers: Servers) -> None:
-    with pytest.raises(Refused, match="is it a data directory"):
+    with pytest.raises(Refused, match="check that it is a data directory"):
         controldata(servers.bin_dir, servers.root)
     broken = servers.root / "broken"
     (broken / "global").mkdir(parents=True)

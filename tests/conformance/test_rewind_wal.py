@@ -167,7 +167,7 @@ async def test_a_standby_with_records_of_its_own_on_the_timeline_of_its_source_i
     await pair.follow()
     outcome = await pair.rewind_alone()
     assert isinstance(outcome, tools.Failed)
-    assert "appended to timeline 2" in outcome.reason
+    assert "did not undo local WAL records on the source's timeline 2" in outcome.reason
 
 
 async def test_wal_of_a_timeline_that_was_not_replayed_does_not_hide_its_ancestors(

@@ -196,7 +196,7 @@ async def test_a_changed_custom_conf_is_parsed_before_it_is_applied(members: Mem
 
 async def test_config_dir_has_postgresqls_files(members: Members) -> None:
     """Also for what pg_rewind starts: n1 crashed."""
-    with pytest.raises(Refused, match=r"config_dir .*nowhere: found no directory"):
+    with pytest.raises(Refused, match=r"config_dir .*nowhere: no such directory"):
         nowhere = members.root / "nowhere"
         await check_files((await members.add("n0", postgresql={"config_dir": str(nowhere)})).config)
     n1, n2 = [await with_config_dir(members, name) for name in ("n1", "n2")]
@@ -502,7 +502,7 @@ async def test_a_reload_applies_only_a_valid_configuration(members: Members) -> 
         await reloaded(use_unix_socket=True, pg_hba=tuple(HBA))
     lines = ("local all all scram-sha-256", *HBA)
     said = await reloaded(pg_hba=lines, pg_ctl_timeout=5.0, basebackup=("no-manifest",))
-    assert said == ("postgresql.use_unix_socket was changed: restart the agent to use it",)
+    assert said == ("postgresql.use_unix_socket has changed; restart the agent to apply it",)
     assert (server.config.stop_timeout, server.config.basebackup) == (5, ("--no-manifest",))
 
     async def taken() -> bool:

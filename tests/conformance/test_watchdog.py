@@ -156,7 +156,10 @@ def test_a_member_that_lacks_its_device_never_becomes_the_primary(tmp_path: Path
     file.write_text(CONFIG.format(device=device))
     config = load(file, {}).config
     assert build_settings(config, config.bootstrap.dcs).nofailover
-    assert f"watchdog.device: {device} is not there, so this member never" in watchdog_error(config)
+    assert (
+        f"watchdog.device: {device} does not exist, so this member cannot become"
+        in watchdog_error(config)
+    )
     device.touch()
     assert not build_settings(config, config.bootstrap.dcs).nofailover
 
