@@ -324,11 +324,11 @@ class LingeringProxy(Proxy):
 @asynccontextmanager
 async def proxy_to(server: EtcdServer) -> AsyncGenerator[Proxy]:
     """A proxy for clients of this member, which can hold back either direction."""
-    relay = LingeringProxy(server.port)
-    listener = await asyncio.start_server(relay.serve, "127.0.0.1", 0)
-    relay.port = listener.sockets[0].getsockname()[1]
+    proxy = LingeringProxy(server.port)
+    listener = await asyncio.start_server(proxy.serve, "127.0.0.1", 0)
+    proxy.port = listener.sockets[0].getsockname()[1]
     try:
-        yield relay
+        yield proxy
     finally:
         listener.close()
-        relay.stop()
+        proxy.stop()

@@ -8,7 +8,7 @@ SEGMENT_SIZE = 16 << 20
 
 
 def fake_data_dir(place: Path, segment_size: int = SEGMENT_SIZE) -> Path:
-    """Give `place` an empty pg_wal, and as much of a control file as tells the segment size."""
+    """Give `place` an empty pg_wal, and a minimal control file with the segment size."""
     for name in ("pg_wal", "global"):
         (place / name).mkdir(exist_ok=True)
     sizes = struct.pack("=d4I", 1234567.0, 8192, 131072, 8192, segment_size)

@@ -108,7 +108,7 @@ async def test_dry_run_leaves_external_pid_file_alone(config: ServerConfig) -> N
     assert kept.read_text() == "7\n"
 
 
-async def test_a_pg_hba_that_keeps_members_out(config: ServerConfig) -> None:
+async def test_a_pg_hba_that_rejects_members(config: ServerConfig) -> None:
     hardened = "host shop shop 10.0.0.0/8 scram-sha-256"
     replication = "host replication admin 10.0.0.0/8 scram-sha-256"
     own = "host all admin 127.0.0.1/32 scram-sha-256"

@@ -157,7 +157,7 @@ async def host(etcd: EtcdServer, servers: pg.Servers) -> Host:
     return made
 
 
-async def test_what_could_lose_commits_is_refused(host: Host) -> None:
+async def test_adopt_rejects_states_that_could_lose_commits(host: Host) -> None:
     host.put(members__b=THEIRS)
     await host.assert_refused(
         "adopt", f"keys under {BASE}: Patroni still runs in this scope: found the"
@@ -191,7 +191,7 @@ async def test_what_could_lose_commits_is_refused(host: Host) -> None:
     await host.assert_refused("adopt", "before the position in Patroni's key `status`")
 
 
-async def test_what_no_agent_could_run_with_is_refused(host: Host) -> None:
+async def test_adopt_rejects_unusable_configurations(host: Host) -> None:
     host.put(config={**CONFIG, "slots": {"x": {"type": "logical"}}})
     await host.assert_refused("adopt", "slots")
     host.put(config={**CONFIG, "postgresql": {"parameters": {"work_mem": "much"}}})
@@ -245,7 +245,7 @@ async def test_a_standby_waits_for_its_primary(host: Host, servers: pg.Servers) 
 
 
 async def test_adopted_released_and_adopted_again(host: Host) -> None:
-    hba = "# by hand\nhost all,replication all 127.0.0.1/32 scram-sha-256\n"
+    hba = "# edited manually\nhost all,replication all 127.0.0.1/32 scram-sha-256\n"
     write_file(host.data_dir / "pg_hba.conf", hba, host.server.owner)
     done = await host.run("adopt")
     assert done.code == 0 and "a is adopted as the primary" in done.out, done.message
@@ -295,7 +295,7 @@ async def test_adopted_released_and_adopted_again(host: Host) -> None:
 
 async def test_patroni_was_started_again_before_the_agents(host: Host) -> None:
     """Patroni promoted b: a's agent does not touch the running server, and `release` works."""
-    hba = "# by hand\nhost all,replication all 127.0.0.1/32 scram-sha-256\n"
+    hba = "# edited manually\nhost all,replication all 127.0.0.1/32 scram-sha-256\n"
     for name in ("pg_hba.conf", "postgresql.conf"):
         file = host.data_dir / name
         text = hba if name == "pg_hba.conf" else f"# Patroni's\n{file.read_text()}"
@@ -344,7 +344,7 @@ async def test_an_agent_does_not_stop_an_unmanaged_server(host: Host) -> None:
     assert host.server.process and host.server.process.poll() is None
 
 
-async def test_no_cluster_is_made_where_patroni_has_one(host: Host) -> None:
+async def test_no_cluster_is_created_where_patroni_has_one(host: Host) -> None:
     """As on a host whose disk is not mounted, or that Patroni has not cloned yet."""
     host.put(config={"synchronous_mode": True})
     host.server.stop()

@@ -81,7 +81,7 @@ async def test_a_standby_that_was_being_cloned_is_released(host: Host, servers: 
     there.rename(standby.data_dir)
 
 
-async def test_a_server_whose_guard_was_killed_is_not_given_back_while_it_runs(
+async def test_a_server_whose_guard_was_killed_is_not_released_while_it_runs(
     host: Host, servers: pg.Servers
 ) -> None:
     standby = Host(host.etcd, await servers.standby("b", host.server))

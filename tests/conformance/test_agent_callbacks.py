@@ -33,8 +33,8 @@ async def agents(bin_dir: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
 def start(agents: Agents, name: str, *actions: str) -> Agent:
     """Start an agent whose scripts append their arguments to a file."""
     script = agents.root / f"{name}.sh"
-    told, environ = agents.root / f"{name}.told", agents.root / f"{name}.environ"
-    script.write_text(f'#!/bin/sh\nenv > {environ}\necho "$@" >> {told}\n')
+    calls_file, environ = agents.root / f"{name}.calls", agents.root / f"{name}.environ"
+    script.write_text(f'#!/bin/sh\nenv > {environ}\necho "$@" >> {calls_file}\n')
     script.chmod(stat.S_IRWXU)
     return agents.start(
         name,
@@ -45,15 +45,15 @@ def start(agents: Agents, name: str, *actions: str) -> Agent:
 
 
 async def wait_for_calls(agents: Agents, name: str, *expected: str) -> None:
-    told = agents.root / f"{name}.told"
+    calls_file = agents.root / f"{name}.calls"
 
     async def so() -> bool:
-        return told.exists() and told.read_text().splitlines() == list(expected)
+        return calls_file.exists() and calls_file.read_text().splitlines() == list(expected)
 
     try:
         await pg.eventually(f"{name}: {expected}", so, timeout=40)
     except AssertionError:
-        raise AssertionError(told.read_text() if told.exists() else "no call") from None
+        raise AssertionError(calls_file.read_text() if calls_file.exists() else "no call") from None
 
 
 async def test_a_restart_is_neither_stop_nor_start(agents: Agents) -> None:
@@ -95,7 +95,7 @@ async def test_start_reload_promotion_and_stop(agents: Agents) -> None:
 
 
 async def test_a_killed_primary_that_cannot_start_is_demoted(agents: Agents) -> None:
-    """A script that takes a virtual address away has to hear of it."""
+    """A script that takes a virtual address away must be called."""
     first = start(agents, "n1", "on_start", "on_role_change")
     await wait_for_calls(agents, "n1", "on_start primary demo")
     with (first.file.parent / "data" / "postgresql.auto.conf").open("a") as file:

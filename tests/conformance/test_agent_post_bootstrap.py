@@ -45,9 +45,9 @@ async def test_post_bootstrap_runs_once_and_its_failure_creates_no_cluster(
     port, place = free_port(), agents.root / "script"
     place.mkdir()
     place.chmod(0o777)  # PostgreSQL's user writes into it.
-    script, told, environ = place / "fill.sh", place / "told", place / "environ"
+    script, calls, environ = place / "fill.sh", place / "calls", place / "environ"
     psql = f'{bin_dir}/psql -X "$2" -v ON_ERROR_STOP=1'
-    fill = f'echo "$@" >> {told}\nenv >> {environ}\n{psql} -c "CREATE DATABASE app"\n'
+    fill = f'echo "$@" >> {calls}\nenv >> {environ}\n{psql} -c "CREATE DATABASE app"\n'
     script.write_text(f"#!/bin/sh\n{fill}echo out of luck\nexit 3\n")
     script.chmod(0o755)
     agent = agents.start(
@@ -63,22 +63,22 @@ async def test_post_bootstrap_runs_once_and_its_failure_creates_no_cluster(
         local={"path": str(agents.root / "dcs.sqlite")},
         bootstrap={"dcs": {"synchronous_mode": True}, "post_init": f"{script} 'a word'"},
     )
-    words = agent.file.parent / "data.pgregent" / "post_bootstrap.log"
-    await logged(agent, f"{script} failed with exit code 3; its output is in {words}")
-    assert words.read_text() == "CREATE DATABASE\nout of luck\n"
-    assert words.stat().st_mode & 0o077 == 0
+    output = agent.file.parent / "data.pgregent" / "post_bootstrap.log"
+    await logged(agent, f"{script} failed with exit code 3; its output is in {output}")
+    assert output.read_text() == "CREATE DATABASE\nout of luck\n"
+    assert output.stat().st_mode & 0o077 == 0
     await logged(
         agent, "post_bootstrap: the command failed or was interrupted; the cluster is not created"
     )
     expected = f"a word dbname=postgres user=postgres host=127.0.0.1 port={port}\n"
-    assert told.read_text() == expected
+    assert calls.read_text() == expected
     assert not await serves(agent)
 
     data = agent.file.parent / "data"
     script.write_text(f"#!/bin/sh\n{fill}")
     data.rename(data.with_name("data.failed"))
     await pg.eventually("it serves", lambda: serves(agent), timeout=LIMIT)
-    assert told.read_text() == expected * 2
+    assert calls.read_text() == expected * 2
     assert "PGPASSFILE=" in environ.read_text()
     assert PASSWORD not in environ.read_text()
     server = sql.Server("127.0.0.1", port)
@@ -86,4 +86,4 @@ async def test_post_bootstrap_runs_once_and_its_failure_creates_no_cluster(
         await sql.connect(server, sql.Credentials("postgres", PASSWORD), dbname="app", timeout=5)
     )
     assert not list(data.glob("post_bootstrap.*"))
-    assert not (words.parent / "post_bootstrap.pgpass").exists()
+    assert not (output.parent / "post_bootstrap.pgpass").exists()

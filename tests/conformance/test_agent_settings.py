@@ -37,7 +37,7 @@ def _leave_with_tests() -> None:
 
 @dataclass
 class Agent:
-    """One agent's process. `pids`: it, its guard and its server, as far as it has told."""
+    """One agent's process. `pids`: it, its guard and its server, as far as it has reported them."""
 
     file: Path
     log: Path
@@ -75,7 +75,7 @@ class Agent:
         return document
 
     def levels(self) -> set[str]:
-        """Those of the lines that it has logged."""
+        """Return those of the lines that the agent has logged."""
         return set(re.findall(r"^[-0-9]+ [:.0-9]+ ([A-Z]+) ", self.log.read_text(), re.MULTILINE))
 
     async def replace(self, **postgresql: str) -> None:
@@ -116,7 +116,7 @@ class Agents:
         by_directory: bool = False,
         **sections: Any,
     ) -> Agent:
-        """One whose file says this, on that REST port; it is given the file, or its directory."""
+        """Start an agent with these settings and REST port, passing the file or its directory."""
         place = self.root / name
         place.mkdir()
         place.chmod(0o711)
@@ -169,7 +169,7 @@ async def agents(bin_dir: Path) -> AsyncIterator[Agents]:
 
 
 async def test_namespace_connect_addresses_and_log_level(agents: Agents) -> None:
-    """In the DCS under the namespace; others are told the connect_addresses."""
+    """The keys are under the namespace, and the connect_addresses are published."""
     file, rest, port = agents.root / "dcs.sqlite", free_port(), free_port()
     agent = agents.start(
         "n1",
@@ -206,10 +206,10 @@ async def test_namespace_connect_addresses_and_log_level(agents: Agents) -> None
 
 
 @pytest.mark.needs("root")  # For Debian's socket directory.
-async def test_a_file_of_patronis_makes_the_cluster_that_patroni_would_make(
+async def test_a_patroni_file_creates_the_same_cluster_as_patroni(
     agents: Agents,
 ) -> None:
-    """Users of the host get in as initdb lets them, and where PostgreSQL has its socket."""
+    """Local users connect as initdb's pg_hba.conf allows, at PostgreSQL's default socket."""
     port, file = free_port(), agents.root / "dcs.sqlite"
     agent = agents.start(
         "n1",
@@ -246,8 +246,8 @@ async def test_a_file_of_patronis_makes_the_cluster_that_patroni_would_make(
     )
 
 
-async def test_a_changed_listen_counts_from_the_servers_next_start(agents: Agents) -> None:
-    """Until then, the next agent serves, and tells others, where the server was started."""
+async def test_a_changed_listen_applies_at_the_next_server_start(agents: Agents) -> None:
+    """Until then, the next agent uses and publishes the address the server was started with."""
     old, new = free_port(), free_port()
     agent = agents.start(
         "n1",
@@ -258,8 +258,8 @@ async def test_a_changed_listen_counts_from_the_servers_next_start(agents: Agent
 
     async def serves_at(host: str, port: int) -> bool:
         status = await agent.status()
-        told = [(m["host"], m["port"]) for m in status["members"]] if status else []
-        return (await agent.get("/primary"))[0] == 200 and told == [(host, port)]
+        published = [(m["host"], m["port"]) for m in status["members"]] if status else []
+        return (await agent.get("/primary"))[0] == 200 and published == [(host, port)]
 
     await pg.eventually("it serves", lambda: serves_at("localhost", old), timeout=30)
     postmaster = (await agent.status())["processes"]["postmaster"]
@@ -309,7 +309,7 @@ async def test_members_find_each_other_by_peers(agents: Agents) -> None:
 
 
 async def test_a_configuration_directory_is_reloaded(agents: Agents) -> None:
-    """A file is added to it, and the log goes elsewhere; one with a mistake changes nothing."""
+    """An added file redirects the agent's log; a file with an error changes nothing."""
     with closed_port() as sock:
         agent = agents.start(
             "n1",
@@ -351,15 +351,15 @@ async def test_a_data_dir_that_is_a_mount_point_is_reported_at_start(agents: Age
         local = {"path": str(agents.root / "dcs.sqlite")}
         agent = agents.start("n1", free_port(), {"data_dir": str(disk)}, local=local)
 
-        async def told() -> bool:
+        async def is_reported() -> bool:
             return f"WARNING postgresql.data_dir: {disk} is a mount point" in agent.log.read_text()
 
-        await pg.eventually("it is told", told)
+        await pg.eventually("the warning is logged", is_reported)
         await agent.stop()
 
 
 async def test_a_config_dir_that_another_member_uses_is_refused(agents: Agents) -> None:
-    """Its files would say who confirms this one's commits."""
+    """The other member's files would set this member's synchronous standbys."""
     folder = agents.root / "conf"
     folder.mkdir()
     lock = hold_lock(folder / "pgregent.lock")

@@ -12,7 +12,7 @@ from pgregent.core.divergence import diverged_at
 from pgregent.core.types import PgState, Postgres
 from pgregent.ports.postgres import Upstream
 
-UPSTREAM = Upstream("the other cluster", "db1", 5432)
+UPSTREAM = Upstream("the upstream cluster", "db1", 5432)
 
 
 class Config:

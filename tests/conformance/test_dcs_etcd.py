@@ -249,32 +249,32 @@ async def test_another_member_is_used_when_one_does_not_answer(server: EtcdServe
 
 async def test_cas_that_lands_after_a_read_showed_the_old_value(server: EtcdServer) -> None:
     async with (
-        etcd_servers.proxy_to(server) as relay,
-        client(relay.host) as dcs,
+        etcd_servers.proxy_to(server) as proxy,
+        client(proxy.host) as dcs,
         client(server.host, name="node2") as other,
     ):
         version = await cas_must_succeed(dcs, KEY, 0, b"old")
-        relay.up.clear()
+        proxy.up.clear()
         assert isinstance(await dcs.cas(KEY, version, b"late"), CasUnknown)
         assert await other.read(PREFIX) == {KEY: Versioned(b"old", version)}
         changes = other.watch(PREFIX)
         await next_of(changes)
-        relay.release()
+        proxy.release()
         await next_of(changes)
         assert (await other.read(PREFIX))[KEY].value == b"late"
 
 
 async def test_cas_that_was_stored_while_its_reply_was_lost(server: EtcdServer) -> None:
     async with (
-        etcd_servers.proxy_to(server) as relay,
-        client(relay.host) as dcs,
+        etcd_servers.proxy_to(server) as proxy,
+        client(proxy.host) as dcs,
         client(server.host, name="node2") as other,
     ):
         version = await cas_must_succeed(dcs, KEY, 0, b"old")
-        relay.down.clear()
+        proxy.down.clear()
         assert isinstance(await dcs.cas(KEY, version, b"new"), CasUnknown)
         assert (await other.read(PREFIX))[KEY].value == b"new"
-        relay.release()
+        proxy.release()
         await once_available(lambda: dcs.read(PREFIX))
         assert await dcs.cas(KEY, version, b"again") == CasConflict()
 
@@ -420,7 +420,7 @@ async def test_restore_with_bumped_revision_can_be_written(
         server.wait_ready()
         fill_until(server, old - 1)
         if is_written_again:
-            assert put(server, KEY, b"by hand") == old
+            assert put(server, KEY, b"manual") == old
         fill_until(server, old + 20)
         for node in (dcs, other):
             await once_available(lambda node=node: node.put("/elsewhere", b"x"))
@@ -717,14 +717,14 @@ async def test_leader_fails_during_a_cas(struck: Fault, is_stored: bool) -> None
         leader = await leader_of(servers)
         others = [server for server in servers if server is not leader]
         async with (
-            etcd_servers.proxy_to(leader) as relay,
-            client(relay.host) as dcs,
+            etcd_servers.proxy_to(leader) as proxy,
+            client(proxy.host) as dcs,
             client(*(server.host for server in others), name="b") as other,
         ):
             version = await cas_must_succeed(dcs, KEY, 0, b"old")
             changes = other.watch(PREFIX)
             await next_of(changes)
-            (relay.down if is_stored else relay.up).clear()
+            (proxy.down if is_stored else proxy.up).clear()
             writing = asyncio.ensure_future(dcs.cas(KEY, version, b"new"))
             if is_stored:
                 await next_of(changes)
@@ -733,7 +733,7 @@ async def test_leader_fails_during_a_cas(struck: Fault, is_stored: bool) -> None
                     assert isinstance(await writing, CasUnknown)
                 assert await read_value(other) == (b"new" if is_stored else b"old")
                 await settle(other, b"settled")
-            relay.release()
+            proxy.release()
             peers.heal()
             assert await read_value(other) == b"settled"
 
@@ -840,13 +840,13 @@ async def test_tls_with_a_private_ca(secure: EtcdOptions, tmp_path: Path) -> Non
 
 @pytest.mark.needs("openssl")
 async def test_renewed_files_need_no_new_client(secure: EtcdOptions, tmp_path: Path) -> None:
-    authority = tmp_path / "renewed.pem"
-    authority.write_bytes((tmp_path / "nameless.pem").read_bytes())
-    dcs = await EtcdDcs.open(replace(secure, cacert=authority), "node1")
+    ca_file = tmp_path / "renewed.pem"
+    ca_file.write_bytes((tmp_path / "nameless.pem").read_bytes())
+    dcs = await EtcdDcs.open(replace(secure, cacert=ca_file), "node1")
     try:
         with pytest.raises(Unavailable):
             await dcs.read(PREFIX)
-        authority.write_bytes((tmp_path / "ca.pem").read_bytes())
+        ca_file.write_bytes((tmp_path / "ca.pem").read_bytes())
         await once_available(lambda: dcs.read(PREFIX))
     finally:
         await dcs.close()
@@ -937,9 +937,9 @@ async def test_only_the_authorized_user_can_write(
     for call in (dcs.read("/other"), dcs.cas("/other", 0, b"x"), dcs.put("/other", b"x")):
         with pytest.raises(Unavailable, match="permission denied: agent needs readwrite"):
             await call
-    async with client(server.host, name="stranger") as stranger:
+    async with client(server.host, name="outsider") as outsider:
         with pytest.raises(Unavailable, match="authentication is required"):
-            await stranger.read(PREFIX)
+            await outsider.read(PREFIX)
     # Tokens are lost with the process, so they have to be renewed.
     server.kill()
     server.start()
@@ -1042,7 +1042,7 @@ async def test_missing_gateway_is_reported() -> None:
     with etcd_servers.running(options, wait=False) as server:
         async with client(server.host) as dcs:
 
-            async def told() -> None:
+            async def assert_reported() -> None:
                 with pytest.raises(Unavailable, match="no JSON gateway") as caught:
                     await dcs.read(PREFIX)
                 assert "3.4 or newer" in str(caught.value)
@@ -1051,7 +1051,7 @@ async def test_missing_gateway_is_reported() -> None:
             async with asyncio.timeout(BOUND_S):
                 while True:
                     with suppress(AssertionError):
-                        await told()
+                        await assert_reported()
                         break
                     await asyncio.sleep(0.05)
 

@@ -199,61 +199,61 @@ async def test_another_server_is_used_when_one_does_not_answer(server: Zookeeper
 
 async def test_cas_that_lands_after_a_read_showed_the_old_value(server: ZookeeperServer) -> None:
     async with (
-        zookeeper_servers.proxy_to(server) as relay,
-        client(relay.host) as dcs,
+        zookeeper_servers.proxy_to(server) as proxy,
+        client(proxy.host) as dcs,
         client(server.host, name="node2") as other,
     ):
         version = await cas_must_succeed(dcs, KEY, 0, b"old")
-        relay.up.clear()
+        proxy.up.clear()
         assert isinstance(await dcs.cas(KEY, version, b"late"), CasUnknown)
         assert await other.read(PREFIX) == {KEY: Versioned(b"old", version)}
         changes = other.watch(PREFIX)
         await next_of(changes)
-        relay.release()
+        proxy.release()
         await next_of(changes)
         assert (await other.read(PREFIX))[KEY].value == b"late"
 
 
 async def test_late_cas_is_settled_by_a_later_successful_one(server: ZookeeperServer) -> None:
     async with (
-        zookeeper_servers.proxy_to(server) as relay,
-        client(relay.host) as dcs,
+        zookeeper_servers.proxy_to(server) as proxy,
+        client(proxy.host) as dcs,
         client(server.host, name="node2") as other,
     ):
         version = await cas_must_succeed(dcs, KEY, 0, b"old")
-        relay.up.clear()
+        proxy.up.clear()
         assert isinstance(await dcs.cas(KEY, version, b"late"), CasUnknown)
         await other.read(PREFIX)
         newer = await cas_must_succeed(other, KEY, version, b"mine")
-        relay.release()
+        proxy.release()
         await once_available(lambda: dcs.read(PREFIX))
-        # What lands comes before what is read on a later connection through the same relay.
+        # What lands comes before what is read on a later connection through the same proxy.
         assert await dcs.read(PREFIX) == {KEY: Versioned(b"mine", newer)}
 
 
 async def test_cas_that_was_stored_while_its_reply_was_lost(server: ZookeeperServer) -> None:
     async with (
-        zookeeper_servers.proxy_to(server) as relay,
-        client(relay.host) as dcs,
+        zookeeper_servers.proxy_to(server) as proxy,
+        client(proxy.host) as dcs,
         client(server.host, name="node2") as other,
     ):
         version = await cas_must_succeed(dcs, KEY, 0, b"old")
-        relay.down.clear()
+        proxy.down.clear()
         assert isinstance(await dcs.cas(KEY, version, b"new"), CasUnknown)
         assert (await other.read(PREFIX))[KEY].value == b"new"
-        relay.release()
+        proxy.release()
         await once_available(lambda: dcs.read(PREFIX))
         assert await dcs.cas(KEY, version, b"again") == CasConflict()
 
 
 async def test_lost_creation_under_a_new_parent_is_unknown(server: ZookeeperServer) -> None:
     async with (
-        zookeeper_servers.proxy_to(server) as relay,
-        client(relay.host) as dcs,
+        zookeeper_servers.proxy_to(server) as proxy,
+        client(proxy.host) as dcs,
         client(server.host, name="node2") as other,
     ):
         await cas_must_succeed(dcs, KEY, 0, b"x")
-        relay.down.clear()
+        proxy.down.clear()
         assert isinstance(await dcs.cas(f"{PREFIX}/second", 0, b"y"), CasUnknown)
         assert (await other.read(PREFIX))[f"{PREFIX}/second"].value == b"y"
 
@@ -370,11 +370,11 @@ async def test_recreated_key_has_a_new_version(server: ZookeeperServer) -> None:
 async def test_manually_created_key_can_be_written(server: ZookeeperServer) -> None:
     async with client(server.host) as dcs:
         with operator(server.host) as shell:
-            shell.create(KEY, b"by hand", makepath=True)
+            shell.create(KEY, b"manual", makepath=True)
         version = (await dcs.read(KEY))[KEY].version
         assert await dcs.cas(KEY, version, b"x") == CasConflict()
         again = (await dcs.read(KEY))[KEY]
-        assert again == Versioned(b"by hand", version)
+        assert again == Versioned(b"manual", version)
         await cas_must_succeed(dcs, KEY, version, b"x")
 
 
@@ -591,13 +591,13 @@ def secure(tmp_path: Path) -> Iterator[tuple[ZookeeperServer, ZookeeperOptions]]
 async def test_tls(secure: tuple[ZookeeperServer, ZookeeperOptions], tmp_path: Path) -> None:
     """The client starts with the wrong CA file, which is then replaced."""
     server, options = secure
-    authority = tmp_path / "renewed.pem"
-    authority.write_bytes((tmp_path / "agent.pem").read_bytes())
-    options = replace(options, cacert=authority, set_acls={"CN=agent": ("ALL",)})
+    ca_file = tmp_path / "renewed.pem"
+    ca_file.write_bytes((tmp_path / "agent.pem").read_bytes())
+    options = replace(options, cacert=ca_file, set_acls={"CN=agent": ("ALL",)})
     dcs = await ZookeeperDcs.open(options, "node1")
     with pytest.raises(Unavailable):
         await dcs.read(PREFIX)
-    authority.write_bytes((tmp_path / "ca.pem").read_bytes())
+    ca_file.write_bytes((tmp_path / "ca.pem").read_bytes())
     await once_available(lambda: dcs.read(PREFIX))
     await cas_must_succeed(dcs, KEY, 0, bytes(200_000))
     changes = dcs.watch(PREFIX)
@@ -607,9 +607,9 @@ async def test_tls(secure: tuple[ZookeeperServer, ZookeeperOptions], tmp_path: P
     assert len(await dcs.read(PREFIX)) == 21
     await dcs.close()
     # Nobody else has a certificate with that name.
-    async with client(server.host) as stranger:
+    async with client(server.host) as outsider:
         with pytest.raises(Unavailable, match="permission denied"):
-            await stranger.read(PREFIX)
+            await outsider.read(PREFIX)
 
 
 @pytest.mark.needs("openssl")
@@ -645,14 +645,14 @@ async def test_nobody_writes_without_the_credentials(
     )
     dcs = await ZookeeperDcs.open(options, "node1")
     version = await cas_must_succeed(dcs, KEY, 0, b"x")
-    async with client(server.host, name="stranger") as stranger:
-        found = await stranger.read(PREFIX)
+    async with client(server.host, name="outsider") as outsider:
+        found = await outsider.read(PREFIX)
         assert found == {KEY: Versioned(b"x", version)}
         for call in (
-            stranger.cas(KEY, version, b"y"),
-            stranger.cas(f"{PREFIX}/other", 0, b"y"),
-            stranger.put(KEY, b"y"),
-            stranger.put("/service/other/key", b"y"),
+            outsider.cas(KEY, version, b"y"),
+            outsider.cas(f"{PREFIX}/other", 0, b"y"),
+            outsider.put(KEY, b"y"),
+            outsider.put("/service/other/key", b"y"),
         ):
             with pytest.raises(Unavailable, match="permission denied"):
                 await call
@@ -757,9 +757,9 @@ async def test_only_the_sasl_user_can_write(
         dcs = await ZookeeperDcs.open(options, "node1")
         version = await cas_must_succeed(dcs, KEY, 0, b"x")
         for auth_data in ({}, {"sasl": f"other:{PASSWORD}"}):
-            async with client(server.host, name="stranger", auth_data=auth_data) as stranger:
-                assert await stranger.read(PREFIX) == {KEY: Versioned(b"x", version)}
-                for call in (stranger.cas(KEY, version, b"y"), stranger.put(KEY, b"y")):
+            async with client(server.host, name="outsider", auth_data=auth_data) as outsider:
+                assert await outsider.read(PREFIX) == {KEY: Versioned(b"x", version)}
+                for call in (outsider.cas(KEY, version, b"y"), outsider.put(KEY, b"y")):
                     with pytest.raises(Unavailable, match="permission denied"):
                         await call
         version = await cas_must_succeed(dcs, KEY, version, b"y")

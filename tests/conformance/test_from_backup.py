@@ -176,10 +176,10 @@ async def test_a_failed_bootstrap_is_reported_and_leaves_no_data_directory(
     }
     agent = start(agents, "n1", {"method": "mine", "mine": method})
     data = agent.file.parent / "data"
-    words = data.with_name("data.pgregent") / "bootstrap.log"
+    output = data.with_name("data.pgregent") / "bootstrap.log"
     why = "bootstrap.mine: could not create the cluster from the backup: "
-    await logged(agent, f"{why}{script} failed with exit code 3; its output is in {words}")
-    assert words.read_text() == "out of luck\n"
+    await logged(agent, f"{why}{script} failed with exit code 3; its output is in {output}")
+    assert output.read_text() == "out of luck\n"
     script.write_text("#!/bin/sh\n")
     await logged(
         agent, f"{why}the command exited with code 0, but did not restore a data directory"

@@ -276,7 +276,7 @@ class Raw:
         return await within(self.reader.readuntil(end))
 
     async def welcome(self) -> str:
-        """Wait until a Fake lets us in; returns its name."""
+        """Wait until a Fake accepts the session; return its name."""
         greeting = await self.until(message("Z", b"I"))
         return greeting.split(b"name\0")[1].split(b"\0")[0].decode()
 

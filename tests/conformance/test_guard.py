@@ -274,7 +274,7 @@ async def test_reused_pid_does_not_block_start(site: Site) -> None:
     await guard.close()
 
 
-async def test_pid_file_of_a_server_that_lives_is_kept(site: Site) -> None:
+async def test_pid_file_of_a_running_server_is_kept(site: Site) -> None:
     guard = await site.guard()
     await site.server.start(guard)
     remove_stale_pid_file(site.server.data_dir, site.state_dir)
@@ -549,7 +549,7 @@ async def test_state_directory_with_a_long_path(site: Site) -> None:
     await guard.close()
 
 
-async def test_start_that_fails_says_why(site: Site) -> None:
+async def test_failed_start_reports_the_reason(site: Site) -> None:
     guard = await site.guard()
     data_dir, log = site.server.data_dir, site.server.base / "s" / "log"
     with pytest.raises(Unavailable, match=r"argv /nowhere/postgres: .*No such file"):
@@ -562,7 +562,7 @@ async def test_start_that_fails_says_why(site: Site) -> None:
     await guard.close()
 
 
-async def test_guard_that_cannot_start_says_why(site: Site) -> None:
+async def test_guard_that_cannot_start_reports_the_reason(site: Site) -> None:
     with pytest.raises(Unavailable, match="exit code 2: guard: found no user 'nobody-of-this'"):
         await Guard.connect_or_spawn(site.state_dir, site.server.data_dir, user="nobody-of-this")
 

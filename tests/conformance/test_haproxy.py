@@ -67,7 +67,7 @@ def end(process: "subprocess.Popen[bytes]", number: signal.Signals = signal.SIGK
 
 
 class Member:
-    """A stand-in for PostgreSQL and its agent: says its name, answers checks, publishes."""
+    """A stand-in for PostgreSQL and its agent: sends its name, answers checks, publishes."""
 
     tls: ssl.SSLContext | None = None
     """What the agent's port is served with."""
@@ -118,10 +118,10 @@ class Member:
 
     async def _beats(self) -> None:
         while True:
-            self.say()
+            self.publish()
             await asyncio.sleep(0.1)
 
-    def say(self, **changes: Any) -> None:
+    def publish(self, **changes: Any) -> None:
         """Publish the record with these changes, as an agent does ten times a second."""
         self._beat += 1
         self.record = replace(self.record, beat=self._beat, **changes)
@@ -180,30 +180,30 @@ class Cluster:
     def register(self, term: int, primary: Member, *, electing: bool = False) -> Register:
         """The next register."""
         self.seq += 1
-        rule = SyncSet(primary.me, 1, (self.one.me, self.two.me))
-        return Register(self.seq, term, term, primary.me, (rule,), electing, "1", ())
+        sync_set = SyncSet(primary.me, 1, (self.one.me, self.two.me))
+        return Register(self.seq, term, term, primary.me, (sync_set,), electing, "1", ())
 
     def begin(self) -> None:
         """Member one is the serving primary of term 1, in its record and in its health check."""
         self.one.answers["primary"] = self.two.answers["replica"] = 200
         register = self.register(1, self.one)
-        self.one.say(register=register, state=PgState.PRIMARY, serving=True)
-        self.two.say(register=register, streaming=True)
+        self.one.publish(register=register, state=PgState.PRIMARY, serving=True)
+        self.two.publish(register=register, streaming=True)
 
-    def appoint(self, term: int = 2) -> None:
+    def elect(self, term: int = 2) -> None:
         """Member two is elected; nobody serves yet."""
         register = self.register(term, self.two)
-        self.two.say(register=register, streaming=False)
+        self.two.publish(register=register, streaming=False)
 
     def open(self) -> None:
         """Member two serves."""
-        self.two.say(state=PgState.PRIMARY, serving=True)
+        self.two.publish(state=PgState.PRIMARY, serving=True)
 
     async def settled(self, name: str, *, listener: str = "primary", watched: bool = False) -> None:
         """New sessions reach `name`, and the watcher, if running, has filled its table."""
         runtime = Runtime(self.entry.socket)
 
-        async def look() -> bool:
+        async def check() -> bool:
             with contextlib.suppress(Unavailable):
                 states = await runtime.run([f"show servers state {listener}"])
                 words = await runtime.run(["show table watch"])
@@ -213,7 +213,7 @@ class Cluster:
             return False
 
         deadline = time.monotonic() + 15
-        while not await look():
+        while not await check():
             assert time.monotonic() < deadline, self.log()
             await asyncio.sleep(0.01)
 
@@ -300,10 +300,10 @@ async def test_sessions_end_at_the_election_and_new_ones_wait_for_the_barrier(cl
     await cluster.ready()
     session = await connect(cluster.entry.port)
     assert session.name == "n1"
-    cluster.one.say(serving=False)
-    appointed_at = time.monotonic()
-    cluster.appoint()
-    assert await session.ended() - appointed_at < 0.5
+    cluster.one.publish(serving=False)
+    elected_at = time.monotonic()
+    cluster.elect()
+    assert await session.ended() - elected_at < 0.5
     # Its check goes on to say 200, and the new one's still says 503.
     greeted = cluster.one.greeted
     held = [asyncio.create_task(connect(cluster.entry.port)) for _ in range(200)]
@@ -323,19 +323,19 @@ async def test_no_session_ever_reaches_the_old_primary(cluster):
     names: list[str] = []
     stop = asyncio.Event()
 
-    async def knock() -> None:
+    async def probe() -> None:
         while not stop.is_set():
             names.append(await ask(cluster.entry.port))
 
-    clients = [asyncio.create_task(knock()) for _ in range(4)]
+    clients = [asyncio.create_task(probe()) for _ in range(4)]
     await eventually(lambda: len(names) > 50, "clients are served")
     session = await connect(cluster.entry.port)
-    cluster.appoint()
+    cluster.elect()
     await session.ended()
     # Past HAProxy: its greeting comes after those of all who connected before.
     await ask(cluster.one.port)
     greeted = cluster.one.greeted
-    # Longer than the checks need to come round, and than the watch's word lasts.
+    # Longer than the checks need to come round, and than the watcher's state lasts.
     await asyncio.sleep(3)
     cluster.open()
     count = len(names)
@@ -349,16 +349,16 @@ async def test_no_session_ever_reaches_the_old_primary(cluster):
 async def test_a_pause_in_the_same_term_holds_new_sessions_and_keeps_the_old(cluster):
     await cluster.ready()
     session = await connect(cluster.entry.port)
-    cluster.one.say(serving=False)
+    cluster.one.publish(serving=False)
     await cluster_state(cluster, "n1", STOPPING)
     held = asyncio.create_task(connect(cluster.entry.port))
     await asyncio.sleep(0.5)
     assert session.open() and not held.done()
-    cluster.one.say(serving=True)
+    cluster.one.publish(serving=True)
     assert (await held).name == "n1"
     assert session.open()
     # The same member in another term is another primary.
-    cluster.one.say(register=cluster.register(2, cluster.one))
+    cluster.one.publish(register=cluster.register(2, cluster.one))
     await session.ended()
     await cluster.settled("n1", watched=True)
     assert await ask(cluster.entry.port) == "n1"
@@ -378,7 +378,7 @@ async def cluster_state(cluster: Cluster, name: str, wanted: str) -> None:
 
 async def test_a_restarted_haproxy_gets_the_states_again(cluster):
     await cluster.ready()
-    cluster.appoint()
+    cluster.elect()
     cluster.open()
     await cluster.settled("n2", watched=True)
     # By the checks it would still be member one.
@@ -393,7 +393,7 @@ async def test_a_restarted_haproxy_gets_the_states_again(cluster):
 async def test_when_the_watcher_ends_the_checks_take_over(cluster, number):
     """Regardless of the watcher's last state: here, that no member serves."""
     await cluster.ready()
-    cluster.appoint()
+    cluster.elect()
     await cluster_state(cluster, "n1", DOWN)
     assert cluster.watch is not None
     ended_at = time.monotonic()
@@ -438,10 +438,10 @@ async def test_readers_go_to_standbys_and_else_to_the_primary(cluster):
     await cluster.ready()
     assert await ask(cluster.entry.ro_port) == "n2"
     reader = await connect(cluster.entry.ro_port)
-    cluster.two.say(streaming=False)
+    cluster.two.publish(streaming=False)
     await reader.ended()
     assert await ask(cluster.entry.ro_port) == "n1"
-    cluster.two.say(streaming=True)
+    cluster.two.publish(streaming=True)
     await cluster.settled("n2", listener="replica", watched=True)
     assert await ask(cluster.entry.ro_port) == "n2"
 
@@ -572,7 +572,7 @@ async def test_a_hosts_sessions_and_cancel_requests_go_to_one_standby(cluster):
     assert {await ask(port, host=host) for host in hosts} == {"n2"}
 
 
-async def test_a_standby_that_refuses_is_left_for_another(cluster):
+async def test_a_standby_that_rejects_connections_is_skipped(cluster):
     """Though it counts as up, and is the one that its clients' host stays with."""
     cluster.one.answers["replica"] = cluster.two.answers["replica"] = 200
     cluster.start_haproxy()
@@ -649,7 +649,7 @@ async def test_a_file_of_the_first_release_works_with_this_watcher(cluster):
     cluster.start_watch()
     await cluster.settled("n1", watched=True)
     session = await connect(entry.port)
-    cluster.appoint()
+    cluster.elect()
     await session.ended()
     held = asyncio.create_task(ask(entry.port))
     await asyncio.sleep(0.3)
@@ -711,14 +711,14 @@ async def test_postgresql_through_haproxy(servers, cluster):
     one, two = await servers.primary("p1"), await servers.primary("p2")
     for member, pg in ((cluster.one, one), (cluster.two, two)):
         member.port = pg.port
-        member.say(port=pg.port)
+        member.publish(port=pg.port)
         await pg.execute(f"CREATE TABLE {pg.name} ()")
     await cluster.ready()
     # As a client of the entry point.
     client = Pg("entry", one.bin_dir, one.data_dir, one.owner, cluster.entry.port)
     tables = "SELECT relname FROM pg_class WHERE relname IN ('p1', 'p2')"
     assert await client.execute(tables) == [("p1",)]
-    cluster.appoint()
+    cluster.elect()
     await cluster_state(cluster, "n1", DOWN)
     held = asyncio.create_task(client.execute(tables))
     await asyncio.sleep(0.3)

@@ -313,7 +313,7 @@ async def test_start_fails_if_postmaster_exits_before_its_pid_is_known(
     pg.copy_tree(members.template, server.config.data_dir)
     start = Guard.start
 
-    async def told_late(self: Guard, *arguments: object, **named: object) -> Started:
+    async def returns_late(self: Guard, *arguments: object, **named: object) -> Started:
         started = await start(self, *arguments, **named)  # type: ignore[arg-type]
         os.kill(started.pid, signal.SIGKILL)
 
@@ -324,7 +324,7 @@ async def test_start_fails_if_postmaster_exits_before_its_pid_is_known(
         await asyncio.sleep(0)
         return started
 
-    monkeypatch.setattr(Guard, "start", told_late)
+    monkeypatch.setattr(Guard, "start", returns_late)
     with pytest.raises(Unavailable, match="exited during startup"):
         async with asyncio.timeout(20):
             await server.start("", "", None, False, members.deadline)

@@ -35,22 +35,24 @@ async def test_rewind_discards_commits_that_the_primary_lacks(
         assert (await n2.promote(2, NOBODY)).parent == 1
         await n3.follow(label("n3"), NOBODY, trio.upstream("n2"))
 
-        async def heard() -> bool:
+        async def has_history() -> bool:
             return 2 in history_files(n3.config.data_dir)
 
-        await trio.eventually("n3 has the history file of timeline 2", heard)
+        await trio.eventually("n3 has the history file of timeline 2", has_history)
         await n2.stop(True)
         end = (await n3.seal(2, NOBODY)).position
-        whole = promotion_queries.promote
+        real_promote = promotion_queries.promote
 
-        async def unheard(conn: sql.Connection, *, timeout: float) -> promotion_queries.Promoted:
-            found = await whole(conn, timeout=timeout)
+        async def loses_the_reply(
+            conn: sql.Connection, *, timeout: float
+        ) -> promotion_queries.Promoted:
+            found = await real_promote(conn, timeout=timeout)
             if not lost:
                 return found
             raise Unavailable("postgres", "connection lost")
 
         with monkeypatch.context() as patched:
-            patched.setattr(promotion_queries, "promote", unheard)
+            patched.setattr(promotion_queries, "promote", loses_the_reply)
             with contextlib.suppress(Unavailable):
                 await n3.promote(3, NOBODY)
 

@@ -116,13 +116,13 @@ async def test_a_standby_that_missed_a_failover_follows_after_an_agent_restart(
         agent = LocalServer(n3.config, lambda path, size: None)
         try:
 
-            async def told() -> bool:
+            async def knows_end_of_wal() -> bool:
                 return (await agent.observe()).position == end
 
             async def streams() -> bool:
                 return (await agent.observe()).streaming
 
-            await trio.eventually("the new agent knows the end of WAL", told)
+            await trio.eventually("the new agent knows the end of WAL", knows_end_of_wal)
             await agent.follow(label("n3"), NOBODY, trio.upstream("n2"))
             await trio.eventually("it streams from n2", streams)
         finally:

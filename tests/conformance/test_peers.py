@@ -175,7 +175,7 @@ async def children() -> AsyncIterator[Callable[..., "asyncio.Future[Child]"]]:
 
 
 async def child_main(config: dict) -> None:
-    """Be a peer: publish each `interval_s`; stdout gets the port, then what was heard."""
+    """Be a peer: publish each `interval_s`; stdout gets the port, then what was received."""
 
     def tell(event: PeerEvent) -> None:
         fact: dict[str, object] = {"event": type(event).__name__, "name": event.name}
@@ -198,12 +198,12 @@ async def child_main(config: dict) -> None:
 # Broadcast
 
 
-async def test_each_hears_the_newest_state_of_the_other(nodes):
+async def test_each_peer_receives_the_newest_state_of_the_other(nodes):
     one, two = await pair(nodes)
     one.channel.publish(b"first")
-    await until(lambda: two.payloads("n1") == [b"first"], "n2 hears n1")
+    await until(lambda: two.payloads("n1") == [b"first"], "n2 receives from n1")
     two.channel.publish(b"answer")
-    await until(lambda: one.payloads("n2") == [b"answer"], "n1 hears n2")
+    await until(lambda: one.payloads("n2") == [b"answer"], "n1 receives from n2")
     assert one.turns() == [PeerConnected("n2")]
     assert one.channel.reasons() == {}
     event = one.events[-1]
@@ -217,7 +217,7 @@ async def test_a_new_connection_gets_the_newest_payload_only(nodes):
         one.channel.publish(text)
     two.know(n1=one.port)
     one.know(n2=two.port)
-    await until(lambda: two.payloads("n1"), "n2 hears n1")
+    await until(lambda: two.payloads("n1"), "n2 receives from n1")
     assert two.payloads("n1") == [b"newest"]
 
 
@@ -238,17 +238,17 @@ async def test_a_clean_close_is_not_reported_as_a_crash(nodes):
     assert two.closed() == [("n1", Evidence.LOCAL)]
 
 
-async def test_a_subscriber_hears_all_and_is_no_peer(nodes):
+async def test_a_subscriber_receives_all_and_is_not_a_peer(nodes):
     one, two = await pair(nodes)
     gate = await nodes("gate-1", subscriber=True)
     gate.know(n1=one.port, n2=two.port)
     one.channel.publish(b"from n1")
     two.channel.publish(b"from n2")
-    await until(lambda: gate.payloads("n1") and gate.payloads("n2"), "the gate hears both")
+    await until(lambda: gate.payloads("n1") and gate.payloads("n2"), "the gate receives from both")
     assert [e for e in one.turns() + two.turns() if e.name == "gate-1"] == []
     again = await nodes("gate-1", subscriber=True)
     again.know(n1=one.port)
-    await until(lambda: again.payloads("n1"), "the gate's successor hears n1")
+    await until(lambda: again.payloads("n1"), "the gate's successor receives from n1")
     with pytest.raises(Bug, match="does not publish"):
         gate.channel.publish(b"x")
 
@@ -274,7 +274,7 @@ async def test_peers_leave_return_and_move(nodes):
     await until(lambda: one.closed() and two.closed(), "n1 has left")
     assert two.closed() == [("n1", Evidence.LOCAL)]
     assert one.closed() == [("n2", Evidence.PEER_LEFT)]
-    await until(lambda: "not a member" in one.channel.reasons()["n2"], "n1 says why")
+    await until(lambda: "not a member" in one.channel.reasons()["n2"], "n1 reports the reason")
     two.know(n1=one.port)
     await until(lambda: one.connected("n2") and two.connected("n1"), "n1 has returned")
 
@@ -289,7 +289,9 @@ async def test_an_address_that_leads_to_another_node_is_refused(nodes):
     one, three = await nodes("n1"), await nodes("n3")
     three.know(n1=one.port)
     one.know(n2=three.port)
-    reason = await until(lambda: "this is n3" in one.channel.reasons()["n2"], "n1 says why")
+    reason = await until(
+        lambda: "this is n3" in one.channel.reasons()["n2"], "n1 reports the reason"
+    )
     assert reason
     assert one.events == [] == three.events
 
@@ -330,7 +332,7 @@ async def test_the_newer_of_two_connections_of_one_name_wins(nodes):
             message = await first.receive(2)
             assert message.type is WSMsgType.CLOSE
             await send(sealer.sign(b"from the newer"))
-            await until(lambda: two.payloads("n1") == [b"from the newer"], "it is heard")
+            await until(lambda: two.payloads("n1") == [b"from the newer"], "the payload arrives")
             assert [type(e) for e in two.turns()] == [PeerConnected, PeerClosed, PeerConnected]
             assert two.closed() == [("n1", Evidence.LOCAL)]
 
@@ -376,18 +378,18 @@ async def test_a_dialer_without_the_key_is_refused_by_the_acceptor(nodes):
     await expect_refusal(two, auth.Hello("n0", "n2", auth.Role.PEER), "n0 is not a member")
 
 
-async def test_both_sides_say_that_the_keys_differ(nodes):
+async def test_both_sides_report_that_the_keys_differ(nodes):
     one, two = await nodes("n1", OTHER_KEY), await nodes("n2")
     two.know(n1=one.port)
     one.know(n2=two.port)
-    await until(lambda: "wrong key" in one.channel.reasons()["n2"], "n1 says why")
-    await until(lambda: "wrong key" in two.channel.reasons()["n1"], "n2 says why")
+    await until(lambda: "wrong key" in one.channel.reasons()["n2"], "n1 reports the reason")
+    await until(lambda: "wrong key" in two.channel.reasons()["n1"], "n2 reports the reason")
     assert one.events == [] == two.events
 
 
 @pytest.mark.parametrize("welcome", ["garbage", "other key", "reflected"])
 async def test_an_impostor_of_the_acceptor_is_refused_by_the_dialer(nodes, welcome):
-    heard: list[bytes] = []
+    received: list[bytes] = []
 
     async def impostor(request: web.Request) -> web.WebSocketResponse:
         ws = web.WebSocketResponse(compress=False)
@@ -402,7 +404,7 @@ async def test_an_impostor_of_the_acceptor_is_refused_by_the_dialer(nodes, welco
         }
         await ws.send_bytes(answers[welcome])
         async for message in ws:
-            heard.append(message.data)
+            received.append(message.data)
         return ws
 
     app = web.Application()
@@ -415,10 +417,11 @@ async def test_an_impostor_of_the_acceptor_is_refused_by_the_dialer(nodes, welco
         one.channel.publish(b"for n2 only")
         one.know(n2=runner.addresses[0][1])
         await until(
-            lambda: "does not hold the cluster's key" in one.channel.reasons()["n2"], "n1 says why"
+            lambda: "does not hold the cluster's key" in one.channel.reasons()["n2"],
+            "n1 reports the reason",
         )
         assert one.events == []
-        assert heard == []
+        assert received == []
     finally:
         await one.stop()
         await runner.cleanup()
@@ -442,7 +445,7 @@ async def test_a_server_that_is_not_ours_is_named_as_such(nodes):
         await web.TCPSite(runner, "127.0.0.1", 0).start()
         one = await nodes("n1")
         one.know(n2=runner.addresses[0][1])
-        await until(lambda: "redirect" in one.channel.reasons()["n2"], "n1 says why")
+        await until(lambda: "redirect" in one.channel.reasons()["n2"], "n1 reports the reason")
         assert visited == []
     finally:
         await runner.cleanup()
@@ -477,7 +480,7 @@ async def test_an_unusable_host_is_a_reason_and_can_be_corrected(nodes, host):
     one, two = await nodes("n1"), await nodes("n2")
     two.know(n1=one.port)
     one.channel.set_peers({"n2": (host, two.port)})
-    await until(lambda: "could not connect" in one.channel.reasons()["n2"], "n1 says why")
+    await until(lambda: "could not connect" in one.channel.reasons()["n2"], "n1 reports the reason")
     one.channel.set_peers({"n2": ("localhost", two.port)})
     await until(lambda: one.connected("n2") and two.connected("n1"), "n1 dials by name")
 
@@ -598,18 +601,18 @@ class Proxy:
 @pytest.mark.parametrize("way", ["up", "down"])
 async def test_a_man_in_the_middle_is_noticed(nodes, way, kind):
     one, two = await nodes("n1"), await nodes("n2")
-    relay = await Proxy(two.port).start()
+    proxy = await Proxy(two.port).start()
     try:
-        one.know(n2=relay.port)
+        one.know(n2=proxy.port)
         two.know(n1=one.port)
         await until(lambda: one.connected("n2") and two.connected("n1"), "they connect")
         sender, victim = (one, two) if way == "up" else (two, one)
         sender.channel.publish(b"good")
         await until(lambda: victim.payloads(sender.name) == [b"good"], "a good frame passes")
-        relay.attack = (way, kind)
+        proxy.attack = (way, kind)
         sender.channel.publish(b"bad")
         await until(victim.closed, "the victim closes")
-        assert relay.attacks == 1
+        assert proxy.attacks == 1
         assert victim.closed() == [(sender.name, Evidence.LOCAL)]
         ended = victim.events[[isinstance(e, PeerClosed) for e in victim.events].index(True)]
         assert isinstance(ended, PeerClosed)
@@ -622,10 +625,10 @@ async def test_a_man_in_the_middle_is_noticed(nodes, way, kind):
     finally:
         await one.stop()
         await two.stop()
-        await relay.stop()
+        await proxy.stop()
 
 
-# Strangers
+# Unauthenticated clients
 
 
 async def test_an_unauthenticated_client_gets_one_frame_and_two_seconds(nodes):
@@ -657,15 +660,15 @@ async def test_a_flood_of_idle_connections_delays_nobody(nodes):
                 *(session.ws_connect(url, autoclose=False) for _ in range(200)),
                 return_exceptions=True,
             )
-            strangers = two.channel._unauthenticated
-            assert 0 < len(strangers) <= channel.MAX_UNAUTHENTICATED
+            unauthenticated = two.channel._unauthenticated
+            assert 0 < len(unauthenticated) <= channel.MAX_UNAUTHENTICATED
             one = await nodes("n1")
             two.know(n1=one.port)
             start = time.monotonic()
             one.know(n2=two.port)
             await until(lambda: one.connected("n2") and two.connected("n1"), "a peer connects")
             assert time.monotonic() - start < 0.5
-            await until(lambda: not strangers, "the idle ones are closed", 5)
+            await until(lambda: not unauthenticated, "the idle ones are closed", 5)
             for ws in idle:
                 if isinstance(ws, aiohttp.ClientWebSocketResponse):
                     await ws.close()
@@ -702,14 +705,14 @@ def resident_bytes() -> int:
 
 
 @pytest.mark.parametrize("child_name", ["n1", "n3"])
-async def test_a_frozen_process_costs_nothing_and_is_heard_again(nodes, children, child_name):
+async def test_a_frozen_process_costs_nothing_and_resumes(nodes, children, child_name):
     two = await nodes("n2")
     two.know(**{child_name: 1})
     child = await children(child_name, {"n2": two.port}, interval_s=0.02)
     two.know(**{child_name: child.port})
     await until(lambda: two.payloads(child_name), "they talk")
     child.signal(signal.SIGSTOP)
-    before, heard, published = resident_bytes(), len(child.lines), 0
+    before, received, published = resident_bytes(), len(child.lines), 0
     end = time.monotonic() + 3
     while time.monotonic() < end:
         published += 1
@@ -721,9 +724,11 @@ async def test_a_frozen_process_costs_nothing_and_is_heard_again(nodes, children
     child.signal(signal.SIGCONT)
     last = f"{published:<20}"
     await until(lambda: child.lines[-1].get("head") == last, "the newest arrives at the child")
-    await until(lambda: len(two.payloads(child_name)) > frozen_count, "the child is heard again")
+    await until(
+        lambda: len(two.payloads(child_name)) > frozen_count, "the child's payloads arrive again"
+    )
     assert published > 50
-    assert len(child.lines) - heard < 20, "older payloads were kept for the frozen peer"
+    assert len(child.lines) - received < 20, "older payloads were kept for the frozen peer"
     assert two.closed() == []
 
 
@@ -741,7 +746,7 @@ async def test_a_peer_that_stays_frozen_is_closed_in_the_end(nodes, children, mo
         two.channel.publish(bytes(100_000))
         return bool(two.closed())
 
-    await until(ended, "the connection is given up")
+    await until(ended, "the connection is closed")
     assert time.monotonic() - start > 0.5
     assert two.closed() == [("n3", Evidence.TIMEOUT)]
     await until(lambda: "no answer within" in two.channel.reasons()["n3"], "n2 dials again")

@@ -368,8 +368,8 @@ async def test_failover_to_term_4_over_stubs(
     winner, follower = (b, c) if votes["b"] >= votes["c"] else (c, b)
     for pg in (b, c):
         assert ensure_history(pg.data_dir, {}, below=4, owner=servers.owner) == (2, 3)
-    rule = conf_format.quorum_names(1, [follower.name])
-    winner.set_role(conf_format.Role(synchronous_standby_names=rule))
+    sync_names = conf_format.quorum_names(1, [follower.name])
+    winner.set_role(conf_format.Role(synchronous_standby_names=sync_names))
     async with winner.session() as conn:
         await config_queries.reload(conn)
         assert await promotion_queries.promote(conn, timeout=10) == promotion_queries.Promoted(4)
@@ -378,7 +378,7 @@ async def test_failover_to_term_4_over_stubs(
     follower.set_role(conf_format.Role(upstream=follower.upstream(winner)))
     async with follower.session() as conn:
         await config_queries.reload(conn)
-    await barrier_done(winner, rule)
+    await barrier_done(winner, sync_names)
     with capsys.disabled():
         print(f"\nSIGKILL to the successor's barrier: {1000 * (time.monotonic() - began):.0f} ms")
     await eventually("follower streams", lambda: streams(follower, winner))

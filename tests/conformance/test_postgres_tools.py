@@ -151,9 +151,9 @@ async def test_basebackup_and_its_failures(servers: Servers) -> None:
     shutil.rmtree(clone)
     wrong = servers.root / "wrong.pgpass"
     write_file(wrong, "*:*:*:*:wrong\n", owner)
-    stranger = conf_format.Upstream("127.0.0.1", primary.port, fixture.SUPERUSER, wrong, "x")
+    wrong_password = conf_format.Upstream("127.0.0.1", primary.port, fixture.SUPERUSER, wrong, "x")
     with pytest.raises(Unavailable, match="password authentication failed") as caught:
-        await tools.basebackup(bin_dir, clone, stranger, owner=owner)
+        await tools.basebackup(bin_dir, clone, wrong_password, owner=owner)
     assert fixture.PASSWORD not in str(caught.value)
     if owner is not None:
         with pytest.raises(Refused, match="check the owner"):
@@ -253,7 +253,7 @@ async def test_rewind_of_a_diverged_primary(servers: Servers, ending: int) -> No
         )
 
     if installation.postgres_version(servers.bin_dir).major < 16:
-        # It looks at the source's control file, which a checkpoint has yet to update.
+        # It reads the source's control file, which a checkpoint has yet to update.
         assert await rewind() == tools.NotRequired()
     os.kill(await checkpointer(new), signal.SIGCONT)
     async with new.session() as conn:

@@ -159,33 +159,33 @@ class SwitchedStandby:
 
 
 def test_a_segment_that_ends_before_its_fork_is_completed(data_dir: Path) -> None:
-    standby, whole = SwitchedStandby(data_dir), bytes(_segment(3, 100_000))
+    standby, complete = SwitchedStandby(data_dir), bytes(_segment(3, 100_000))
     for received in (0, 1, 512, 8192, 50_000, 99_999):
-        assert standby.filled(whole, bytes(_segment(3, received))) == whole[:100_000]
-    assert standby.filled(whole, bytes(_segment(3, 0)), end=3 * MB16 + 100_001) == bytes(100_000)
+        assert standby.filled(complete, bytes(_segment(3, received))) == complete[:100_000]
+    assert standby.filled(complete, bytes(_segment(3, 0)), end=3 * MB16 + 100_001) == bytes(100_000)
 
 
 def test_sectors_that_a_power_cut_lost_are_completed(data_dir: Path) -> None:
-    standby, whole = SwitchedStandby(data_dir), bytes(_segment(3, 100_000))
+    standby, complete = SwitchedStandby(data_dir), bytes(_segment(3, 100_000))
     torn = bytearray(_segment(3, 200_000))
     for sector in (0, 7, 100, 150):
         torn[sector * 512 : sector * 512 + 512] = bytes(512)
-    assert standby.filled(whole, bytes(torn)) == whole[:100_000]
+    assert standby.filled(complete, bytes(torn)) == complete[:100_000]
 
 
 def test_what_only_the_new_segment_has_stays(data_dir: Path) -> None:
     """The parent's came to an end before the fork: the rest was never received on timeline 1."""
-    standby, whole = SwitchedStandby(data_dir), bytes(_segment(3, 100_000))
+    standby, complete = SwitchedStandby(data_dir), bytes(_segment(3, 100_000))
     recycled = bytes(_segment(3, 60_000)[:65536]) + bytes(_segment(1, MB16)[65536:])
     for old in (bytes(_segment(3, 60_000)), recycled, bytes(_segment(3, 99_000))):
-        assert standby.filled(old, whole) == whole[:100_000]
+        assert standby.filled(old, complete) == complete[:100_000]
 
 
 def test_nothing_is_copied_from_a_recycled_segment(data_dir: Path) -> None:
     """It was made ready for timeline 1, which never came there; zeros may be what was written."""
-    standby, whole = SwitchedStandby(data_dir), _segment(3, 100_000)
-    whole[51_200:51_712] = bytes(512)
-    assert standby.filled(bytes(_segment(1, MB16)), bytes(whole)) == whole[:100_000]
+    standby, complete = SwitchedStandby(data_dir), _segment(3, 100_000)
+    complete[51_200:51_712] = bytes(512)
+    assert standby.filled(bytes(_segment(1, MB16)), bytes(complete)) == complete[:100_000]
 
 
 @pytest.mark.parametrize("left_2_at", [100_000, 120_000])
@@ -194,11 +194,11 @@ def test_a_hole_is_filled_from_the_newest_ancestor_that_is_there(
 ) -> None:
     """Timeline 3 was started by a server that had only the history file of timeline 2. After the
     fork of timeline 2, timeline 1's file may have WAL that belongs to no other timeline."""
-    standby, whole = SwitchedStandby(data_dir), bytes(_segment(3, 200_000))
+    standby, complete = SwitchedStandby(data_dir), bytes(_segment(3, 200_000))
     left = 3 * MB16 + left_2_at
     history = f"1\t{format_lsn(3 * MB16 + 100_000)}\tx\n2\t{format_lsn(left)}\tx\n"
     ensure_history(data_dir, {3: history.encode()}, below=4)
-    standby.file(1).write_bytes(whole)
+    standby.file(1).write_bytes(complete)
     standby.file(3).write_bytes(_segment(3, 8192))
     assert complete_first_segments(data_dir) == (standby.file(3).name,)
-    assert standby.file(3).read_bytes() == whole[:100_000].ljust(MB16, b"\0")
+    assert standby.file(3).read_bytes() == complete[:100_000].ljust(MB16, b"\0")

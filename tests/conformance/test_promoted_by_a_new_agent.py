@@ -1,4 +1,4 @@
-"""A standby that an earlier agent started is promoted by the present one."""
+"""A standby that an earlier agent started is promoted by the current one."""
 
 from dataclasses import replace
 from pathlib import Path

@@ -117,7 +117,7 @@ async def test_pending_restart(members: Members) -> None:
     async def waits() -> bool:
         return bool(await server.pending_restart())
 
-    await pg.eventually("it is told", waits)
+    await pg.eventually("the pending restart is reported", waits)
     found = await server.pending_restart()
     assert found["max_connections"] == ("100", "33")
     assert found.keys() == {"max_connections", "wal_buffers"}

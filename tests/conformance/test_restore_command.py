@@ -126,7 +126,7 @@ async def test_a_failover_while_a_standby_reads_the_archive_loses_nothing(member
     await run(n1, "SET synchronous_commit = local", lost, "SELECT pg_switch_wal()")
     fork = await archived(n1, archive, ahead)
     await n1.stop(True)
-    assert (await n3.seal(2, NOBODY)).position == behind, "its log grew after its vote"
+    assert (await n3.seal(2, NOBODY)).position == behind, "its WAL grew after its vote"
 
     assert (await n2.promote(2, NOBODY)).timeline == 2
     await n2.apply_names("", True)
@@ -172,7 +172,7 @@ async def test_custom_commands_create_a_replica(members: Members) -> None:
 
     script = root / "restore.sh"
     script.write_text(
-        f'#!/bin/sh\nprintf "%s\\n" "$@" > {root}/told\nenv > {root}/environ\n'
+        f'#!/bin/sh\nprintf "%s\\n" "$@" > {root}/arguments\nenv > {root}/environ\n'
         f'cp -a {backup}/. "$PGDATA"\ntouch "$PGDATA"/from-script\n'
     )
     script.chmod(0o755)
@@ -189,10 +189,10 @@ async def test_custom_commands_create_a_replica(members: Members) -> None:
 
     await pg.eventually("n2 has all", there)
     assert (n2.config.data_dir / "from-script").exists()
-    told = (root / "told").read_text().splitlines()
-    datadir = told.pop(-2)
+    arguments = (root / "arguments").read_text().splitlines()
+    datadir = arguments.pop(-2)
     assert datadir.startswith(f"--datadir={n2.config.data_dir}.new-")
-    assert told[:-1] == [
+    assert arguments[:-1] == [
         "a word",
         "--colour=green",
         "--keep_data=True",
@@ -200,10 +200,10 @@ async def test_custom_commands_create_a_replica(members: Members) -> None:
         "--role=replica",
     ]
     source = f"dbname=postgres user=replicator host=127.0.0.1 port={n1.config.port} "
-    assert told[-1].startswith(f"--connstring={source}")
+    assert arguments[-1].startswith(f"--connstring={source}")
     environ = (root / "environ").read_text()
     assert "PGPASSFILE=" in environ
-    assert n2.config.replication.password not in environ + "".join(told)
+    assert n2.config.replication.password not in environ + "".join(arguments)
 
     await n2.stop(False)
     await asyncio.to_thread((n2.config.data_dir / "mine").write_text, "")

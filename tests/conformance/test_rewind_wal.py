@@ -78,7 +78,7 @@ class Pair:
             await end(server)
 
     async def rewind_alone(self) -> tools.RewindOutcome:
-        """Without a look at the source's timeline first."""
+        """Rewind without checking the source's timeline first."""
         os.kill(self.checkpointer, signal.SIGCONT)
         async with self.primary.session() as conn:
             await promotion_queries.checkpoint(conn, timeout=10)

@@ -84,11 +84,11 @@ def test_a_hole_before_a_fork_is_filled(tmp_path: Path, size: int) -> None:
     old, new = (data / "pg_wal" / segment_name(timeline, 70, size) for timeline in (1, 2))
     history = f"1\t{format_lsn(70 * size + before)}\tx\n"
     (data / "pg_wal" / history_name(2)).write_text(history)
-    whole = _pages(70 * size, size)
-    old.write_bytes(whole)
-    new.write_bytes(whole[:PAGE].ljust(size, b"\0"))
+    complete = _pages(70 * size, size)
+    old.write_bytes(complete)
+    new.write_bytes(complete[:PAGE].ljust(size, b"\0"))
     assert complete_first_segments(data) == (new.name,)
-    assert new.read_bytes() == whole[:before] + bytes(PAGE)
+    assert new.read_bytes() == complete[:before] + bytes(PAGE)
 
 
 @SIZES

@@ -83,7 +83,7 @@ async def test_pg_ident_maps_users(members: Members) -> None:
             return False
         return True
 
-    assert not await gets_in("own"), "a primary that is not admitted yet lets it in"
+    assert not await gets_in("own"), "a primary that is still closed accepts the connection"
     await server.admit()
     assert await gets_in("own") and not await gets_in("common")
     await server.reconfigure(replace(server.config, pg_ident=(f"staff {ME} common",)))
@@ -215,7 +215,7 @@ async def test_config_dir_has_postgresqls_files(members: Members) -> None:
     await n2.checkpoint()
     (n1.config.data_dir / "postgresql.conf").unlink()
     if installation.postgres_version(members.bin_dir).major < 15:
-        return  # Its pg_rewind cannot be told where the file is.
+        return  # Its pg_rewind has no option for the file's location.
     await n1.rewind(upstream(n2))
     await n1.start(label("n1"), NOBODY, upstream(n2), True, members.deadline)
     await streams(n1)
@@ -243,10 +243,10 @@ async def test_listen_applies_at_the_next_start(members: Members) -> None:
     server = await members.add("n1")
     await members.start_primary(server)
     await server.close()
-    before, told = server.config, list[sql.Server | None]()
+    before, addresses = server.config, list[sql.Server | None]()
     later = replace(before, listen_host="127.0.0.2,127.0.0.1", port=free_port())
     successor = LocalServer(later, lambda path, size: None)
-    successor.on_address = told.append
+    successor.on_address = addresses.append
     members.made.append(successor)
     await successor.open(lambda why: None)
 
@@ -257,12 +257,12 @@ async def test_listen_applies_at_the_next_start(members: Members) -> None:
     await successor.admit()
     await successor.reconfigure(later)
     await successor.checkpoint()
-    assert told == [sql.Server("127.0.0.1", before.port)]
+    assert addresses == [sql.Server("127.0.0.1", before.port)]
     await successor.stop(immediate=True)
     await successor.start("", "", None, False, members.deadline)
     assert successor.config.local == sql.Server("127.0.0.2", later.port)
     assert (await values(successor))["port"] == str(later.port)
-    assert told[1:] == [None]
+    assert addresses[1:] == [None]
 
 
 async def with_config_dir(members: Members, name: str) -> LocalServer:

@@ -210,7 +210,7 @@ async def test_standby_lowers_a_setting_only_after_its_primary(members: Members)
     assert await shown(n2, query) == [("80",)]
 
 
-async def test_a_stop_that_hangs_gives_way_to_an_immediate_one(members: Members) -> None:
+async def test_a_hanging_stop_becomes_an_immediate_shutdown(members: Members) -> None:
     """As when a restart takes long: a standby that does not answer holds a fast shutdown up."""
     n1, n2 = await members.add("n1"), await members.add("n2")
     await members.start_primary(n1)

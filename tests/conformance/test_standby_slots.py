@@ -470,7 +470,7 @@ async def test_a_physical_slot_that_is_read_at_a_standby_moves_at_the_primary(
 
 
 @pytest.mark.postgresql(18)
-async def test_an_invalidated_copy_of_a_physical_slot_is_made_again(trio: RealTrio) -> None:
+async def test_an_invalidated_copy_of_a_physical_slot_is_recreated(trio: RealTrio) -> None:
     n1, n2 = member(trio, "n1"), member(trio, "n2")
     for server in (n1, n2):
         server.config = replace(server.config, physical_slots=frozenset({"barman"}))

@@ -26,16 +26,16 @@ __all__ = ["members"]
 
 async def exit_of(server: LocalServer, deadline: float | None) -> tuple[str, bool]:
     """Return what is reported about a failed start."""
-    told: asyncio.Queue[tuple[str, bool]] = asyncio.Queue()
+    exits: asyncio.Queue[tuple[str, bool]] = asyncio.Queue()
 
     def on_exit(why: str, *, data_at_fault: bool = True) -> None:
-        told.put_nowait((why, data_at_fault))
+        exits.put_nowait((why, data_at_fault))
 
     await server.open(on_exit)
     starting = asyncio.create_task(server.start("", "", None, False, deadline))
     try:
         async with asyncio.timeout(60):
-            return await told.get()
+            return await exits.get()
     finally:
         starting.cancel()
         await asyncio.wait({starting})
@@ -164,7 +164,7 @@ def test_external_failures_do_not_count_as_start_failures() -> None:
 
 
 @pytest.mark.needs("root")
-async def test_what_root_has_put_into_a_data_directory_is_no_fault(members: Members) -> None:
+async def test_files_owned_by_root_are_not_blamed_on_the_data(members: Members) -> None:
     server = await members.add("n1")
     data = server.config.data_dir
     pg.copy_tree(members.template, data)
@@ -175,7 +175,7 @@ async def test_what_root_has_put_into_a_data_directory_is_no_fault(members: Memb
 
 
 @pytest.mark.needs("root")
-async def test_a_full_disk_of_the_wal_is_no_fault_of_the_data(members: Members) -> None:
+async def test_a_full_wal_disk_is_not_blamed_on_the_data(members: Members) -> None:
     server = await members.add("n1")
     data = server.config.data_dir
     pg.copy_tree(members.template, data)

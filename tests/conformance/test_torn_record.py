@@ -144,12 +144,12 @@ async def test_the_beginning_is_found_wherever_the_wal_ends(bin_dir: Path) -> No
         data_dir = n1.config.data_dir
         known = controldata(n1.config.bin_dir, data_dir).redo_lsn
         _, path = newest_segments(data_dir)[border // SEGMENT_SIZE - 1]
-        whole = path.read_bytes()
+        complete = path.read_bytes()
         for kept in (100_000, 8192 * 3, 0):
             _truncate_wal(n1, border, kept)
             assert torn_record.erase(data_dir, known)
             assert not torn_record.erase(data_dir, known)
-            path.write_bytes(whole)
+            path.write_bytes(complete)
 
 
 async def test_a_standby_that_came_back_to_its_primary_by_itself(bin_dir: Path) -> None:

@@ -26,10 +26,10 @@ async def test_new_timeline_forks_from_the_timeline_of_local_wal(bin_dir: Path) 
         # n2 has no slot for n3 yet, which gets the history file before it asks for the slot.
         await n3.follow(label("n3"), NOBODY, trio.upstream("n2"))
 
-        async def heard() -> bool:
+        async def has_history() -> bool:
             return 2 in history_files(n3.config.data_dir)
 
-        await trio.eventually("n3 has the history file of timeline 2", heard)
+        await trio.eventually("n3 has the history file of timeline 2", has_history)
         await n2.stop(True)
         end = (await n3.seal(2, NOBODY)).position
         promoted = await n3.promote(3, NOBODY)

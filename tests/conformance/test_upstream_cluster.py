@@ -89,7 +89,7 @@ async def new_timeline(members: Members, server: LocalServer, timeline: int) -> 
 
 @pytest.mark.slow
 async def test_the_archive_is_read_without_the_first_site(members: Members) -> None:
-    """While that site is down, and to its end before a promotion, across skipped timelines."""
+    """While that site is down, across skipped timelines, and to the end before a promotion."""
     a1, copy = await first_site(members), f"cp {members.root}/archive/%f %p"
     b1, b2 = [await follower(members, name, a1, restore=copy) for name in ("b1", "b2")]
     for server in (b1, b2):

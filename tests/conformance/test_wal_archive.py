@@ -93,7 +93,7 @@ class Archive:
         )
 
     def run(self, pg: Pg, *arguments: str | Path, **env: str) -> tuple[int, str]:
-        """Exit code and what it said; nothing ever goes to standard output."""
+        """Return the exit code and standard error; nothing ever goes to standard output."""
         with self.spawn(pg, *arguments, **env) as process:
             out, err = process.communicate(timeout=20)
         assert out == ""
@@ -232,9 +232,9 @@ async def test_a_different_file_of_that_name_is_neither_replaced_nor_accepted(
     ours, target = segment(pg, first), archive.folder / first
     damaged = ours[:100_000] + b"\1" + ours[100_001:]
     archive.give(target, damaged)
-    code, said = archive.push(pg, first)
+    code, stderr = archive.push(pg, first)
     assert code == 1
-    assert f"pg_wal/{first}" in said and str(target) in said and "at byte 100000" in said
+    assert f"pg_wal/{first}" in stderr and str(target) in stderr and "at byte 100000" in stderr
     assert target.read_bytes() == damaged
 
     # A short one that is not the beginning of ours stays too.
@@ -244,41 +244,41 @@ async def test_a_different_file_of_that_name_is_neither_replaced_nor_accepted(
 
     # Renamed, and another cluster's.
     (pg.data_dir / "pg_wal" / "0000000100000000000000AA").write_bytes(segment(pg, second))
-    code, said = archive.push(pg, "0000000100000000000000AA")
-    assert code == 1 and "renamed or recycled" in said
+    code, stderr = archive.push(pg, "0000000100000000000000AA")
+    assert code == 1 and "renamed or recycled" in stderr
     foreign = ours[:24] + (7).to_bytes(8, sys.byteorder) + ours[32:]
     (pg.data_dir / "pg_wal" / first).write_bytes(foreign)
-    code, said = archive.push(pg, first)
-    assert code == 1 and "system identifier 7" in said and str(archive.system_id) in said
+    code, stderr = archive.push(pg, first)
+    assert code == 1 and "system identifier 7" in stderr and str(archive.system_id) in stderr
     (pg.data_dir / "pg_wal" / first).write_bytes(ours[:-1])
-    code, said = archive.push(pg, first)
-    assert code == 1 and f"{MB16 - 1} bytes, expected {MB16}" in said
+    code, stderr = archive.push(pg, first)
+    assert code == 1 and f"{MB16 - 1} bytes, expected {MB16}" in stderr
     assert archive.names() == {first}
 
 
 async def test_errors_name_what_to_do(archive: Archive) -> None:
     pg, first, _ = await stopped_with_segments(archive)
-    code, said = archive.run(pg, "push", "--archive", "/nowhere", f"pg_wal/{first}")
-    assert code == 1 and "/nowhere is not a directory" in said
-    code, said = archive.push(pg, "0000000100000000000000FF")
-    assert code == 1 and "No such file" in said
-    code, said = archive.push(pg, "xlogtemp.123")
-    assert code == 1 and "'xlogtemp.123' is not a WAL file name" in said
+    code, stderr = archive.run(pg, "push", "--archive", "/nowhere", f"pg_wal/{first}")
+    assert code == 1 and "/nowhere is not a directory" in stderr
+    code, stderr = archive.push(pg, "0000000100000000000000FF")
+    assert code == 1 and "No such file" in stderr
+    code, stderr = archive.push(pg, "xlogtemp.123")
+    assert code == 1 and "'xlogtemp.123' is not a WAL file name" in stderr
     (archive.servers.root / "loose").mkdir(exist_ok=True)
     loose = archive.servers.root / "loose" / "00000002.history"
     loose.write_bytes(b"1\t0/3000148\tx\n")
-    code, said = archive.run(pg, "push", "--archive", archive.root, loose)
-    assert code == 0, said  # the current directory says whose it is
+    code, stderr = archive.run(pg, "push", "--archive", archive.root, loose)
+    assert code == 0, stderr  # the current directory says whose it is
     control = pg.data_dir / "global" / "pg_control"
     control.rename(control.with_name("gone"))
-    code, said = archive.run(pg, "push", "--archive", archive.root, loose)
-    assert code == 1 and "--system-id" in said
-    code, said = archive.run(pg, "push", "--archive", archive.root, "--system-id", "9", loose)
+    code, stderr = archive.run(pg, "push", "--archive", archive.root, loose)
+    assert code == 1 and "--system-id" in stderr
+    code, stderr = archive.run(pg, "push", "--archive", archive.root, "--system-id", "9", loose)
     assert code == 0 and (archive.root / "9" / "00000002.history").exists()
     assert archive.push(pg, first) == (0, "")  # a segment says it itself
     control.write_bytes(b"\0" * 8192)
-    code, said = archive.push(pg, first)
-    assert code == 1 and "is not a control file" in said
+    code, stderr = archive.push(pg, first)
+    assert code == 1 and "is not a control file" in stderr
 
 
 async def test_a_kill_at_any_step_leaves_no_lost_or_partial_file(archive: Archive) -> None:
@@ -344,8 +344,8 @@ async def test_many_servers_archive_the_same_at_once(archive: Archive) -> None:
             archive.give(target, existing)
         arguments = ("push", "--archive", archive.root, f"pg_wal/{first}")
         processes = [archive.spawn(pg, *arguments) for _ in range(8)]
-        said = [process.communicate(timeout=30)[1] for process in processes]
-        assert [process.returncode for process in processes] == [0] * 8, said
+        stderr = [process.communicate(timeout=30)[1] for process in processes]
+        assert [process.returncode for process in processes] == [0] * 8, stderr
         assert target.read_bytes() == ours
         asides = [path.read_bytes() for path in archive.folder.glob("*.short-*")]
         assert asides == ([] if existing is None else [existing])
@@ -407,22 +407,22 @@ async def test_history_files_and_stubs(archive: Archive) -> None:
     assert archive.push(pg, stub3) == (0, "")
     assert (archive.folder / stub3).read_bytes() == real2
     have(4, real2)
-    code, said = archive.push(pg, four)
-    assert code == 1 and str(archive.folder / four) in said
+    code, stderr = archive.push(pg, four)
+    assert code == 1 and str(archive.folder / four) in stderr
     assert (archive.folder / four).read_bytes() == real4
     # One lineage may be the beginning of another: that is not an interrupted copy. This is.
     archive.give(archive.folder / four, real4[:-4])
     have(4, real4)
-    code, said = archive.push(pg, four)
-    assert code == 0 and "interrupted copy" in said
+    code, stderr = archive.push(pg, four)
+    assert code == 0 and "interrupted copy" in stderr
     assert (archive.folder / four).read_bytes() == real4
 
 
 async def test_fetch_distinguishes_missing_from_failed(archive: Archive) -> None:
     pg, first, second = await stopped_with_segments(archive)
     got = pg.data_dir / "pg_wal" / "RECOVERYXLOG"
-    code, said = archive.fetch(pg, first)
-    assert code == STOP_RECOVERY and "nothing of this cluster" in said
+    code, stderr = archive.fetch(pg, first)
+    assert code == STOP_RECOVERY and "nothing of this cluster" in stderr
     assert archive.push(pg, first)[0] == 0
     assert archive.fetch(pg, first) == (0, "")
     assert got.read_bytes() == segment(pg, first)
@@ -432,27 +432,27 @@ async def test_fetch_distinguishes_missing_from_failed(archive: Archive) -> None
     interrupt = {"DIE_AT": "1", "DIE_IN": str(archive.root), "DIE_BY": str(int(signal.SIGINT))}
     assert archive.fetch(pg, first, **interrupt)[0] == -signal.SIGINT
 
-    whole = segment(pg, first)
-    foreign = whole[:24] + (7).to_bytes(8, sys.byteorder) + whole[32:]
+    complete = segment(pg, first)
+    foreign = complete[:24] + (7).to_bytes(8, sys.byteorder) + complete[32:]
     for bad, why in (
-        (whole[:-1], f"{MB16 - 1} bytes, expected {MB16}"),
+        (complete[:-1], f"{MB16 - 1} bytes, expected {MB16}"),
         (b"", "0 bytes"),
         (foreign, "system identifier 7"),
         (segment(pg, second), "renamed or recycled"),
         (b"\0" * MB16, "does not begin with the header"),
     ):
         archive.give(archive.folder / first, bad)
-        code, said = archive.fetch(pg, first)
-        assert code == STOP_RECOVERY and why in said and str(archive.folder / first) in said
+        code, stderr = archive.fetch(pg, first)
+        assert code == STOP_RECOVERY and why in stderr and str(archive.folder / first) in stderr
         assert not got.exists()
     archive.give(archive.folder / "00000002.history", b"1\t0/30")
-    code, said = archive.fetch(pg, "00000002.history")
-    assert code == STOP_RECOVERY and "full line" in said
+    code, stderr = archive.fetch(pg, "00000002.history")
+    assert code == STOP_RECOVERY and "full line" in stderr
 
     # What cannot be read: a directory, for root and everybody else.
     (archive.folder / second).mkdir()
-    code, said = archive.fetch(pg, second)
-    assert code == STOP_RECOVERY and "Is a directory" in said
+    code, stderr = archive.fetch(pg, second)
+    assert code == STOP_RECOVERY and "Is a directory" in stderr
     # Mistakes in the command itself are not the end of the archive either.
     for arguments in (("fetch", "--archve", "x"), ("fetch",), ("ftch",)):
         with archive.spawn(pg, *arguments) as process:
@@ -460,8 +460,8 @@ async def test_fetch_distinguishes_missing_from_failed(archive: Archive) -> None
         assert process.returncode == STOP_RECOVERY
     # A standby asks again; it must not be stopped for that.
     (pg.data_dir / "standby.signal").touch()
-    code, said = archive.fetch(pg, second)
-    assert code == 1 and "Is a directory" in said
+    code, stderr = archive.fetch(pg, second)
+    assert code == 1 and "Is a directory" in stderr
 
 
 def restored(archive: Archive, name: str, backup: Path, signal_file: str, command: str) -> Pg:
@@ -504,8 +504,8 @@ async def test_recovery_stops_at_a_fault_and_ends_at_the_end(archive: Archive) -
     await archived(pg, *names, folder=archive.folder)
     pg.stop()
 
-    whole = (archive.folder / names[1]).read_bytes()
-    archive.give(archive.folder / names[1], whole[:1_000_000])
+    complete = (archive.folder / names[1]).read_bytes()
+    archive.give(archive.folder / names[1], complete[:1_000_000])
     copy = restored(archive, "r", backup, "recovery.signal", archive.fetch_command)
     copy.spawn()
     log = await failure_log(copy)
@@ -513,7 +513,7 @@ async def test_recovery_stops_at_a_fault_and_ends_at_the_end(archive: Archive) -
     assert f"1000000 bytes, expected {MB16}" in log
     assert not list((copy.data_dir / "pg_wal").glob("*.history"))
 
-    archive.give(archive.folder / names[1], whole)
+    archive.give(archive.folder / names[1], complete)
     await copy.start()
 
     async def promoted() -> bool:
@@ -548,10 +548,10 @@ async def test_standby_follows_a_promotion_through_the_archive_alone(archive: Ar
     away = archive.root.with_name("away")
     archive.root.rename(away)
 
-    async def said() -> bool:
+    async def has_logged_it() -> bool:
         return f"{archive.root} is not a directory" in c.log.read_text()
 
-    await eventually("c says so", said)
+    await eventually("c logs the error", has_logged_it)
     away.rename(archive.root)
     await switch(b, 1)
     await eventually("c goes on", lambda: has(151))

@@ -111,7 +111,7 @@ async def test_no_deadline_without_the_device(site: Site, device: Device) -> Non
 
 
 async def test_a_device_that_cannot_be_used_changes_nothing(site: Site, device: Device) -> None:
-    """A primary that runs when the device becomes required goes on."""
+    """A running primary keeps running when the device becomes required."""
     guard = await site.guard()
     slow = device.path.rename(device.path.with_name("slow"))
     for path, why in {

@@ -182,11 +182,11 @@ class RealTrio(Trio):
         pid = conn.info.backend_pid
         client = asyncio.create_task(self._commit(conn, write))
         self._clients.append(client)
-        async with self._session(name) as look:
+        async with self._session(name) as monitor:
 
             async def settled() -> bool:
                 query = "SELECT wait_event FROM pg_stat_activity WHERE pid = %s"
-                row = await (await look.execute(query, (pid,))).fetchone()
+                row = await (await monitor.execute(query, (pid,))).fetchone()
                 return client.done() or (row is not None and row["wait_event"] == "SyncRep")
 
             await self.eventually("the commit waits, or is done", settled)

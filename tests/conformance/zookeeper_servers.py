@@ -248,11 +248,11 @@ class Proxy:
 
 @asynccontextmanager
 async def proxy_to(server: ZookeeperServer) -> AsyncGenerator[Proxy]:
-    relay = Proxy(server.port)
-    listener = await asyncio.start_server(relay.serve, "127.0.0.1", 0)
-    relay.port = listener.sockets[0].getsockname()[1]
+    proxy = Proxy(server.port)
+    listener = await asyncio.start_server(proxy.serve, "127.0.0.1", 0)
+    proxy.port = listener.sockets[0].getsockname()[1]
     try:
-        yield relay
+        yield proxy
     finally:
         listener.close()
-        relay.stop()
+        proxy.stop()

@@ -155,7 +155,7 @@ async def test_a_delay_from_alter_system_does_not_hold_up_a_promotion(trio: Trio
     assert (await n2.promote(2, NOBODY)).timeline == 2
 
 
-async def test_a_promotion_without_progress_is_given_up(
+async def test_a_promotion_without_progress_times_out(
     trio: Trio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("pgregent.adapters.postgres.promotion.PROMOTE_TIMEOUT", 1.0)

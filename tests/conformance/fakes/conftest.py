@@ -20,7 +20,7 @@ LABS = [*(pytest.param(make, id=f"fake{seed}") for seed, make in zip(SEEDS, FAKE
 
 @pytest.fixture(params=[*LABS, *REAL])
 async def lab(request: pytest.FixtureRequest) -> AsyncGenerator[Lab]:
-    """One lab: what has to be so in every one of them."""
+    """One lab: for behaviour that every lab must show."""
     async with request.param() as made:
         yield made
 
@@ -32,5 +32,5 @@ async def lab(request: pytest.FixtureRequest) -> AsyncGenerator[Lab]:
     ]
 )
 def labs(request: pytest.FixtureRequest) -> list[LabMaker]:
-    """Some labs: what can happen has to happen in one of them."""
+    """Some labs: for behaviour that at least one must show."""
     return request.param

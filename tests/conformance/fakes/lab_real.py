@@ -251,25 +251,25 @@ class RealLab(Lab):
             server.server, pg.ADMIN, timeout=5, settings={"client_min_messages": "notice"}
         )
         self._conns.append(conn)
-        told: list[int] = []
-        conn.add_notice_handler(lambda notice: told.append(int(notice.message_primary or 0)))
+        confirmed: list[int] = []
+        conn.add_notice_handler(lambda notice: confirmed.append(int(notice.message_primary or 0)))
         loop = asyncio.create_task(_until_cut(conn.execute("CALL public.commit_all_the_time()")))
         self.clients[0] = (server, conn.info.backend_pid, loop)
         self._orphans.append(conn.info.backend_pid)
 
         async def committed() -> bool:
-            return len(told) > 100
+            return len(confirmed) > 100
 
         await self.eventually("a client commits all the time", committed)
         server.process.kill()
         server.process.wait(10)
-        told.clear()
+        confirmed.clear()
         await self.eventually("it commits still", committed)
-        after = told.copy()
+        after = confirmed.copy()
         # What was under way to the client when the postmaster died may have been read after it.
-        told.clear()
+        confirmed.clear()
         await self.eventually("it commits still", committed)
-        return {*after, *told}
+        return {*after, *confirmed}
 
     # Configuration
 
@@ -417,7 +417,7 @@ class RealLab(Lab):
             timeline = wal_timeline_at(server.data_dir, lsn)
             return timeline or status.timeline, lsn
 
-        found = await self.eventually(f"{name} has read its log", read_all)
+        found = await self.eventually(f"{name} has read its WAL", read_all)
         assert found is not None
         return found
 

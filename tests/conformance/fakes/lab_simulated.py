@@ -16,7 +16,7 @@ from tests.sim.world import Proc, Task, Work
 
 T = TypeVar("T")
 NAMES = {"a": "n1", "b": "n2", "c": "n3"}
-PATIENCE = 60.0
+TIMEOUT = 60.0
 TRIES = 3.0
 """Seconds in which a standby has tried more than once."""
 
@@ -236,7 +236,7 @@ class SimulatedLab(Lab):
             position = self._server(name).look(0.0).position
             return None if position is None else (position.timeline, position.lsn)
 
-        found = await self.eventually(f"{name} knows where its log ends", known)
+        found = await self.eventually(f"{name} knows its end of WAL", known)
         assert found is not None
         return found
 
@@ -283,7 +283,7 @@ class SimulatedLab(Lab):
     async def eventually(
         self, what: str, check: Callable[[], Awaitable[T]], every: float = 0.01
     ) -> T:
-        until = self.world.now + PATIENCE
+        until = self.world.now + TIMEOUT
         while self.world.now < until:
             if result := await check():
                 return result

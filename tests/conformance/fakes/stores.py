@@ -313,7 +313,7 @@ class ServerStores(RealStore):
     def __init__(self, server: ZookeeperServer | EtcdServer, relays: AsyncExitStack) -> None:
         super().__init__()
         self._server, self._stack = server, relays
-        self._relays: dict[str, Proxy] = {}
+        self._proxies: dict[str, Proxy] = {}
         self._lost: tuple[Proxy, Fate] | None = None
 
     @abstractmethod
@@ -325,23 +325,23 @@ class ServerStores(RealStore):
         """One more client of the adapter's, of this host only."""
 
     async def connect(self, name: str) -> Dcs:
-        relay = await self._stack.enter_async_context(self.proxy_to_server())
-        self._relays[name] = relay
-        return await self.open_at(relay.host, name)
+        proxy = await self._stack.enter_async_context(self.proxy_to_server())
+        self._proxies[name] = proxy
+        return await self.open_at(proxy.host, name)
 
     async def lose_next_reply(self, client: Client, fate: Fate) -> None:
         assert isinstance(client, RealClient)
-        relay = self._relays[client.name]
-        (relay.down if fate is Fate.NOW else relay.up).clear()
-        self._lost = relay, fate
+        proxy = self._proxies[client.name]
+        (proxy.down if fate is Fate.NOW else proxy.up).clear()
+        self._lost = proxy, fate
 
     async def settle(self) -> None:
         assert self._lost is not None
-        relay, fate = self._lost
+        proxy, fate = self._lost
         if fate is Fate.NEVER:
-            relay.stop()
+            proxy.stop()
             return
-        relay.release()
+        proxy.release()
         # What was held back is written before what a later connection through it asks.
         await self.all_answer()
 
@@ -356,8 +356,8 @@ class ServerStores(RealStore):
     async def empty(self) -> None:
         self._server.kill()
         self._server.wipe()
-        for relay in self._relays.values():
-            relay.release()
+        for proxy in self._proxies.values():
+            proxy.release()
         await self._start()
 
     async def _start(self) -> None:

@@ -1,4 +1,4 @@
-"""A standby that is to take no more WAL: HAZARDS 15, 16."""
+"""A standby that must receive no more WAL: HAZARDS 15, 16."""
 
 from tests.conformance.fakes.lab import Lab, LabMaker, Part, Stop, any_of, can_happen
 

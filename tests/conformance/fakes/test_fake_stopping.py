@@ -1,4 +1,4 @@
-"""How a server ends, and what it is when it is half dead: HAZARDS 1, 2, 5."""
+"""Shutdowns, crashes, and servers whose postmaster is dead or frozen: HAZARDS 1, 2, 5."""
 
 import pytest
 
@@ -35,7 +35,7 @@ async def test_a_fast_shutdown_waits_until_a_standby_has_its_checkpoint(lab: Lab
     assert commit.number in await lab.reads("b")
 
 
-async def test_a_fast_shutdown_gives_up_a_standby_that_is_frozen(lab: Lab) -> None:
+async def test_a_fast_shutdown_disconnects_a_frozen_standby(lab: Lab) -> None:
     await lab.primary("a")
     await lab.standby("b", "a")
     async with lab.frozen("b"):

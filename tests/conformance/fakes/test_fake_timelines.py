@@ -9,7 +9,7 @@ NOBODY = placeholder_names()
 
 
 async def sealed_pair(lab: Lab) -> None:
-    """a has ended; b and c have all of its WAL and stream from nobody."""
+    """a has stopped; b and c have all of its WAL and no upstream."""
     await lab.primary("a")
     for name in ("b", "c"):
         await lab.standby(name, "a")
@@ -88,7 +88,7 @@ async def test_two_promotions_at_one_lsn_become_one_timeline(lab: Lab) -> None:
 
 
 async def past_the_fork(lab: Lab) -> int:
-    """b is the successor of a, and c is well ahead of where b's timeline began; c's own commit."""
+    """Promote b while c is well past the fork point; return the commit that only c has."""
     await lab.primary("a")
     await lab.standby("b", "a")
     await lab.standby("c", "a")
@@ -146,7 +146,7 @@ async def test_the_control_file_shows_the_old_timeline_until_a_checkpoint(
 
 
 async def diverged(lab: Lab) -> tuple[int, int]:
-    """The primary a has ended with a commit that its successor b lacks; b has one of its own."""
+    """The primary a stopped with a commit that the new primary b lacks; b has one of its own."""
     await lab.primary("a", any_of(1, "b"))
     await lab.standby("b", "a")
     await lab.acked(await lab.commit("a"))
@@ -171,11 +171,11 @@ async def test_a_rewind_before_the_sources_checkpoint_is_not_required(
         await lab.stop("a", Stop.FAST)
         async with lab.slow("b", Part.CHECKPOINTER):
             await lab.promote("b")
-            said = await lab.rewind("a", "b", checkpoint=False)
-        if said is Rewind.NOT_REQUIRED:
+            outcome = await lab.rewind("a", "b", checkpoint=False)
+        if outcome is Rewind.NOT_REQUIRED:
             await lab.start_primary("a", NOBODY)
             assert tail.number in await lab.reads("a")
-        return said is Rewind.NOT_REQUIRED if lab.major < 16 else said is Rewind.DONE
+        return outcome is Rewind.NOT_REQUIRED if lab.major < 16 else outcome is Rewind.DONE
 
     assert await can_happen(labs, scenario)
 
