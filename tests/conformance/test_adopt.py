@@ -262,7 +262,9 @@ async def test_adopted_released_and_adopted_again(host: Host) -> None:
     }
     assert host.server.process and host.server.process.poll() is None, "it serves until its agent"
     again = await host.run("adopt")
-    assert again.code == 0 and "nothing to be done: a is the primary" in again.out, again.message
+    assert again.code == 0 and "nothing to be done: a is already the primary" in again.out, (
+        again.message
+    )
     assert host.register() == first
     with_agent = hold_lock(host.state_dir / "agent.lock")
     await host.assert_refused("adopt", f"an agent is running on this host (process {os.getpid()})")
