@@ -130,6 +130,8 @@ class BackgroundTasks:
         """Record a comparison's result for the core. `lsn` is 0 if this standby can follow."""
         last = self.divergence
         times = last.comparisons + 1 if last is not None and last.lsn == lsn else 1
+        if last is not None and last.archive_failed_for < archive_failed_for == math.inf:
+            times = 1  # WAL that the archive may still deliver does not confirm a divergence.
         self.divergence = Divergence(lsn, times, archive_failed_for) if lsn else None
         self._can_follow = not lsn
 
@@ -150,12 +152,12 @@ class BackgroundTasks:
             number = await divergence.awaited_removed_segment(config, self._observer, upstream)
         except (Refused, Unavailable):
             return
+        if number != self._awaited and self.divergence and self.divergence.lsn == NEEDS_CLONE:
+            self.divergence = None
+        if number is None:
+            return  # The timer keeps running: a retry of waiting recovery can look like reading.
         if number != self._awaited:
             self._awaited, self._awaited_since = number, now()
-            if self.divergence is not None and self.divergence.lsn == NEEDS_CLONE:
-                self.divergence = None
-        if number is None:
-            return
         self._record_removed_wal(config, now() - self._awaited_since)
         try:
             if config.restore_command:
