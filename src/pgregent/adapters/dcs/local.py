@@ -193,10 +193,8 @@ class LocalDcs:
                 time.sleep(POLL_S)
                 was_unavailable, self._was_unavailable = self._was_unavailable, False
                 try:
-                    changes = file.use(
-                        partial(_poll_changes, self._watchers, None if was_unavailable else known),
-                        0,
-                    )
+                    job = partial(_poll_changes, self._watchers, None if was_unavailable else known)
+                    changes = file.use(job, 0)
                 except (sqlite3.Error, OSError, Refused):
                     self._was_unavailable = True
                     continue
@@ -498,11 +496,8 @@ def _create_if_absent(path: Path) -> None:
         if os.geteuid() == 0:
             owner = directory.stat()
             os.chown(name, owner.st_uid, owner.st_gid)
-        connection = sqlite3.connect(name, isolation_level=None)
-        try:
+        with closing(sqlite3.connect(name, isolation_level=None)) as connection:
             connection.executescript(SCHEMA)
-        finally:
-            connection.close()
         # link, not rename: another agent may have created it meanwhile, and it may be in use.
         with suppress(FileExistsError):
             os.link(name, path)

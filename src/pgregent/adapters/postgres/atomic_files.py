@@ -35,12 +35,12 @@ def file_error(error: OSError, failure: str) -> Refused:
 
 
 @contextlib.contextmanager
-def file_errors(failure: str, path: Path | None = None) -> Generator[None]:
-    """Turn an OSError into Refused; the message names `path`, or else the error's own file."""
+def file_errors(failure: str, *, name_file: bool = False) -> Generator[None]:
+    """Turn an OSError into Refused. `name_file`: append the error's own file name to `failure`."""
     try:
         yield
     except OSError as error:
-        raise file_error(error, f"{failure} {path or error.filename}") from error
+        raise file_error(error, f"{failure} {error.filename}" if name_file else failure) from error
 
 
 def _user_name(uid: int) -> str:
@@ -122,7 +122,7 @@ def set_owner(path: Path, owner: Owner | None) -> None:
 
 def remove_file(path: Path) -> None:
     """Remove `path` durably; a missing file is no error. Raises Refused."""
-    with file_errors("could not remove", path):
+    with file_errors(f"could not remove {path}"):
         path.unlink(missing_ok=True)
         fsync_dir(path.parent)
 

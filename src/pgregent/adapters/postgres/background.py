@@ -10,6 +10,7 @@ from pgregent.adapters.postgres.monitor import end_of_wal
 from pgregent.adapters.postgres.monitor.observer import Observer, now
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import catch_up_from_archive, divergence, upstream_archive
+from pgregent.adapters.postgres.standby.catch_up_from_archive import ArchiveRestorer
 from pgregent.adapters.postgres.tasks import cancel, has_ended
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import NEEDS_CLONE, Divergence, PgState, Position, Postgres, Problem
@@ -28,15 +29,14 @@ class BackgroundTasks:
     upstream cluster, and finds the end of WAL of a server that does not accept connections."""
 
     def __init__(self, observer: Observer, files: FileRunner) -> None:
-        self._observer = observer
-        self._files = files
+        self._observer, self._files = observer, files
         self._restore_task: asyncio.Task[None] | None = None
         self._wal_end_task: asyncio.Task[None] | None = None
         self._compare_task: asyncio.Task[None] | None = None
         self._save_task: asyncio.Task[None] | None = None
         self._saved_command: str | None = None
         """The restore_command that was last saved for use in a promotion."""
-        self._feeder: catch_up_from_archive.ArchiveRestorer | None = None
+        self._feeder: ArchiveRestorer | None = None
         self._last_comparison = divergence.Comparison()
         self._last_warning = ""
         self._can_follow = False
@@ -91,9 +91,7 @@ class BackgroundTasks:
         """Start the tasks for a standby that may not be able to stream from its upstream."""
         stalled = not seen.streaming or self._last_comparison.wal_removed
         if config.restore_command and stalled and has_ended(self._restore_task):
-            self._feeder = catch_up_from_archive.ArchiveRestorer(
-                config, self._files, self._observer
-            )
+            self._feeder = ArchiveRestorer(config, self._files, self._observer)
             self._restore_task = asyncio.create_task(self._feeder.run(upstream))
         if config.upstream_cluster is not None and has_ended(self._compare_task):
             wait = COMPARE_EVERY if seen.streaming and self._can_follow else COMPARE_AFTER
@@ -175,9 +173,8 @@ class BackgroundTasks:
     def start_wal_end_search(self, config: ServerConfig) -> None:
         """Start a task that finds the end of WAL and reports it to the observer."""
         if has_ended(self._wal_end_task):
-            self._wal_end_task = asyncio.create_task(
-                end_of_wal.record_end_of_wal(config, self._observer)
-            )
+            search = end_of_wal.record_end_of_wal(config, self._observer)
+            self._wal_end_task = asyncio.create_task(search)
 
     def cancel_upstream_tasks(self) -> None:
         """Stop restoring and comparing WAL, because the upstream is changed or removed."""

@@ -13,7 +13,6 @@ from pathlib import Path
 
 from pgregent.adapters.postgres.atomic_files import (
     Owner,
-    file_error,
     file_errors,
     fsync_dir,
     has_group_access,
@@ -232,7 +231,7 @@ def settings(parameters: Mapping[str, Value]) -> str:
 def read_custom_conf(path: Path) -> bytes:
     """Read the operator's file, and make its include paths absolute so that a copy works elsewhere.
     Raises Refused if it cannot be read."""
-    with file_errors("postgresql.custom_conf: could not read", path):
+    with file_errors(f"postgresql.custom_conf: could not read {path}"):
         text = path.read_text(encoding="utf-8", errors="surrogateescape")
 
     def absolute(line: re.Match[str]) -> str:
@@ -282,11 +281,8 @@ def records_conf(lines: Iterable[str]) -> str:
 
 def pass_file(entries: Iterable[PassEntry]) -> str:
     """Render a password file; its entries match any database."""
-    return "".join(
-        ":".join((_pass_field(e.host), e.port, "*", _pass_field(e.user), _pass_field(e.password)))
-        + "\n"
-        for e in entries
-    )
+    fields = ((e.host, e.port, "*", e.user, e.password) for e in entries)
+    return "".join(":".join(map(_pass_field, line)) + "\n" for line in fields)
 
 
 def _pass_field(value: str) -> str:
@@ -312,11 +308,9 @@ def ensure_base_conf(conf_dir: Path, data_dir: Path, owner: Owner | None = None)
         none = b"# There was no postgresql.conf when pgregent took over.\n"
         write_file(base, before.read_bytes() if before.exists() else none, owner)
         return
-    try:
+    with file_errors(f"could not rename {original} to {base.name}"):
         original.rename(base)
         fsync_dir(conf_dir)
-    except OSError as error:
-        raise file_error(error, f"could not rename {original} to {base.name}") from error
 
 
 def set_standby_signal(data_dir: Path, present: bool, owner: Owner | None = None) -> None:

@@ -7,7 +7,6 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import NamedTuple
 
-from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.atomic_files import FileRunner
 from pgregent.adapters.postgres.conf import conf_files
 from pgregent.adapters.postgres.monitor.observer import Observer
@@ -53,12 +52,6 @@ class LiveConfig:
         self.changed_at = 0.0
         """Unix time of the last reload that changed parameters."""
 
-    def new_session(self) -> contextlib.AbstractAsyncContextManager[sql.Connection]:
-        """Open a superuser session, which has the configuration that the postmaster read last."""
-        return sql.session(
-            self._config().local, self._config().superuser, timeout=2.0, superuser=True
-        )
-
     async def apply(self) -> None:
         """Rewrite all files and reload them. This works even if the server rejects its agent."""
         if (self._config().data_dir / "standby.signal").exists():
@@ -91,19 +84,15 @@ class LiveConfig:
             conf_files.write_role(self._config(), *self.role)
 
     def _follows_upstream_cluster(self) -> bool:
-        upstream = self.role.upstream
-        return (
-            upstream is not None
-            and upstream.name == FOLLOWED
-            and self._config().upstream_cluster is not None
-        )
+        is_leader = self.role.upstream is not None and self.role.upstream.name == FOLLOWED
+        return is_leader and self._config().upstream_cluster is not None
 
     async def choose_hosts(self) -> None:
         """Let a standby leader stream from an upstream standby only while there is no primary."""
         if self._follows_upstream_cluster() and self.role.upstream != (
-            wanted := self._upstream_cluster()
+            new := self._upstream_cluster()
         ):
-            self.role = self.role._replace(upstream=wanted)
+            self.role = self.role._replace(upstream=new)
             with contextlib.suppress(Refused, Unavailable):
                 await self._files(conf_files.write_role, self._config(), *self.role)
                 await self._supervisor.reload()
@@ -115,10 +104,8 @@ class LiveConfig:
         until = time.monotonic() + RELOAD_TIMEOUT
         while True:
             async with self._observer.connection() as conn:
-                if (
-                    await config_queries.loaded_at(conn) >= self.changed_at
-                    or time.monotonic() > until
-                ):
+                reloaded = await config_queries.loaded_at(conn) >= self.changed_at
+                if reloaded or time.monotonic() > until:
                     self.changed_at = 0.0
                     return await config_queries.pending_restart(conn)
             await asyncio.sleep(POLL)
@@ -135,5 +122,5 @@ class LiveConfig:
             await asyncio.sleep(POLL)
 
     async def _loaded_at(self) -> float:
-        async with self.new_session() as conn:
+        async with self._config().local_session() as conn:
             return await config_queries.loaded_at(conn)

@@ -34,7 +34,7 @@ async def kill_data_dir_processes(data_dir: Path, timeout_s: float = KILL_TIMEOU
 
 @dataclass(frozen=True, slots=True)
 class ProcessStat:
-    """Fields of /proc/PID/stat. `born` is in clock ticks since boot."""
+    """Fields of /proc/PID/stat. `start_ticks` is in clock ticks since boot."""
 
     state: str
     parent: int
@@ -73,9 +73,7 @@ def _kill_until_gone(data_dir: Path, timeout_s: float) -> int:
 
 def _kill(pid: int, seen: ProcessStat) -> None:
     process = process_stat(pid)
-    if (
-        process is not None and process.start_ticks == seen.start_ticks
-    ):  # else a new process has this pid
+    if process and process.start_ticks == seen.start_ticks:  # else a new process has this pid
         with contextlib.suppress(OSError):
             os.kill(pid, signal.SIGKILL)
 
@@ -99,19 +97,11 @@ def _find_processes(data_dir: Path, directory: os.stat_result) -> dict[int, Proc
     while ancestor in processes:
         spared.add(ancestor)
         ancestor = processes[ancestor].parent
-    living = {
-        pid: process
-        for pid, process in processes.items()
-        if pid not in spared and process.state not in "ZX"
-    }
+    living = {i: p for i, p in processes.items() if i not in spared and p.state not in "ZX"}
     _, segment = _pid_file(data_dir)
     if segment is not None and _attached_count(segment) == 0:
         segment = None
-    victims = {
-        pid: process
-        for pid, process in living.items()
-        if _uses_data_dir(pid, process, directory, segment)
-    }
+    victims = {i: p for i, p in living.items() if _uses_data_dir(i, p, directory, segment)}
     while more := {i: p for i, p in living.items() if p.parent in victims and i not in victims}:
         victims |= more
     return victims

@@ -108,9 +108,8 @@ async def check_configuration(config: ServerConfig, before: ServerConfig | None 
     if before is not None and _startup_inputs(config) == _startup_inputs(before):
         return
     unknown = await unknown_parameters(config)
-    config = without_parameters(
-        config, unknown if before is None else unknown & before.parameters.keys()
-    )
+    ignored = unknown if before is None else unknown & before.parameters.keys()
+    config = without_parameters(config, ignored)
     check_replication(config)
     await check_values(config)
     await check_files(config)
@@ -134,8 +133,8 @@ async def current_custom_conf(config: ServerConfig) -> bytes | None:
 
 
 async def collect_errors(config: ServerConfig, *, on_member_host: bool) -> list[str]:
-    """Return all errors that would stop an agent from starting. With `on_its_host`, also check the
-    configured directories on this machine."""
+    """Return all errors that would stop an agent from starting. With `on_member_host`, also check
+    the configured directories on this machine."""
     config = without_parameters(config, await unknown_parameters(config))
     found: list[str] = []
     with _collect_refusal(found):
@@ -168,7 +167,6 @@ async def unknown_parameters(config: ServerConfig) -> frozenset[str]:
 
 
 def without_parameters(config: ServerConfig, unknown: Collection[str]) -> ServerConfig:
-    """Return the configuration without these parameters."""
     kept = {name: value for name, value in config.parameters.items() if name not in unknown}
     return replace(config, parameters=kept)
 
@@ -246,9 +244,8 @@ def check_own_login(config: ServerConfig) -> None:
     if not is_address(addresses[0]):
         return  # A host name's address may change, so it proves nothing.
     has_secret = has_secret or "sslcert" in config.superuser.options
-    if not any(
-        hba.may_log_in(lines, hba.Login(user, "postgres", a, has_secret)) for a in addresses
-    ):
+    logins = (hba.Login(user, "postgres", address, has_secret) for address in addresses)
+    if not any(hba.may_log_in(lines, login) for login in logins):
         method = "scram-sha-256" if has_secret else "trust"
         line = f"host all {user} {addresses[0]}/{128 if ':' in addresses[0] else 32} {method}"
         qualifier = "" if has_secret else " without a password"

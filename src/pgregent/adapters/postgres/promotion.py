@@ -10,13 +10,8 @@ from pgregent.adapters.postgres.process.shutdown import NO_LIMIT
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal import timelines
 from pgregent.adapters.postgres.wal.segments import format_lsn
-from pgregent.adapters.postgres.wal.timelines import (
-    ensure_history,
-    history_files,
-    is_stub,
-    write_history_chain,
-)
 from pgregent.core.errors import Unavailable
 
 CHECKPOINT_TIMEOUT = 300.0
@@ -29,10 +24,9 @@ POLL = 0.005
 def fill_history_below(config: ServerConfig, term: int) -> None:
     """Create history files so that the next promotion picks timeline `term`. If a clone lacks an
     ancestor's file, rebuild it: a stub in its place could reach the archive."""
-    files = history_files(config.data_dir)
-    if newest := max((n for n, text in files.items() if not is_stub(text)), default=0):
-        write_history_chain(config.data_dir, newest, files[newest], config.owner)
-    ensure_history(config.data_dir, {}, below=term, owner=config.owner)
+    newest, history = timelines.newest_timeline(config.data_dir)
+    timelines.write_history_chain(config.data_dir, newest, history, config.owner)
+    timelines.ensure_history(config.data_dir, {}, below=term, owner=config.owner)
 
 
 async def finish_replay(conn: sql.Connection, observer: Observer) -> None:

@@ -80,8 +80,6 @@ class SealedWal:
         if receiver is None or receiver.status != "streaming":
             return False
         fork = (await self._files(forks, config.data_dir)).get(receiver.received_timeline)
-        same_address = (receiver.sender_host, receiver.sender_port) == (
-            upstream.host,
-            upstream.port,
-        )
+        sender = receiver.sender_host, receiver.sender_port
+        same_address = sender == (upstream.host, upstream.port)
         return same_address and (fork is None or status.replay_lsn > fork.switch_lsn)

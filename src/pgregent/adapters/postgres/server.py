@@ -54,9 +54,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-async def _fetch_wal_unavailable(
-    api_url: str, number: int, start: int, end: int
-) -> tuple[int, bytes]:
+async def _no_peer_client(api_url: str, number: int, start: int, end: int) -> tuple[int, bytes]:
     raise Unavailable("peer", f"cannot fetch WAL from {api_url}: no peer client is set up")
 
 
@@ -69,40 +67,30 @@ class LocalServer:
         self.config = config
         self._config_dir = config.config_dir
         self._on_set_aside = on_set_aside
-        self.on_address: Callable[[sql.Server | None], None] = lambda still_at: None
+        self.on_address: Callable[[sql.Server | None], None] = lambda address: None
         """Called with `ServerConfig.running_address` when a server is started or found running."""
-        self.fetch_wal: FetchWal = _fetch_wal_unavailable
+        self.fetch_wal: FetchWal = _no_peer_client
         """Fetches WAL from another agent, given its URL, a segment number, and a byte range."""
         self._observer = Observer(config)
-        self._supervisor = Supervisor(
-            self._get_config, self._observer, lease, self._use_start_config
-        )
+        self._supervisor = Supervisor(self._config, self._observer, lease, self._use_start_config)
         self._live = LiveConfig(
-            self._get_config,
-            self.followed,
-            self._observer,
-            self._supervisor,
-            self._run_in_file_thread,
+            self._config, self.followed, self._observer, self._supervisor, self._files
         )
-        self._wal = SealedWal(self._observer, self._run_in_file_thread)
-        self._replacement = Replacement(self._run_in_file_thread, on_set_aside)
-        self._background = BackgroundTasks(self._observer, self._run_in_file_thread)
-        self._archiving = Archiving(self._observer, self._run_in_file_thread)
-        self._settings = SettingsMonitor(
-            self._observer, self._run_in_file_thread, self._supervisor.reload
-        )
+        self._wal = SealedWal(self._observer, self._files)
+        self._replacement = Replacement(self._files, on_set_aside)
+        self._background = BackgroundTasks(self._observer, self._files)
+        self._archiving = Archiving(self._observer, self._files)
+        self._settings = SettingsMonitor(self._observer, self._files, self._supervisor.reload)
         self._disks = disks.DiskMonitor()
         self._primary: Upstream | None = None
         """The primary, as of the last `keep_slots` call."""
         self.request_restart: Callable[[str], None] = lambda why: None
         """Called with the reason when the running standby needs a restart."""
-        self.slots = MemberSlots(self._observer, self._run_in_file_thread)
+        self.slots = MemberSlots(self._observer, self._files)
         self._thread = ThreadPoolExecutor(1, "files")
         self._password_tried_at = float("-inf")
 
-    async def _run_in_file_thread(
-        self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs
-    ) -> T:
+    async def _files(self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Run `work` in the single file thread, so that a cancelled effect cannot write after the
         effect that replaced it."""
         loop = asyncio.get_running_loop()
@@ -113,7 +101,7 @@ class LocalServer:
         await unmanaged.shut_down(self.config)
         await self._supervisor.connect()
 
-    def _get_config(self) -> ServerConfig:
+    def _config(self) -> ServerConfig:
         return self.config
 
     def _use_start_config(self, config: ServerConfig) -> None:
@@ -161,11 +149,9 @@ class LocalServer:
     def _root_upstream(self) -> Upstream | None:
         """Return the primary, even for a cascading standby; in a standby cluster, the upstream."""
         upstream = self._live.role.upstream
-        return (
-            upstream
-            if upstream is None or self.config.upstream_cluster
-            else self._primary or upstream
-        )
+        if upstream is None or self.config.upstream_cluster:
+            return upstream
+        return self._primary or upstream
 
     async def probe(self, host: str, port: int) -> Answer:
         return await probe(sql.Server(host, port), self.config.superuser)
@@ -193,23 +179,21 @@ class LocalServer:
         if not standby:
             await self._supervisor.watchdog.require(guard, self.config.watchdog)
         custom = await current_custom_conf(self.config)
-        self._use_start_config(
-            replace(
-                self.config, config_dir=self._config_dir, running_address=None, custom_conf=custom
-            )
+        config = replace(
+            self.config, config_dir=self._config_dir, running_address=None, custom_conf=custom
         )
-        config = self.config
+        self._use_start_config(config)
         self._live.open_to_clients, self._live.role = standby, RoleSettings(label, names, upstream)
         self._live.standbys = standbys
         self._background.cancel_all()
         self._archiving.stop()
-        await self._run_in_file_thread(self._archiving.before_start, config, upstream)
+        await self._files(self._archiving.before_start, config, upstream)
         if upstream is not None:
             await self.slots.logical_copies.install(config, self._publisher(upstream))
-        raised = await self._run_in_file_thread(
+        raised = await self._files(
             conf_files.prepare_start, config, label, names, upstream, standby, standbys=standbys
         )
-        mark = await self._run_in_file_thread(server_log.mark, config, time.time())
+        mark = await self._files(server_log.mark, config, time.time())
         self._wal.needs_restart, self._wal.checked = False, upstream is None
         await self._supervisor.start(
             guard, config, mark, deadline, standby=standby, keep_waiting=self._assist_start
@@ -217,7 +201,7 @@ class LocalServer:
         if raised:
             # The server runs with its primary's higher values. Write the configured ones back, so
             # that PostgreSQL reports them as pending_restart.
-            await self._run_in_file_thread(conf_files.write_static, self.config)
+            await self._files(conf_files.write_static, self.config)
             self._live.changed_at = time.time()
             await guard.signal("HUP")
 
@@ -279,7 +263,7 @@ class LocalServer:
             self._password_tried_at = now
             self.config = replace(self.config, replication=replication.swapped())
             with contextlib.suppress(Refused):
-                await self._run_in_file_thread(self._live.rewrite_password)
+                await self._files(self._live.rewrite_password)
 
     async def pending_restart(self) -> Mapping[str, tuple[str, str]]:
         """Return (running value, value in the files) for each parameter that needs a restart."""
@@ -301,13 +285,8 @@ class LocalServer:
         self._background.cancel_upstream_tasks()
         if upstream is not None:
             self._observer.starting_wal_end, self._wal.checked = None, False
-        write = partial(
-            conf_files.write_role,
-            no_apply_delay=no_apply_delay,
-            read_only=read_only,
-            standbys=standbys,
-        )
-        await self._run_in_file_thread(write, self.config, label, names, upstream)
+        write = partial(conf_files.write_role, no_apply_delay=no_apply_delay, read_only=read_only)
+        await self._files(write, self.config, label, names, upstream, standbys=standbys)
         await self._supervisor.reload()
 
     async def follow(self, label: str, names: str, upstream: Upstream) -> None:
@@ -335,7 +314,7 @@ class LocalServer:
     async def catch_up(self, round_: int, names: str, source: Upstream, until: int) -> Sealed:
         """Stream from `source`, a standby that keeps no slot for this member, then seal."""
         self._wal.expect_more()
-        await self._run_in_file_thread(
+        await self._files(
             conf_files.write_role, self.config, CATCH_UP_NAME, names, source, slot=False
         )
         await self._supervisor.reload()
@@ -351,9 +330,8 @@ class LocalServer:
         """Return a segment's timeline and a byte range of it, while stopped. Raises Refused."""
         if self._observer.postmaster is not None:
             raise Refused("cannot send WAL files while PostgreSQL is running; stream instead")
-        return await asyncio.to_thread(
-            catch_up_from_peer.read_part, self.config.data_dir, number, start, end
-        )
+        data_dir = self.config.data_dir
+        return await asyncio.to_thread(catch_up_from_peer.read_part, data_dir, number, start, end)
 
     async def complete_wal(self, round_: int, names: str, source: Upstream, until: int) -> Sealed:
         async with self._observer.connection() as conn:
@@ -362,9 +340,7 @@ class LocalServer:
             raise Unavailable("postgres", "cannot add WAL: recovery is still reading local WAL")
         self._wal.expect_more()
         fetch = partial(self.fetch_wal, source.api_url)
-        await catch_up_from_peer.fetch_missing_wal(
-            self.config, self._run_in_file_thread, fetch, end.lsn, until
-        )
+        await catch_up_from_peer.fetch_missing_wal(self.config, self._files, fetch, end.lsn, until)
         await self._wal.wait_for(until)
         return await self.seal(round_, names)
 
@@ -381,22 +357,18 @@ class LocalServer:
         newest, self._supervisor.is_standby = newest_history(config.data_dir), False
         if newest >= term:
             raise Refused(f"cannot promote to timeline {term}: timeline {newest} already exists")
-        await self._run_in_file_thread(promotion.fill_history_below, config, term)
-        has_consumers = await self._run_in_file_thread(logical.are_in_use, config)
+        await self._files(promotion.fill_history_below, config, term)
+        has_consumers = await self._files(logical.are_in_use, config)
         if has_consumers:
             sent = max(sent, self._observer.upstream_lsn)
-            await self._run_in_file_thread(
-                slot_files.save_promotion, config, term, sent, accepts_loss
-            )
+            await self._files(slot_files.save_promotion, config, term, sent, accepts_loss)
         await self._apply_role("", names, None, no_apply_delay=True, read_only=has_consumers)
         async with self._observer.connection() as conn:
             await promotion.finish_replay(conn, self._observer)
             if has_consumers:
                 await logical.drop_copies_beyond_wal(conn, config)
             timeline = await promotion.end_recovery(conn, self._observer)
-            fork = await self._run_in_file_thread(
-                correct_fork, config.data_dir, timeline, config.owner
-            )
+            fork = await self._files(correct_fork, config.data_dir, timeline, config.owner)
         self._observer.upstream_lsn = 0
         await self.slots.logical.finish_promotion(config)
         await physical.create_after_promotion(self._observer.connection, config, standbys)
@@ -418,7 +390,7 @@ class LocalServer:
         await self._apply_role("", names, None, standbys=standbys)
         until = time.monotonic() + RELOAD_TIMEOUT
         while True:
-            async with self._live.new_session() as conn:
+            async with self.config.local_session() as conn:
                 status = await status_queries.observe(conn)
                 if status.synchronous_standby_names == names:
                     if checkpoint:
@@ -440,7 +412,7 @@ class LocalServer:
         )
 
     async def checkpoint(self) -> None:
-        async with self._live.new_session() as conn:
+        async with self.config.local_session() as conn:
             await promotion.checkpoint(conn, self._observer)
 
     def followed(self) -> Upstream:
@@ -461,11 +433,10 @@ class LocalServer:
     ) -> None:
         self._primary = primary
         if primary is not None and self.config.upstream_cluster is None:
-            await self._run_in_file_thread(self.slots.logical_copies.report_unlisted, self.config)
+            await self._files(self.slots.logical_copies.report_unlisted, self.config)
         of_members = physical.SlotMembers(members, downstreams, cascading)
-        await self.slots.maintain_member_slots(
-            self.config, of_members, self._live.role.upstream is not None
-        )
+        is_standby = self._live.role.upstream is not None
+        await self.slots.maintain_member_slots(self.config, of_members, is_standby)
         if (upstream := self._root_upstream()) is None:
             await self.slots.logical.maintain(self.config)
         elif why := await self.slots.sync_copies(self.config, upstream, self._publisher(upstream)):
@@ -486,26 +457,22 @@ class LocalServer:
 
     async def rewind(self, source: Upstream, lost_from: int = 0) -> None:
         await self._supervisor.stop_unguarded()
-        if lost_from and (
-            kept := await self._run_in_file_thread(diverged_wal.save, self.config, lost_from)
-        ):
+        if lost_from and (kept := await self._files(diverged_wal.save, self.config, lost_from)):
             size = sum(segment.stat().st_size for segment in kept.iterdir())
             self._on_set_aside(kept, size)
-        await rewind.rewind(self.config, self._run_in_file_thread, source)
+        await rewind.rewind(self.config, self._files, source)
 
     async def prepare_clone(
         self, source: Upstream, donor: Donor | None = None, basebackup: bool = False
     ) -> None:
-        await self._replacement.prepare_clone(
-            self._clone_config(basebackup), source, donor, reuse=not basebackup
-        )
+        config = self._clone_config(basebackup)
+        await self._replacement.prepare_clone(config, source, donor, reuse=not basebackup)
 
     async def clone(
         self, source: Upstream, donor: Donor | None = None, basebackup: bool = False
     ) -> None:
-        await self._replacement.replace_with_clone(
-            self._clone_config(basebackup), source, donor, self._supervisor.stop_unguarded
-        )
+        config, stop = self._clone_config(basebackup), self._supervisor.stop_unguarded
+        await self._replacement.replace_with_clone(config, source, donor, stop)
 
     async def restore_backup(self, system_id: str, newest: int) -> None:
         await self._replacement.restore_backup(self.config, system_id, newest)

@@ -4,13 +4,14 @@ import hashlib
 import os
 import re
 from collections.abc import Mapping
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from pgregent.adapters.postgres.atomic_files import Owner
 from pgregent.adapters.postgres.conf_format import HBA_CONF, IDENT_CONF, POSTGRESQL_CONF, Value
 from pgregent.adapters.postgres.postmaster import listen_address
-from pgregent.adapters.postgres.sql import Credentials, Server
+from pgregent.adapters.postgres.sql import Connection, Credentials, Server, session
 from pgregent.adapters.postgres.wal.control_file import ControlData
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 
@@ -220,7 +221,6 @@ class ServerConfig:
 
     @property
     def rewind_role(self) -> Credentials:
-        """The role that pg_rewind connects as."""
         return self.rewind or self.superuser
 
     @property
@@ -252,7 +252,6 @@ class ServerConfig:
 
     @property
     def conf_file(self) -> Path:
-        """The main configuration file, postgresql.conf."""
         return self.conf_dir / POSTGRESQL_CONF
 
     @property
@@ -273,6 +272,10 @@ class ServerConfig:
         if self.use_unix_socket and (self.socket_dir / f".s.PGSQL.{at.port}").exists():
             return Server(str(self.socket_dir), at.port)
         return Server(_WILDCARD_TO_LOOPBACK.get(at.host, at.host), at.port)
+
+    def local_session(self, database: str = "") -> AbstractAsyncContextManager[Connection]:
+        """Open a superuser session, which has the configuration that the postmaster read last."""
+        return session(self.local, self.superuser, timeout=2.0, dbname=database, superuser=True)
 
     @property
     def tcp_host(self) -> str:
@@ -309,9 +312,7 @@ class ServerConfig:
         if directory.startswith("@"):
             return directory
         resolved = Path(os.path.normpath(self.data_dir / directory))
-        if not resolved.is_relative_to(self.data_dir):
-            return directory
-        return self.relative_socket_dir
+        return self.relative_socket_dir if resolved.is_relative_to(self.data_dir) else directory
 
     @property
     def path_arguments(self) -> tuple[str, ...]:

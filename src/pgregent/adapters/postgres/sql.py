@@ -6,11 +6,11 @@ the client shuts down its socket, which makes the connection unusable.
 """
 
 import asyncio
-import contextlib
 import math
 import os
 import socket
 from collections.abc import AsyncGenerator, Coroutine, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from itertools import product
 from typing import Any, LiteralString, TypeVar, cast
@@ -155,7 +155,7 @@ async def connect(
         raise Unavailable("postgres", reason) from None
 
 
-@contextlib.asynccontextmanager
+@asynccontextmanager
 async def session(
     server: Server, credentials: Credentials, *, timeout: float, **options: Any
 ) -> AsyncGenerator[Connection]:
@@ -172,9 +172,8 @@ async def _log_in(
 ) -> Connection:
     """Try each database with each password, and return the first connection that succeeds."""
     parameters = {**parameters, **await _addresses(parameters)}
-    passwords = dict.fromkeys(
-        (credentials.password, credentials.previous_password or credentials.password)
-    )
+    current = credentials.password
+    passwords = dict.fromkeys((current, credentials.previous_password or current))
     failures: list[psycopg.OperationalError] = []
     for database, password in product(databases, passwords):
         try:
@@ -216,20 +215,18 @@ async def _disable_transaction_timeout(conn: Connection) -> None:
             raise
 
 
-async def close(conn: Connection) -> None:
-    """Close without waiting for the server."""
-    with contextlib.suppress(psycopg.Error):
-        await conn.close()
+async def close(conn: Connection | None) -> None:
+    """Close the connection, if there is one, without waiting for the server."""
+    if conn is not None:
+        with suppress(psycopg.Error):
+            await conn.close()
 
 
 def hang_up(conn: Connection) -> None:
     """Shut down the socket, so that the task using the connection gets an error and closes it.
     Closing it here would leave the event loop with a descriptor that is soon reused."""
-    with (
-        contextlib.suppress(OSError, psycopg.Error),
-        socket.socket(fileno=os.dup(conn.fileno())) as s,
-    ):
-        s.shutdown(socket.SHUT_RDWR)
+    with suppress(OSError, psycopg.Error), socket.socket(fileno=os.dup(conn.fileno())) as duplicate:
+        duplicate.shutdown(socket.SHUT_RDWR)
 
 
 async def with_timeout(work: Coroutine[Any, Any, T], timeout: float, conn: Connection | None) -> T:

@@ -52,9 +52,8 @@ async def diagnose(config: ServerConfig, log_tail: LogTail) -> tuple[str, bool]:
 def is_data_suspect(log_tail: LogTail) -> bool:
     """True if, judging by the server log, the data may have caused the exit."""
     fatal = log_tail.last_fatal
-    return not fatal or (
-        bool(_CHILD_EXITED.search(log_tail.text)) and not _EXTERNAL_CAUSE.search(fatal)
-    )
+    child_exited = bool(_CHILD_EXITED.search(log_tail.text))
+    return not fatal or (child_exited and not _EXTERNAL_CAUSE.search(fatal))
 
 
 def _has_control_file(config: ServerConfig) -> bool:

@@ -142,11 +142,8 @@ class Supervisor:
     ) -> None:
         """Start the postmaster and wait until it responds, or `keep_waiting` returns False."""
         # monitor.end_of_wal reads the title of the startup process.
-        argv = [
-            str(config.bin_dir / "postgres"),
-            *config.path_arguments,
-            "--update_process_title=on",
-        ]
+        program = str(config.bin_dir / "postgres")
+        argv = [program, *config.path_arguments, "--update_process_title=on"]
         env = {**server_environment(config.owner), **OOM_ADJUST, "PGDATA": str(config.data_dir)}
         self._log_mark, self.is_standby, self._is_starting = log_mark, standby, True
         try:
@@ -176,10 +173,8 @@ class Supervisor:
                 # `on_exit` has reported the exit to the core, which cancels this start.
                 await asyncio.sleep(5.0)
                 raise Unavailable("postgres", f"exited during startup; see {config.log_file}")
-            if (
-                now() - max(began, await self._observer.last_startup_progress())
-                > config.start_timeout
-            ):
+            idle = now() - max(began, await self._observer.last_startup_progress())
+            if idle > config.start_timeout:
                 limit = f"{config.start_timeout:.0f} s"
                 raise Unavailable("postgres", f"startup made no progress for {limit}")
             if not keep_waiting():
@@ -201,10 +196,8 @@ class Supervisor:
             if immediate:
                 await guard.kill()
             else:
-                postmaster, consumers = (
-                    self._observer.postmaster,
-                    await self._logical_walsender_pids(),
-                )
+                postmaster = self._observer.postmaster
+                consumers = await self._logical_walsender_pids()
                 await stop_fast(guard, self._config(), postmaster, consumers)
         finally:
             self._stopping = False

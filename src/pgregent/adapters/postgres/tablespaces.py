@@ -43,8 +43,7 @@ class TablespaceMapping:
 
 
 def timestamp_name() -> str:
-    """Return the current time for use in a directory name; names sort by time, to the
-    microsecond."""
+    """Return the current time for a directory name; names sort by time, to the microsecond."""
     return datetime.now().strftime("%Y%m%dT%H%M%S%f")
 
 
@@ -84,7 +83,7 @@ def _create_directories(
     if made:
         write_file(config.state_dir / CLONE_DIRS_FILE, "".join(f"{place}\n" for place in made))
     for place in made:
-        with file_errors("could not create directory", place):
+        with file_errors(f"could not create directory {place}"):
             place.mkdir(mode=0o700)
             set_owner(place, config.owner)
     mappings = (f"{_escaped(move.upstream_dir)}={_escaped(str(move.local_dir))}" for move in moves)
@@ -134,7 +133,7 @@ def _create_probe(
             "PostgreSQL's user its owner"
         )
     probe = local_dir / f".{CLONE_MARKER}{uuid.uuid4().hex}"
-    with file_errors("could not write to", local_dir):
+    with file_errors(f"could not write to {local_dir}"):
         probe.touch()
     return local_dir, probe
 
@@ -181,9 +180,8 @@ def remove_old_data_dir(config: ServerConfig, aside: Path) -> None:
     outside = [Path(place) for place in _link_targets(aside)]
     wal = Path(os.path.realpath(aside / "pg_wal")) if (aside / "pg_wal").is_symlink() else None
     shutil.rmtree(aside, ignore_errors=True)
-    kept = _directories_in_use(config) | set(
-        _link_targets(real_data_dir(config).with_name(f"{real_data_dir(config).name}.new"))
-    )
+    data = real_data_dir(config)
+    kept = {*_directories_in_use(config), *_link_targets(data.with_name(f"{data.name}.new"))}
     for place in outside:
         if str(place) in kept:
             continue

@@ -81,7 +81,6 @@ class Link:
 
     @property
     def why(self) -> str:
-        """The member's name, and why the connection failed or ended."""
         return f"{self.name}: {self._reason or 'no answer'}"
 
     async def connect(self) -> None:
@@ -143,7 +142,6 @@ class Link:
             raise OutcomeUnknown(_error_text(error)) from None
 
     def end(self, why: str) -> None:
-        """Drop all connections; nothing more is sent."""
         if not self.ended.is_set():
             self._reason = why
             self.ended.set()

@@ -24,9 +24,7 @@ class EtcdKeys:
         comparison: Callable[[str, int], list[Message] | None],
         ttl: int,
     ) -> None:
-        self._call = call
-        self._comparison = comparison
-        self._ttl = ttl
+        self._call, self._comparison, self._ttl = call, comparison, ttl
         self._lease = ""
         self._renewed_at = 0.0
 
@@ -39,9 +37,8 @@ class EtcdKeys:
             for key, part in zip(keys, answer.get("responses", []), strict=True):
                 for kv in part.get("response_range", {}).get("kvs", []):
                     held = bool(self._lease) and kv.get("lease") == self._lease
-                    found[key] = StoredKey(
-                        from_base64(kv.get("value")), int(kv["mod_revision"]), held
-                    )
+                    value = from_base64(kv.get("value"))
+                    found[key] = StoredKey(value, int(kv["mod_revision"]), held)
         return found
 
     async def put(

@@ -65,9 +65,8 @@ class EtcdDcs(NetworkDcs[Link, Call]):
 
     async def put(self, key: str, value: bytes) -> None:
         with self._call() as call:
-            answer = await call.request(
-                "kv/put", {"key": to_base64(key), "value": to_base64(value)}
-            )
+            put = {"key": to_base64(key), "value": to_base64(value)}
+            answer = await call.request("kv/put", put)
             self._versions.record_response(call.before, _revision(answer))
 
     async def remove(self, key: str) -> None:
@@ -93,11 +92,8 @@ class EtcdDcs(NetworkDcs[Link, Call]):
     def _record_read(
         self, prefix: str, entries: Mapping[str, Entry], revision: int
     ) -> dict[str, Versioned]:
-        note = self._versions.record_key
-        found = {
-            key: Versioned(now.value, note(key, now.revision, now.value))
-            for key, now in entries.items()
-        }
+        record = self._versions.record_key
+        found = {k: Versioned(e.value, record(k, e.revision, e.value)) for k, e in entries.items()}
         path = prefix.rstrip("/")
         self._versions.forget(lambda key: key not in found and _is_under(key, path), revision)
         return found

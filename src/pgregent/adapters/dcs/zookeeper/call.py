@@ -84,7 +84,6 @@ def check_answer(answer: Answer, path: str) -> Any:
 
 
 def create_request(path: str, value: bytes | None) -> Request:
-    """Return the request that creates the znode."""
     return lambda client: client.create_async(path, value)
 
 

@@ -4,6 +4,7 @@ By default kazoo reconnects and then sends the queued requests, even in a new se
 one expired, and perhaps to a server that was emptied. Here the requests of a lost connection are
 dropped with it: each reaches the server it was sent to, or none.
 """
+# pyright: reportMissingTypeStubs=false
 
 import asyncio
 import logging
@@ -15,18 +16,12 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, cast
 
-from kazoo.client import (  # pyright: ignore[reportMissingTypeStubs]
-    KazooClient,  # pyright: ignore[reportUnknownVariableType]
-)
-from kazoo.exceptions import NoAuthError  # pyright: ignore[reportMissingTypeStubs]
-from kazoo.handlers.threading import (  # pyright: ignore[reportMissingTypeStubs]
-    SequentialThreadingHandler,
-)
-from kazoo.handlers.utils import (  # pyright: ignore[reportMissingTypeStubs]
-    selector_select,  # pyright: ignore[reportUnknownVariableType]
-)
-from kazoo.protocol.states import KazooState  # pyright: ignore[reportMissingTypeStubs]
-from kazoo.retry import KazooRetry  # pyright: ignore[reportMissingTypeStubs]
+from kazoo.client import KazooClient  # pyright: ignore[reportUnknownVariableType]
+from kazoo.exceptions import NoAuthError
+from kazoo.handlers.threading import SequentialThreadingHandler
+from kazoo.handlers.utils import selector_select  # pyright: ignore[reportUnknownVariableType]
+from kazoo.protocol.states import KazooState
+from kazoo.retry import KazooRetry
 
 from pgregent.adapters import dns
 from pgregent.adapters.dcs.network import CLOSE_TIMEOUT_S, CONNECT_TIMEOUT_S, IO_TIMEOUT_S, RETRY_S
@@ -115,7 +110,6 @@ class Link:
 
     @property
     def why(self) -> str:
-        """The server's name, and why the connection failed or ended."""
         return f"{self.name}: {self._reason or self._last_error.text or 'no answer'}"
 
     def send(self, request: Request) -> "asyncio.Future[Answer]":
@@ -132,7 +126,6 @@ class Link:
         return partial(self._call_on_loop, on_event)
 
     def end(self, why: str) -> None:
-        """Drop the connection; nothing more is sent."""
         if not self.ended.is_set():
             self._disconnect(self._last_error.text or why)
 

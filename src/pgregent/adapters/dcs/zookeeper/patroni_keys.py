@@ -1,14 +1,11 @@
 """Patroni's keys in ZooKeeper: plain znodes, the ephemeral ones owned by this agent's session."""
+# pyright: reportMissingTypeStubs=false
 
 from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager
 from typing import Any
 
-from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
-    BadVersionError,
-    NodeExistsError,
-    NoNodeError,
-)
+from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError
 
 from pgregent.adapters.dcs.zookeeper.call import (
     Call,

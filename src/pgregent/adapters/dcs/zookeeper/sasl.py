@@ -3,16 +3,14 @@
 kazoo's sasl_options is not used: kazoo retries in a tight loop forever if the server has no SASL,
 or keeps the connection after a failed login (allowSaslFailedClients).
 """
+# pyright: reportMissingTypeStubs=false
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
-    AuthFailedError,
-    SessionClosedRequireSaslError,
-)
-from kazoo.protocol.serialization import SASL  # pyright: ignore[reportMissingTypeStubs]
+from kazoo.exceptions import AuthFailedError, SessionClosedRequireSaslError
+from kazoo.protocol.serialization import SASL
 
 AUTH_FAILED = "SASL authentication failed: check the user and password in zookeeper.auth_data"
 
@@ -53,7 +51,7 @@ async def authenticate(login: Login, send: Callable[[Any], Awaitable[Any]]) -> N
 
 
 def _digest_client(login: Login) -> Any:
-    from puresasl.client import SASLClient  # pyright: ignore[reportMissingTypeStubs]
+    from puresasl.client import SASLClient
 
     make: Any = SASLClient
     return make(

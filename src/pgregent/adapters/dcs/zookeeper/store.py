@@ -6,17 +6,14 @@ deleted and recreated, or the ensemble is emptied. So a CAS also requires the ma
 confuse the new key with the old one. A manually created key gets a marker from its first CAS, which
 conflicts. Only put, not CAS, turns a parent znode into a key.
 """
+# pyright: reportMissingTypeStubs=false
 
 import uuid
 from collections.abc import Mapping
 from functools import partial
 from typing import Any, Self
 
-from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
-    BadVersionError,
-    NodeExistsError,
-    NoNodeError,
-)
+from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError
 
 from pgregent.adapters.dcs.network import NetworkDcs, OutcomeUnknown, version_number
 from pgregent.adapters.dcs.zookeeper import options as zookeeper_options
@@ -147,8 +144,7 @@ class ZookeeperDcs(NetworkDcs[Link, Call]):
     # --- writing -------------------------------------------------------------------------------
 
     async def _create(self, call: Call, key: str, value: bytes) -> CasResult:
-        """Create the key, its marker and any missing parents. Raises OutcomeUnknown,
-        Unavailable."""
+        """Create the key, its marker and missing parents. Raises OutcomeUnknown, Unavailable."""
         marker = f"{MARKER_PREFIX}{uuid.uuid4().hex}"
 
         def request(client: Client) -> Any:
@@ -213,15 +209,11 @@ class ZookeeperDcs(NetworkDcs[Link, Call]):
         generation = self._versions.generation
         (answer,) = await call.send(request)
         for part in results_of(answer):
-            match part:
-                case NoNodeError():
-                    return part
-                case NodeExistsError() | BadVersionError():
-                    return CasConflict()
-                case Exception():
-                    check_answer(part, key)
-                case _:
-                    pass
+            if isinstance(part, NoNodeError):
+                return part
+            if isinstance(part, NodeExistsError | BadVersionError):
+                return CasConflict()
+            check_answer(part, key)
         stat = answer[-1]
         self._record_key(call, key, stat, marker)
         return CasDone(version_number(generation, stat.mzxid))

@@ -1,13 +1,11 @@
 """Watches a prefix in ZooKeeper, using its one-shot watches."""
+# pyright: reportMissingTypeStubs=false
 
 import asyncio
 from collections.abc import Callable
 from typing import Any
 
-from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
-    NoAuthError,
-    NoNodeError,
-)
+from kazoo.exceptions import NoAuthError, NoNodeError
 
 from pgregent.adapters.dcs import network
 from pgregent.adapters.dcs.zookeeper.connection import Answer, Link
@@ -69,9 +67,7 @@ class Watcher(network.Watcher[Link]):
         handle: Callable[[Link, str, Answer], None],
     ) -> None:
         self._pending += 1
-        answer.add_done_callback(
-            lambda answer: self._on_answer(link, path, answer.result(), handle)
-        )
+        answer.add_done_callback(lambda done: self._on_answer(link, path, done.result(), handle))
 
     def _on_answer(
         self, link: Link, path: str, answer: Answer, handle: Callable[[Link, str, Answer], None]

@@ -24,16 +24,14 @@ _PARAMETERS = (
 
 
 async def find_changes(config: ServerConfig) -> Mapping[str, tuple[str, str]]:
-    """Return each changing parameter with its current and new value. Raises Refused,
-    Unavailable."""
+    """Return (current, new value) for each changing parameter. Raises Refused, Unavailable."""
     async with unmanaged.session(config) as conn:
         rows = await sql.fetch(conn, _PARAMETERS, timeout=5.0)
     running = {str(row["name"]): str(row["setting"]) for row in rows}
     units = {str(row["name"]): str(row["unit"] or "") for row in rows}
     names = {str(row["name"]) for row in rows if row["given"]}
-    names = (
-        (names | config.all_parameters(config.name).keys()) - _ROLE_PARAMETERS - _PATH_PARAMETERS
-    )
+    names |= config.all_parameters(config.name).keys()
+    names -= _ROLE_PARAMETERS | _PATH_PARAMETERS
     new_values = await dry_run.effective_values(config, sorted(names & running.keys()))
     return {
         name: (_readable(running[name], units[name]), _readable(new, units[name]))

@@ -18,23 +18,23 @@ def back_up(config: ServerConfig) -> Path:
     """Back up, once, each file that pgregent will overwrite. Return the backup directory. Raises
     Refused."""
     backups = config.state_dir / BACKUP_DIR
-    with file_errors("could not create", backups):
+    with file_errors(f"could not create {backups}"):
         backups.mkdir(mode=0o700, exist_ok=True)
     files = [config.conf_dir / name for name in (conf_format.POSTGRESQL_CONF, *ACCESS_FILES)]
     for file in (*files, config.data_dir / conf_format.AUTO_CONF):
         copy = backups / file.name
         if copy.exists() or not file.exists():
             continue
-        with file_errors("could not read", file):
+        with file_errors(f"could not read {file}"):
             content = file.read_bytes()
-        if not _has_agent_header(content):
+        if not content.startswith(conf_format.HEADER.encode()):
             write_file(copy, content)
     return backups
 
 
 def read_records(file: Path) -> list[str]:
     """Return the lines of a pg_hba.conf or pg_ident.conf, without comments. Raises Refused."""
-    with file_errors("could not read", file):
+    with file_errors(f"could not read {file}"):
         text = file.read_text("utf-8", "replace") if file.exists() else ""
     lines = (line.strip() for line in text.splitlines())
     return [line for line in lines if line and not line.startswith("#")]
@@ -58,10 +58,8 @@ def restore(config: ServerConfig, custom_conf: Path | None) -> None:
         if not lines[name] or not _is_written_by_agent(folder / name):
             continue
         copy = backups / name
-        generated = RELEASE_HEADER + conf_format.records_conf(lines[name]).removeprefix(
-            conf_format.HEADER
-        )
-        content = copy.read_bytes() if copy.exists() else generated
+        records = conf_format.records_conf(lines[name]).removeprefix(conf_format.HEADER)
+        content = copy.read_bytes() if copy.exists() else RELEASE_HEADER + records
         write_file(folder / name, content, owner)
     # A standby does not start with a stub history file above its newest real timeline.
     remove_trailing_stubs(config.data_dir)
@@ -78,9 +76,5 @@ def is_managed(config: ServerConfig) -> bool:
 
 
 def _is_written_by_agent(file: Path) -> bool:
-    with file_errors("could not read", file):
-        return file.exists() and _has_agent_header(file.read_bytes())
-
-
-def _has_agent_header(content: bytes) -> bool:
-    return content.startswith(conf_format.HEADER.encode())
+    with file_errors(f"could not read {file}"):
+        return file.exists() and conf_format.is_written_by_agent(file)

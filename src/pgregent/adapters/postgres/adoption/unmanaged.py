@@ -27,7 +27,7 @@ from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import controldata
-from pgregent.adapters.postgres.wal.timelines import history_files, parse_history
+from pgregent.adapters.postgres.wal.timelines import parse_history, read_history
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.migration.adoption import DataDir, EndedTimeline
 
@@ -68,9 +68,8 @@ async def inspect(config: ServerConfig) -> Inspection:
         _lineage(config, status.timeline),
         has_standbys,
     )
-    return Inspection(
-        data, tuple(name for slot, name in users.items() if slot == config.slot_of(name))
-    )
+    standbys = tuple(name for slot, name in users.items() if slot == config.slot_of(name))
+    return Inspection(data, standbys)
 
 
 def session(
@@ -118,7 +117,7 @@ def _inspect_files(config: ServerConfig) -> DataDir:
 
 
 def _lineage(config: ServerConfig, timeline: int) -> tuple[EndedTimeline, ...]:
-    history = history_files(config.data_dir).get(timeline, b"")
+    history = read_history(config.data_dir, timeline)
     return tuple(EndedTimeline(e.timeline, e.switch_lsn) for e in parse_history(history))
 
 

@@ -28,10 +28,8 @@ def ready_files(config: ServerConfig) -> list[str]:
 
 def is_done(config: ServerConfig, name: str) -> bool:
     """True if a file is marked .done, or has been removed."""
-    return (
-        _status_file(config, name, "done").exists()
-        or not (config.data_dir / "pg_wal" / name).exists()
-    )
+    file = config.data_dir / "pg_wal" / name
+    return _status_file(config, name, "done").exists() or not file.exists()
 
 
 def mark_ready(config: ServerConfig, *names: str) -> None:

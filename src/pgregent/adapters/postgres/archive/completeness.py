@@ -15,6 +15,7 @@ from pgregent.adapters.postgres.process import archiver
 from pgregent.adapters.postgres.queries import archive as archive_queries
 from pgregent.adapters.postgres.queries.archive import Status
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.tasks import cancel
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.segment_files import extra_time
 from pgregent.adapters.postgres.wal.segments import segment_name, segment_number
@@ -67,7 +68,6 @@ class Archiving:
 
     @property
     def problems(self) -> tuple[Problem, ...]:
-        """The current archiving problems."""
         return () if self._loop is None else self._loop.problems
 
     def before_start(self, config: ServerConfig, upstream: Upstream | None) -> None:
@@ -102,11 +102,9 @@ class Archiving:
             self._task = asyncio.create_task(self._loop.run())
         self._loop.config, self._loop.upstream = config, upstream
         self._standby = seen.state is PgState.STANDBY
-        is_standby_leader = upstream is not None and upstream.name == FOLLOWED
+        is_leader = upstream is not None and upstream.name == FOLLOWED
         # The other site may need these files before it can be promoted and followed.
-        may_swap_sites = (
-            is_standby_leader and bool(config.restore_command) and not diverged_at(seen)
-        )
+        may_swap_sites = is_leader and bool(config.restore_command) and not diverged_at(seen)
         if self._standby and (in_lineage or may_swap_sites) and self._backlog_task is None:
             work = backlog.archive(config, self._observer.connection)
             self._backlog_task = asyncio.create_task(work)
@@ -116,9 +114,7 @@ class Archiving:
 
     def stop(self) -> None:
         """Cancel all work, because the server stops or starts, or the agent shuts down."""
-        for task in (self._task, self._backlog_task):
-            if task is not None:
-                task.cancel()
+        cancel(self._task, self._backlog_task)
         self._loop = self._task = self._backlog_task = None
 
 
@@ -152,7 +148,6 @@ class _ArchiveLoop:
 
     @property
     def problems(self) -> tuple[Problem, ...]:
-        """The current archiving problems."""
         inherited = () if self._inherited is None else self._inherited.problems
         return (*self._stuck, *inherited, *([UNKNOWN] if self._guessed else []))
 
@@ -195,8 +190,7 @@ class _ArchiveLoop:
 
     async def _disconnect(self) -> None:
         conn, self._conn = self._conn, None
-        if conn is not None:
-            await sql.close(conn)
+        await sql.close(conn)
 
     async def _run_pass(self, config: ServerConfig, conn: sql.Connection) -> bool:
         """Run one pass. Return True if archive_mode is on or always."""

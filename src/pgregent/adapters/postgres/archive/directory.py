@@ -223,10 +223,8 @@ def _set_aside(target: str, short: os.stat_result, expected: int) -> _Action:
         _rename_back(aside, target)
         return _Action()
     return _Action(
-        note=(
-            f"{target} was an interrupted copy ({short.st_size} of {expected} bytes): archived the "
-            f"file again; the interrupted copy is now {aside}"
-        )
+        note=f"{target} was an interrupted copy ({short.st_size} of {expected} bytes): archived "
+        f"the file again; the interrupted copy is now {aside}"
     )
 
 

@@ -70,9 +70,8 @@ async def _temporary_copy(
 async def is_archived_by_cp(config: ServerConfig, archive_command: str, name: str) -> bool:
     """True if archive_command is a cp, and its directory has an identical copy of this file. Backup
     tools need no such check: they accept a file that they already have."""
-    return bool(_COPY.search(archive_command)) and await has_identical_file(
-        config, archive_command, name
-    )
+    is_cp = bool(_COPY.search(archive_command))
+    return is_cp and await has_identical_file(config, archive_command, name)
 
 
 async def has_identical_file(config: ServerConfig, archive_command: str, name: str) -> bool:

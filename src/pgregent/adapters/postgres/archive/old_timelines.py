@@ -174,9 +174,7 @@ class OldTimelineArchiver:
         # so that the archiver takes it before this timeline's first segment.
         for top in numbers[::-PROBES]:
             batch = {history_name(n): have[n] for n in numbers if top - PROBES < n <= top}
-            probes = (
-                _needs_archiving(config, status.command, name, own) for name, own in batch.items()
-            )
+            probes = (_needs_archiving(config, status.command, *file) for file in batch.items())
             lacking = [*compress(batch, await asyncio.gather(*probes))]
             if not self.problems and any(is_stub(batch[name]) for name in lacking):
                 await _check_archive_readable(config, status.command, own)
@@ -245,14 +243,12 @@ def _mark_ready_unless_done(config: ServerConfig, name: str) -> None:
         archive_status.mark_ready(config, name)
 
 
-async def _check_archive_readable(
-    config: ServerConfig, archive_command: str, archived: str
-) -> None:
+async def _check_archive_readable(config: ServerConfig, archive_command: str, name: str) -> None:
     """Raise Unavailable if the archive cannot be read right now. Only the first attempt checks
     this: a command that can never read must not keep restores from finding the new timeline."""
     command = lookup.derive_restore_command(archive_command)
-    if command and not await lookup.fetch_history(config, command, archived):
-        raise Unavailable("archive", f"{archived} was archived, but could not be read back")
+    if command and not await lookup.fetch_history(config, command, name):
+        raise Unavailable("archive", f"{name} was archived, but could not be read back")
 
 
 async def _needs_archiving(

@@ -17,7 +17,7 @@ from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries import wal as wal_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal import segments
+from pgregent.adapters.postgres.wal import segments, timelines
 from pgregent.adapters.postgres.wal.control_file import backup_start, controldata
 from pgregent.adapters.postgres.wal.segment_files import (
     MAX_PART,
@@ -26,12 +26,6 @@ from pgregent.adapters.postgres.wal.segment_files import (
     install_segment,
 )
 from pgregent.adapters.postgres.wal.segments import format_lsn
-from pgregent.adapters.postgres.wal.timelines import (
-    fork_point,
-    is_stub,
-    segment_in_history,
-    write_history_chain,
-)
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import Upstream
 
@@ -57,7 +51,7 @@ class Lineage:
 
     def segment_name(self, number: int) -> str:
         """Return the name of the file with all WAL of this lineage in segment `number`."""
-        return segment_in_history(self.history, self.timeline, number, self.segment_size)
+        return timelines.segment_in_history(self.history, self.timeline, number, self.segment_size)
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,9 +65,8 @@ class Primary(Lineage):
 @asynccontextmanager
 async def primary_session(config: ServerConfig, source: Upstream) -> AsyncGenerator[Primary]:
     """Connect to `source`. Raises Unavailable, also if it is not a primary."""
-    async with sql.session(
-        sql.Server(source.host, source.port), config.remote_role, timeout=5.0
-    ) as conn:
+    server = sql.Server(source.host, source.port)
+    async with sql.session(server, config.remote_role, timeout=5.0) as conn:
         status = await status_queries.observe(conn)
         if status.in_recovery:
             raise Unavailable("postgres", f"{source.name} is not the primary yet")
@@ -109,9 +102,8 @@ async def download(
     name, size = path.name, primary.segment_size
     with await asyncio.to_thread(NewSegment, path, config.owner) as segment:
         for start in range(0, length, MAX_PART):
-            part = await wal_queries.read_wal(
-                primary.conn, name, start, min(MAX_PART, length - start)
-            )
+            count = min(MAX_PART, length - start)
+            part = await wal_queries.read_wal(primary.conn, name, start, count)
             if not part:
                 return False
             await asyncio.to_thread(segment.write, start, part)
@@ -135,7 +127,7 @@ def _prepare_backup(config: ServerConfig, data_dir: Path, primary: Primary) -> i
     """Write the primary's history files into the backup, and return the backup's first segment.
     Raises Refused if the backup is not on the primary's timeline history."""
     start, timeline = check_backup(config, data_dir, primary.system_id)
-    fork = fork_point(primary.history, timeline)
+    fork = timelines.fork_point(primary.history, timeline)
     if timeline != primary.timeline and (fork is None or start > fork):
         raise Refused(
             f"the backup starts at {format_lsn(start)} on timeline {timeline}, which is not in the "
@@ -147,8 +139,8 @@ def _prepare_backup(config: ServerConfig, data_dir: Path, primary: Primary) -> i
 
 def write_history(config: ServerConfig, data_dir: Path, lineage: Lineage) -> None:
     """Write the history files that recovery needs to find the timeline. Raises Refused."""
-    if not is_stub(lineage.history):
-        write_history_chain(data_dir, lineage.timeline, lineage.history, config.owner)
+    if not timelines.is_stub(lineage.history):
+        timelines.write_history_chain(data_dir, lineage.timeline, lineage.history, config.owner)
 
 
 async def fetch(

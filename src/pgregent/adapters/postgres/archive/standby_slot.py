@@ -46,9 +46,7 @@ class Watermark:
                 if found := await self._query(config, sql.Server(upstream.host, upstream.port)):
                     self._answered_at = time.monotonic()
                     return replace(notes, watermark=found, guessed=False)
-                self.query_failed = (
-                    False  # It is a standby that keeps no WAL for the archive itself.
-                )
+                self.query_failed = False  # That standby keeps no WAL for the archive itself.
             await self.close()
         # A dead upstream sends no WAL. One that does must not make the slot fill the disk.
         restored = config.restore_command and status.lsn > status.receive_lsn
@@ -60,12 +58,8 @@ class Watermark:
     async def _query(self, config: ServerConfig, server: sql.Server) -> int:
         if self._conn is None or server != self._server:
             await self.close()
-            self._conn = await sql.connect(
-                server,
-                config.remote_role,
-                timeout=2.0,
-                superuser=config.remote_role is config.superuser,
-            )
+            role, superuser = config.remote_role, config.remote_role is config.superuser
+            self._conn = await sql.connect(server, role, timeout=2.0, superuser=superuser)
             self._server = server
         found = await archive_queries.oldest_unarchived_segment(self._conn)
         if self._conn.info.dbname == sql.FALLBACK_DATABASE:
@@ -75,8 +69,7 @@ class Watermark:
     async def close(self) -> None:
         """Close the session on the upstream."""
         conn, self._conn = self._conn, None
-        if conn is not None:
-            await sql.close(conn)
+        await sql.close(conn)
 
 
 async def retain_wal(

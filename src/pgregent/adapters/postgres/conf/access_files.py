@@ -39,8 +39,7 @@ _BLOCK = re.compile(
 
 
 def write_hba(config: ServerConfig, *, open_to_clients: bool) -> None:
-    """Open or close pg_hba.conf to clients, and write the configured lines, if any. Raises
-    Refused."""
+    """Open or close pg_hba.conf to clients, and write any configured lines. Raises Refused."""
     file = config.conf_dir / HBA_CONF
     if config.pg_hba:
         block = "" if open_to_clients else _closing_block(config, config.pg_hba, "")
@@ -48,23 +47,22 @@ def write_hba(config: ServerConfig, *, open_to_clients: bool) -> None:
         _back_up_operator_file(config, file)
         _write(config, file, text, durably=False)
         return
-    with file_errors("could not read or write", file):
+    with file_errors(f"could not read or write {file}"):
         _update_operator_hba(config, file, open_to_clients)
 
 
 def _back_up_operator_file(config: ServerConfig, file: Path) -> None:
     """Back up a file that has records and that no agent wrote, as *.base.conf, *.base.2.conf and so
     on. Raises Refused."""
-    with file_errors("could not read"):
+    with file_errors("could not read", name_file=True):
         if not file.exists() or conf_format.is_written_by_agent(file):
             return
         text = _without_block(config, _read(file))
         if not any(line.partition("#")[0].strip() for line in text.splitlines()):
             return
         suffixes = (f".base.{n}.conf" if n > 1 else ".base.conf" for n in itertools.count(1))
-        backup = next(
-            p for p in map(file.with_suffix, suffixes) if not p.exists() or _read(p) == text
-        )
+        names = map(file.with_suffix, suffixes)
+        backup = next(path for path in names if not path.exists() or _read(path) == text)
     _write(config, backup, text)
     log.warning("replacing %s with the configured lines; the old file is %s", file, backup.name)
 
@@ -134,7 +132,7 @@ def write_ident(config: ServerConfig) -> None:
         _back_up_operator_file(config, file)
         _write(config, file, conf_format.records_conf(config.pg_ident))
         return
-    with file_errors("could not read or write", file):
+    with file_errors(f"could not read or write {file}"):
         if not file.exists():
             _write(config, file, _read_copy(config, IDENT_CONF) or "")
         if (current := _read(file)).startswith(HEADER):
@@ -150,7 +148,7 @@ def write_first_hba(config: ServerConfig, fresh: Path) -> None:
         if config.restoration is None:
             _write(config, file, conf_format.records_conf(config.pg_hba), fresh)
         return
-    with file_errors("could not read or write"):
+    with file_errors("could not read or write", name_file=True):
         if config.restoration is None or not file.exists():
             _write(config, file, _text(config.initial_hba), fresh)
         elif _accepts_agent(config, _without_block(config, _read(file))):
@@ -168,7 +166,7 @@ def append_bootstrap_hba(config: ServerConfig) -> None:
     Raises Refused."""
     if config.pg_hba or config.config_dir is None:
         return
-    with file_errors("could not read or write"):
+    with file_errors("could not read or write", name_file=True):
         has_run = (config.config_dir / conf_format.BASE_CONF).exists()
         if not has_run and (file := config.config_dir / HBA_CONF).exists():
             _append(config, file)

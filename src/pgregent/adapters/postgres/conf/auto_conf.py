@@ -2,9 +2,10 @@
 
 import re
 from collections.abc import Collection
+from contextlib import suppress
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner, file_error, has_group_access, write_file
+from pgregent.adapters.postgres.atomic_files import Owner, file_errors, has_group_access, write_file
 from pgregent.adapters.postgres.conf_format import AUTO_CONF, OWNED_PARAMETERS, REMOVED_HEADER
 
 _SETTING = re.compile(r"\s*([A-Za-z_][\w$.]*)\s*(?:=\s*|\s)(.*)")
@@ -29,12 +30,9 @@ def parse_settings(text: str) -> dict[str, str]:
 def _read_lines(data_dir: Path) -> list[tuple[str, tuple[str, str] | None]]:
     """Return each line of postgresql.auto.conf with the name and raw value that it sets, if any."""
     path = data_dir / AUTO_CONF
-    try:
+    lines: list[str] = []
+    with file_errors(f"could not read {path}"), suppress(FileNotFoundError):
         lines = path.read_text(encoding="utf-8", errors="surrogateescape").splitlines(keepends=True)
-    except FileNotFoundError:
-        return []
-    except OSError as error:
-        raise file_error(error, f"could not read {path}") from error
     found = ((line, _SETTING.fullmatch(line.rstrip("\r\n"))) for line in lines)
     return [(line, (f[1].lower(), f[2].strip()) if f else None) for line, f in found]
 

@@ -73,7 +73,7 @@ def prepare_start(
     _make_socket_dir(config)
     if not config.conf_dir.exists():
         # The operator's restore command could have created it, but has not.
-        with file_errors("could not create config_dir", config.conf_dir):
+        with file_errors(f"could not create config_dir {config.conf_dir}"):
             config.conf_dir.mkdir(mode=0o700)
             set_owner(config.conf_dir, owner)
     conf_format.ensure_base_conf(config.conf_dir, data, owner)
@@ -118,9 +118,8 @@ def write_static(
     if logging_collector.collector_problem(config):
         parameters["logging_collector"] = "off"
     logical_slots = slot_files.logical_slot_names(config.data_dir)
-    if config.logical_slots or logical_slots & (
-        slot_files.read_created(config) | slot_files.read_tracked(config).names
-    ):
+    managed = slot_files.read_created(config) | slot_files.read_tracked(config).names
+    if config.logical_slots or logical_slots & managed:
         parameters |= LOGICAL_PARAMETERS
         if config.major >= FAILOVER_SINCE:
             parameters["sync_replication_slots"] = "off"  # It fails on the agent's slot copies.
@@ -216,17 +215,10 @@ def write_role(
         entries = conf_format.pass_file(pass_entries(upstream, config.replication))
         write_file(config.passfile, entries, config.owner, durably=False)
         operator_pgpass.update(config, entries)
+        user, selection = config.replication.user, _host_selection_options(upstream)
+        options = {**_ENVIRONMENT_OVERRIDES, **config.replication.options, **selection}
         source = conf_format.Upstream(
-            upstream.host,
-            upstream.port,
-            config.replication.user,
-            config.passfile,
-            label,
-            {
-                **_ENVIRONMENT_OVERRIDES,
-                **config.replication.options,
-                **_host_selection_options(upstream),
-            },
+            upstream.host, upstream.port, user, config.passfile, label, options
         )
         own_slot = config.slot_of(config.name) if slot and config.use_slots else ""
         role = conf_format.Role(
@@ -250,10 +242,8 @@ def _host_selection_options(upstream: Upstream) -> Mapping[str, str]:
 
 def _synchronized_slots(config: ServerConfig, standbys: tuple[str, ...]) -> tuple[str, ...]:
     """Return the value for synchronized_standby_slots; empty if the operator sets it."""
-    if (
-        not (standbys and config.needs_logical_wal and config.use_slots)
-        or config.major < FAILOVER_SINCE
-    ):
+    needed = standbys and config.needs_logical_wal and config.use_slots
+    if not needed or config.major < FAILOVER_SINCE:
         return ()
     is_set_by_operator = "synchronized_standby_slots" in config.parameters
     return () if is_set_by_operator else tuple(map(config.slot_of, standbys))

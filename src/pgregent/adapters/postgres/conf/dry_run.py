@@ -19,7 +19,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.atomic_files import Owner, write_file
+from pgregent.adapters.postgres.atomic_files import Owner, set_owner, write_file
 from pgregent.adapters.postgres.conf import conf_files, wal_sizes
 from pgregent.adapters.postgres.conf.auto_conf import strip_auto_conf
 from pgregent.adapters.postgres.process import installation, tools
@@ -81,9 +81,7 @@ async def effective_values(config: ServerConfig, names: Iterable[str]) -> Mappin
         trial = await asyncio.to_thread(_configure, folder, config)
         for name in names:
             arguments = ("-C", name, *trial.path_arguments)
-            code, output = await tools.run_postgres(
-                trial.bin_dir, arguments, trial.owner, timeout=TIMEOUT_S
-            )
+            code, output = await _run_postgres(trial, arguments)
             if code == 0:
                 found[name] = output[-1] if output else ""
     return found
@@ -130,9 +128,8 @@ def _make_skeleton(folder: Path, owner: Owner | None, major: int) -> None:
     (folder / conf_format.POSTGRESQL_CONF).touch()
     for name in _DIRECTORIES:
         (folder / name).mkdir(mode=0o700)
-    if owner is not None:
-        for path in (folder, *folder.rglob("*")):
-            os.chown(path, owner.uid, owner.gid)
+    for path in (folder, *folder.rglob("*")):
+        set_owner(path, owner)
 
 
 async def _write_control_file(folder: Path, config: ServerConfig, major: int, size: int) -> None:
@@ -140,10 +137,7 @@ async def _write_control_file(folder: Path, config: ServerConfig, major: int, si
     does not mean that the configuration is wrong: the disk may be full."""
     first = ("--boot", *(("-x1",) if major < MEMORY_SIZE_SINCE else ()), "-X", str(size), "-F")
     options = ("-c", "shared_buffers=1MB", "-D", str(folder))
-    arguments = (*first, *options)
-    code, output = await tools.run_postgres(
-        config.bin_dir, arguments, config.owner, timeout=TIMEOUT_S
-    )
+    code, output = await _run_postgres(config, (*first, *options))
     if code:
         raise Unavailable("postgres", _summarize(output, folder))
 
@@ -158,10 +152,8 @@ def _configure(folder: Path, config: ServerConfig) -> ServerConfig:
     if auto.exists():
         write_file(folder / auto.name, auto.read_bytes(), config.owner, durably=False)
         strip_auto_conf(folder, config.owner)
-    for name, given in (
-        (conf_format.HBA_CONF, config.pg_hba),
-        (conf_format.IDENT_CONF, config.pg_ident),
-    ):
+    configured = {conf_format.HBA_CONF: config.pg_hba, conf_format.IDENT_CONF: config.pg_ident}
+    for name, given in configured.items():
         if not given and (config.conf_dir / name).exists():
             (folder / name).symlink_to(config.conf_dir / name)
     conf_files.write_static(trial, segment_size=wal_sizes.segment_size(config))
@@ -196,7 +188,7 @@ async def _start(trial: ServerConfig, major: int, server_stopped: bool) -> str:
     small = () if server_stopped else _SMALL_MEMORY
     old = ("--stats_temp_directory=pg_stat_tmp",) if major < MEMORY_SIZE_SINCE else ()
     arguments = (*trial.path_arguments, *_OPTIONS, *small, *old)
-    _, output = await tools.run_postgres(trial.bin_dir, arguments, trial.owner, timeout=TIMEOUT_S)
+    _, output = await _run_postgres(trial, arguments)
     if any(os.strerror(errno.ENOSPC) in line for line in output):
         raise Unavailable("postgres", _summarize(output, trial.data_dir))
     if not any(_STARTUP_MESSAGE in line for line in output):
@@ -204,11 +196,13 @@ async def _start(trial: ServerConfig, major: int, server_stopped: bool) -> str:
     if server_stopped or major < MEMORY_SIZE_SINCE:
         return ""
     arguments = ("-C", "shared_memory_size", *trial.path_arguments, *_OPTIONS)
-    code, output = await tools.run_postgres(
-        trial.bin_dir, arguments, trial.owner, timeout=TIMEOUT_S
-    )
+    code, output = await _run_postgres(trial, arguments)
     needed = int(output[-1]) if code == 0 and output and output[-1].isdigit() else 0
     return _memory_problem(needed, trial.parameters)
+
+
+async def _run_postgres(config: ServerConfig, args: tuple[str, ...]) -> tuple[int, tuple[str, ...]]:
+    return await tools.run_postgres(config.bin_dir, args, config.owner, timeout=TIMEOUT_S)
 
 
 def _summarize(output: tuple[str, ...], folder: Path) -> str:

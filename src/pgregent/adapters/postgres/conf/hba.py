@@ -28,12 +28,10 @@ class Token:
     quoted: bool = False
 
     def is_keyword(self, *words: str) -> bool:
-        """True if the token is one of these keywords."""
         return not self.quoted and self.text in words
 
     def name_after(self, sign: str) -> str:
-        """Return the group (`sign` "+") or file ("@") that the token names; else an empty
-        string."""
+        """Return the group (`sign` "+") or file ("@") that the token names, or ""."""
         return self.text[1:] if self.text.startswith(sign) and not self.quoted else ""
 
     def __str__(self) -> str:
@@ -245,16 +243,15 @@ def _applies_to(fields: Record, role: str, records: Sequence[Record]) -> bool:
     """True if the record applies to the role. Group membership is unknown here, so the role counts
     as a member only if no other record would accept it."""
     found = _match_user(fields[2], role)
-    return found is Match.YES or (
-        found is Match.MAYBE
-        and not any(
-            len(other) >= 4
-            and other[1]
-            and (other[0][0].text == "local") == (fields[0][0].text == "local")
-            and _match_user(other[2], role) is Match.YES
-            and _method(other) != "reject"
-            for other in records
-        )
+    if found is not Match.MAYBE:
+        return found is Match.YES
+    return not any(
+        len(other) >= 4
+        and other[1]
+        and (other[0][0].text == "local") == (fields[0][0].text == "local")
+        and _match_user(other[2], role) is Match.YES
+        and _method(other) != "reject"
+        for other in records
     )
 
 

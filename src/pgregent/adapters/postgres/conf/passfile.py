@@ -22,7 +22,5 @@ def prepare_tools_login(
 def pass_entries(upstream: Upstream, role: sql.Credentials) -> list[conf_format.PassEntry]:
     """Return the password file entries for `role`: one per host, as libpq requires."""
     ports = "*" if isinstance(upstream.port, str) else str(upstream.port)
-    return [
-        conf_format.PassEntry(host, ports, role.user, role.password)
-        for host in upstream.host.split(",")
-    ]
+    hosts = upstream.host.split(",")
+    return [conf_format.PassEntry(host, ports, role.user, role.password) for host in hosts]

@@ -40,15 +40,11 @@ def _read_setting(
     except Refused:
         return ""
     try:
-        output = (
-            process.communicate(timeout=_POSTGRES_TIMEOUT_S)[0]
-            .decode("utf-8", "replace")
-            .splitlines()
-        )
+        output = process.communicate(timeout=_POSTGRES_TIMEOUT_S)[0].decode("utf-8", "replace")
     except subprocess.TimeoutExpired:
         installation.kill(process)
         return ""
-    return output[-1] if process.returncode == 0 and output else ""
+    return output.splitlines()[-1] if process.returncode == 0 and output else ""
 
 
 def _is_usable(directory: Path, config: ServerConfig) -> bool:

@@ -8,7 +8,6 @@ import asyncio
 import contextlib
 import json
 import logging
-import os
 import shutil
 import time
 from collections.abc import Mapping
@@ -17,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from pgregent.adapters.postgres import sql, tablespaces
-from pgregent.adapters.postgres.atomic_files import fsync_dir, remove_file, write_file
+from pgregent.adapters.postgres.atomic_files import fsync_dir, remove_file, set_owner, write_file
 from pgregent.adapters.postgres.conf.passfile import prepare_tools_login
 from pgregent.adapters.postgres.datadir import replica_method
 from pgregent.adapters.postgres.process import tools
@@ -80,8 +79,7 @@ def make_new_data_dir(config: ServerConfig) -> None:
         )
     write_file(begun, "")
     fresh.mkdir(mode=0o700)
-    if (owner := config.owner) is not None:
-        os.chown(fresh, owner.uid, owner.gid)
+    set_owner(fresh, config.owner)
 
 
 def rename_to_unique(fresh: Path) -> Path:
@@ -144,8 +142,8 @@ async def ensure(
     except BaseException:
         wal_holder.cancel()
         await asyncio.wait({wal_holder})
-        if not wal_holder.cancelled() and (conn := wal_holder.result()) is not None:
-            await sql.close(conn)
+        if not wal_holder.cancelled():
+            await sql.close(wal_holder.result())
         raise
     wal_is_complete.set()
     return await wal_holder

@@ -8,10 +8,9 @@ import shutil
 from pathlib import Path
 
 from pgregent.adapters.postgres import tablespaces
-from pgregent.adapters.postgres.atomic_files import fsync_dir
+from pgregent.adapters.postgres.atomic_files import file_errors, fsync_dir, set_owner
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import torn_record
-from pgregent.adapters.postgres.wal.segments import file_errors
 
 DIR_INFIX = ".lost-wal-"
 """Part of the name of each directory with such WAL."""
@@ -30,9 +29,8 @@ def save(config: ServerConfig, lost_from: int) -> Path | None:
         temporary.mkdir(mode=0o700)
         for segment in torn_record.readable_segments(data, lost_from).values():
             shutil.copy2(segment, temporary)
-        if config.owner is not None:
-            for path in (temporary, *temporary.iterdir()):
-                shutil.chown(path, config.owner.uid, config.owner.gid)
+        for path in (temporary, *temporary.iterdir()):
+            set_owner(path, config.owner)
         temporary.rename(kept)
         fsync_dir(kept.parent)
     return kept

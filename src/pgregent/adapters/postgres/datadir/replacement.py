@@ -81,8 +81,7 @@ class Replacement:
     async def close(self) -> None:
         """Close the connection to the newest clone's source, which releases its WAL."""
         conn, self._wal_holder = self._wal_holder, None
-        if conn is not None:
-            await sql.close(conn)
+        await sql.close(conn)
 
     async def _ensure_clone(
         self, config: ServerConfig, source: Upstream, original: Donor | None

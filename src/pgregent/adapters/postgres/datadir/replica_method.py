@@ -37,10 +37,13 @@ async def create_replica(
             "cannot run a custom command: it could overwrite this member's tablespaces; use "
             "`basebackup`"
         )
-    arguments = {"scope": config.scope, "role": "replica", "datadir": str(fresh)}
-    arguments["connstring"] = (
-        conf_format.script_conninfo(conf_format.upstream_options(login)) if source.host else ""
-    )
+    target = conf_format.script_conninfo(conf_format.upstream_options(login)) if source.host else ""
+    arguments = {
+        "scope": config.scope,
+        "role": "replica",
+        "datadir": str(fresh),
+        "connstring": target,
+    }
     environ = {"PGPASSFILE": str(login.passfile), "PGPASSWORD": ""}  # It would override the file.
     await run(config, method, fresh, arguments, environ, output_file="create_replica.log")
     if source.host:  # Otherwise PostgreSQL itself restores all WAL from the archive.

@@ -55,8 +55,7 @@ async def _reaches_consistency(
     # Only a standby's backup has its end in the control file.
     end = (await asyncio.to_thread(controldata, config.bin_dir, fresh)).min_recovery_end_lsn
     if not end:
-        return await tools.has_backup_end(
-            config.bin_dir, fresh, lineage.timeline, start, config.owner
-        )
+        timeline = lineage.timeline
+        return await tools.has_backup_end(config.bin_dir, fresh, timeline, start, config.owner)
     numbers = range(start // lineage.segment_size, (end - 1) // lineage.segment_size + 1)
     return set(map(lineage.segment_name, numbers)) <= set(segment_names(fresh))

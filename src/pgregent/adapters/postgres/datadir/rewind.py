@@ -20,10 +20,10 @@ from pgregent.ports.postgres import Upstream
 async def rewind(config: ServerConfig, files: FileRunner, source: Upstream) -> None:
     """Undo what this server wrote since it diverged from `source`, so that it can follow `source`.
     Raises Refused, Unavailable."""
-    source_status = await _checkpoint_at(config, source)
+    theirs = await _checkpoint_at(config, source)
     await files(remove_stale_pid_file, config.data_dir, config.state_dir)
     control = await files(controldata, config.bin_dir, config.data_dir)
-    if control.shut_down and control.min_recovery_end_timeline == source_status.timeline:
+    if control.shut_down and control.min_recovery_end_timeline == theirs.timeline:
         # This server reached the source's timeline before it was stopped, so there is nothing to
         # undo. `tools.rewind` would end its recovery, which appends a record to that timeline.
         return
@@ -42,9 +42,7 @@ async def rewind(config: ServerConfig, files: FileRunner, source: Upstream) -> N
         if isinstance(outcome, tools.Failed):
             raise Refused(outcome.reason)
         if isinstance(outcome, tools.Rewound):
-            await files(
-                rewind_wal.put_back, config, held, source_status.timeline, source_status.flush_lsn
-            )
+            await files(rewind_wal.put_back, config, held, theirs.timeline, theirs.flush_lsn)
     finally:
         await files(cleanup.close)  # Frees the space of removed segments, which can be slow.
 
@@ -52,8 +50,7 @@ async def rewind(config: ServerConfig, files: FileRunner, source: Upstream) -> N
 async def _checkpoint_at(config: ServerConfig, source: Upstream) -> status_queries.PgStatus:
     """Run a checkpoint on `source`, and return its status. Until then, a new primary's control file
     shows the old timeline, and pg_rewind would report that no rewind is required."""
-    async with sql.session(
-        sql.Server(source.host, source.port), config.remote_role, timeout=5.0
-    ) as conn:
+    server = sql.Server(source.host, source.port)
+    async with sql.session(server, config.remote_role, timeout=5.0) as conn:
         await promotion_queries.checkpoint(conn, timeout=tools.IDLE_TIMEOUT_S)
         return await status_queries.observe(conn)

@@ -13,16 +13,11 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import remove_file, write_file
+from pgregent.adapters.postgres.atomic_files import file_errors, remove_file, write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import backup_start, controldata
 from pgregent.adapters.postgres.wal.segment_files import NewSegment
-from pgregent.adapters.postgres.wal.segments import (
-    file_errors,
-    segment_names,
-    segment_number,
-    segment_size,
-)
+from pgregent.adapters.postgres.wal.segments import segment_names, segment_number, segment_size
 from pgregent.adapters.postgres.wal.timelines import parse_history, read_history, segment_in_history
 from pgregent.core.errors import Refused
 
@@ -43,7 +38,6 @@ class HeldFile:
 
     @property
     def is_unarchived(self) -> bool:
-        """True if the file is still to be archived."""
         return self.state == "ready"
 
 

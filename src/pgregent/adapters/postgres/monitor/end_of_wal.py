@@ -12,6 +12,7 @@ import re
 import shutil
 from pathlib import Path
 
+from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.postmaster import children_titled
 from pgregent.adapters.postgres.process import tools
@@ -20,12 +21,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import torn_record
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.records import end_for_recovery
-from pgregent.adapters.postgres.wal.segments import (
-    file_errors,
-    segment_name,
-    segment_number,
-    segment_size,
-)
+from pgregent.adapters.postgres.wal.segments import segment_name, segment_number, segment_size
 from pgregent.adapters.postgres.wal.timelines import wal_timeline_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import Position
@@ -76,9 +72,9 @@ def _is_waiting_without_upstream(config: ServerConfig, postmaster: int) -> bool:
 def awaited_segment(config: ServerConfig, postmaster: int) -> int | None:
     """Return the number of the segment that recovery waits for; None while it has a segment open,
     which means that it is reading. Raises Refused."""
-    for pid in children_titled(postmaster, b"postgres: "):
-        with contextlib.suppress(OSError):
-            if title := _STARTUP_TITLE.search(Path(f"/proc/{pid}/cmdline").read_bytes()):
+    for pid, cmdline in children_titled(postmaster, b"postgres: ").items():
+        if title := _STARTUP_TITLE.search(cmdline):
+            with contextlib.suppress(OSError):
                 # In a container, root may not see what other users' processes have open.
                 listing = spawn(["ls", "-l", f"/proc/{pid}/fd"], config.owner)
                 files = listing.communicate()[0]

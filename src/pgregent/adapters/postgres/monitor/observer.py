@@ -103,12 +103,8 @@ class Observer:
 
     def record_exit(self) -> None:
         """Record that the server has exited."""
-        self.postmaster, self.login_error, self.starting_wal_end, self.restored_segment = (
-            None,
-            "",
-            None,
-            "",
-        )
+        self.postmaster = self.starting_wal_end = None
+        self.login_error = self.restored_segment = ""
         self._responded_at, self._login_unanswered, self.restored_lsn = 0.0, False, 0
         self._session_error, self._has_responded, self._recovery = None, False, None
         self.clear_observation()
@@ -152,7 +148,6 @@ class Observer:
             conn.pgconn.finish()
 
     async def close(self) -> None:
-        """Close the connection."""
         self.clear_observation()
         cancel(self._login)
         self._drop_connection()
@@ -237,34 +232,24 @@ class Observer:
         seen = await self._poll()
         if seen is None or self._is_unresponsive():
             if self._last_observed is not None and now() - self._responded_at < UNKNOWN_AFTER:
-                return replace(
-                    self._last_observed,
-                    answered_at=self._responded_at,
-                    login_error=self.login_error,
-                )
-            if self.is_starting():
+                seen = self._last_observed
+            elif self.is_starting():
                 at = await self.last_startup_progress()
                 return Postgres(PgState.STARTING, self.starting_wal_end, answered_at=at)
-            return Postgres(
-                PgState.UNKNOWN, answered_at=self._responded_at, login_error=self.login_error
-            )
+            else:
+                seen = Postgres(PgState.UNKNOWN)
         return replace(seen, answered_at=self._responded_at, login_error=self.login_error)
 
     def _start_login_check(self) -> None:
         """Start a login check, if one is due."""
         if self._conn is None or not has_ended(self._login):
             return
-        flush_hangs = now() - self._flushed_at >= RESPONSE_TIMEOUT
+        flush_hangs = self._pending_flush_lsn > 0 and now() - self._flushed_at >= RESPONSE_TIMEOUT
         state = self._postmaster_status()
         if state == "stopping" and self._login_unanswered:
             self._drop_connection()  # A smart shutdown is in progress, and waits for all sessions.
             return
-        doubtful = (
-            self._login_unanswered
-            or self._session_error
-            or (self._pending_flush_lsn > 0 and flush_hangs)
-        )
-        doubtful = doubtful or state != "ready"
+        doubtful = self._login_unanswered or self._session_error or flush_hangs or state != "ready"
         if now() - self._login_checked_at >= (RESPONSE_TIMEOUT if doubtful else LOGIN_EVERY):
             self._login = asyncio.create_task(self.check_login())
 
@@ -316,9 +301,8 @@ class Observer:
         """Record progress in the end of recovery, which the other members must also see."""
         self._replayed_at = self._responded_at = now()
         if self._last_observed is not None:
-            self._last_observed = replace(
-                self._last_observed, promotion_steps=self._last_observed.promotion_steps + 1
-            )
+            steps = self._last_observed.promotion_steps + 1
+            self._last_observed = replace(self._last_observed, promotion_steps=steps)
 
     async def _query(self) -> Postgres | None:
         asked_at = now()
@@ -333,14 +317,13 @@ class Observer:
             return self._last_observed if self.login_error else None
         self.version, self.loaded_at = status.version, status.loaded_at
         self._record_flush(status)
-        self._last_observed = (
-            self._standby(status, end) if status.in_recovery else self._primary(status)
-        )
+        seen = self._standby(status, end) if status.in_recovery else self._primary(status)
+        self._last_observed = seen
         # A response on this connection does not show that new clients can connect. So it
         # counts only from a moment at which the postmaster, too, was seen to run.
         if not self._login_unanswered:
             self._responded_at = max(self._responded_at, min(self._ran_before, asked_at))
-        return self._last_observed
+        return seen
 
     async def _status(self) -> tuple[status_queries.PgStatus, Position | None]:
         async with self.connection() as conn:
@@ -371,9 +354,8 @@ class Observer:
             self._compared_at = now()
             config = self.config
             control = await asyncio.to_thread(controldata, config.bin_dir, config.data_dir)
-            self._settings_too_low = await config_queries.has_lower_setting(
-                conn, standby_minimums(control)
-            )
+            minimums = standby_minimums(control)
+            self._settings_too_low = await config_queries.has_lower_setting(conn, minimums)
 
     def _from_disk(self) -> Postgres:
         config = self.config

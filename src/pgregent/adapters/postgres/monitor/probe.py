@@ -55,9 +55,7 @@ async def read_first_message(server: sql.Server, user: str, *, timeout: float) -
 
 
 def _startup_packet(user: str) -> bytes:
-    fields = b"".join(
-        text.encode() + b"\0"
-        for text in ("user", user, "database", sql.MAINTENANCE_DATABASE, "application_name")
-    )
+    texts = ("user", user, "database", sql.MAINTENANCE_DATABASE, "application_name")
+    fields = b"".join(text.encode() + b"\0" for text in texts)
     body = _PROTOCOL.to_bytes(4, "big") + fields + b"pgregent probe\0\0"
     return (len(body) + 4).to_bytes(4, "big") + body

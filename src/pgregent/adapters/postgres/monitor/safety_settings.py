@@ -23,7 +23,7 @@ CHECK_AFTER = 1.0
 """Seconds between a reload and the check, so that the queries do not delay an election."""
 MAX_LISTED = 5
 
-_ASYNC_COMMIT_OVERRIDES: LiteralString = """
+_ASYNC_COMMITS: LiteralString = """
 SELECT concat_ws(' in ', 'role ' || r.rolname, 'database ' || d.datname) AS whose
 FROM pg_db_role_setting s
 LEFT JOIN pg_roles r ON r.oid = s.setrole LEFT JOIN pg_database d ON d.oid = s.setdatabase
@@ -68,9 +68,8 @@ class SettingsMonitor:
             self._revert_task = asyncio.create_task(self._revert(leave_names=names_differ))
         if now() - self._checked_at >= CHECK_EVERY and has_ended(self._check_task):
             self._checked_at = now()
-            self._check_task = asyncio.create_task(
-                self._check(synchronous=bool(seen.standby_names))
-            )
+            check = self._check(synchronous=bool(seen.standby_names))
+            self._check_task = asyncio.create_task(check)
 
     def cancel_all(self) -> None:
         """Cancel all tasks, because the server or the agent stops."""
@@ -98,11 +97,7 @@ class SettingsMonitor:
         with contextlib.suppress(Refused, Unavailable):
             async with self._observer.connection() as conn:
                 rejected = await sql.fetch(conn, _REJECTED, timeout=2.0)
-                weak = (
-                    await sql.fetch(conn, _ASYNC_COMMIT_OVERRIDES, timeout=2.0)
-                    if synchronous
-                    else []
-                )
+                weak = await sql.fetch(conn, _ASYNC_COMMITS, timeout=2.0) if synchronous else []
             self.problems = (
                 *(Problem(MEMBER_UNFIT, _reload_error(row["error"])) for row in rejected),
                 *_async_commit_problems([row["whose"] or "all roles" for row in weak]),

@@ -30,10 +30,8 @@ class LogTail:
     def last_fatal(self) -> str:
         """The last message of severity FATAL or PANIC; empty if none is recognised."""
         found = (_fatal_message(line) for line in reversed(self.text.splitlines()))
-        return next(
-            (one[:MAX_MESSAGE_LENGTH] for one in found if one and not _SESSION_MESSAGES.match(one)),
-            "",
-        )
+        causes = (text for text in found if text and not _SESSION_MESSAGES.match(text))
+        return next(causes, "")[:MAX_MESSAGE_LENGTH]
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,11 +16,8 @@ _SYSTEMD_VARIABLES = frozenset({"NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"
 
 def server_environment(owner: Owner | None) -> dict[str, str]:
     """Return the server's environment. As in Patroni, PG_MALLOC_ARENA_MAX sets MALLOC_ARENA_MAX."""
-    kept = {
-        name: text
-        for name, text in script_environment(owner).items()
-        if not name.startswith(_OWN_PREFIXES)
-    }
+    env = script_environment(owner)
+    kept = {name: value for name, value in env.items() if not name.startswith(_OWN_PREFIXES)}
     if "PG_MALLOC_ARENA_MAX" in kept:
         kept["MALLOC_ARENA_MAX"] = kept.pop("PG_MALLOC_ARENA_MAX")
     return kept
@@ -33,16 +30,9 @@ def callback_environment() -> dict[str, str]:
 
 def script_environment(owner: Owner | None) -> dict[str, str]:
     """Return the agent's environment minus its own variables; backup tools often need the rest."""
-    kept = {
-        name: value
-        for name, value in callback_environment().items()
-        if not _NOT_FOR_SCRIPTS.fullmatch(name)
-    }
-    return (
-        {**user_environment(owner), **kept}
-        if owner is None
-        else {**kept, **user_environment(owner)}
-    )
+    env, user = callback_environment(), user_environment(owner)
+    kept = {name: value for name, value in env.items() if not _NOT_FOR_SCRIPTS.fullmatch(name)}
+    return {**user, **kept} if owner is None else {**kept, **user}
 
 
 def user_environment(owner: Owner | None) -> dict[str, str]:

@@ -93,7 +93,7 @@ class GuardStatus:
 
 @dataclass(frozen=True, slots=True)
 class Started:
-    """A started server. `start` is its start number, which deadline() needs."""
+    """A started server. `start` is its start number, which set_deadline() needs."""
 
     start: int
     pid: int
@@ -127,9 +127,7 @@ class Guard:
     ) -> None:
         self.pid = 0
         self.closed = asyncio.Event()
-        self._reader = reader
-        self._writer = writer
-        self._on_event = on_event
+        self._reader, self._writer, self._on_event = reader, writer, on_event
         self._numbers = itertools.count(1)
         self._answers: dict[int, asyncio.Future[dict[str, Any]]] = {}
         self._task: asyncio.Task[None] | None = None

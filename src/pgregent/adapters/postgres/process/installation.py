@@ -85,12 +85,9 @@ def find_bin_dir(
         return argument.resolve()
     system, wheel = _system_bin_dirs(), _wheel_bin_dirs()
     candidates = [*wheel, *system] if wheel_first else [*system, *wheel]
-    version_file = data_dir / "PG_VERSION" if data_dir is not None else None
-    major = (
-        version_file.read_text().strip()
-        if version_file is not None and version_file.exists()
-        else ""
-    )
+    major = ""
+    if data_dir is not None and (data_dir / "PG_VERSION").exists():
+        major = (data_dir / "PG_VERSION").read_text().strip()
     errors: list[str] = []
     others: list[Path] = []
     for candidate in candidates:
@@ -192,10 +189,8 @@ def _can_run_as(bin_dir: Path, owner: Owner) -> bool:
 def _copy_install(prefix: Path, copy: Path) -> None:
     parent = prefix.parent
     unfinished = copy.with_name(f".{copy.name}.unfinished")
-    pairs = [
-        (prefix / name, unfinished / parent.name / prefix.name / name)
-        for name in ("bin", "lib", "share")
-    ]
+    new_prefix = unfinished / parent.name / prefix.name
+    pairs = [(prefix / name, new_prefix / name) for name in ("bin", "lib", "share")]
     pairs.append((parent.with_name(f"{parent.name}.libs"), unfinished / f"{parent.name}.libs"))
     try:
         shutil.rmtree(unfinished, ignore_errors=True)
@@ -203,7 +198,7 @@ def _copy_install(prefix: Path, copy: Path) -> None:
             if source.is_dir():
                 shutil.copytree(source, target, symlinks=True, copy_function=shutil.copyfile)
                 _make_world_readable(source, target)
-        for folder in (copy.parent, unfinished, unfinished / parent.name, pairs[0][1].parent):
+        for folder in (copy.parent, unfinished, unfinished / parent.name, new_prefix):
             folder.chmod(0o755)
         unfinished.rename(copy)
     except OSError as error:

@@ -304,9 +304,8 @@ async def run_command(
     timeout. A failed command's output may contain secrets, so it goes only to a file (0600)."""
     given = {**script_environment(owner), **env}
     full_env = {name: value for name, value in given.items() if value or name not in env}
-    ended = await _run(
-        argv, owner=owner, timeout=timeout, env=full_env, cwd=working_directory(owner)
-    )
+    cwd = working_directory(owner)
+    ended = await _run(argv, owner=owner, timeout=timeout, env=full_env, cwd=cwd)
     if ended.code != 0:
         write_file(output_file, "".join(f"{line}\n" for line in ended.lines))
         text = f"{argv[0]} failed with exit code {ended.code}; its output is in {output_file}"

@@ -49,15 +49,11 @@ async def grant_rewind(conn: Connection, user: str, *, timeout: float = 5.0) -> 
     """Allow the role to run pg_rewind through this database. If the superuser has no password,
     other agents connect as this role, so also allow checkpoints and WAL monitoring. Waits for
     synchronous standbys like any commit. Raises Refused, Unavailable."""
+    grantee, grant = sql.Identifier(user), sql.SQL("GRANT EXECUTE ON FUNCTION pg_catalog.{} TO {}")
     for function in _REWIND_FUNCTIONS:
-        statement = sql.SQL("GRANT EXECUTE ON FUNCTION pg_catalog.{} TO {}").format(
-            sql.SQL(function), sql.Identifier(user)
-        )
-        await fetch(conn, statement, timeout=timeout)
+        await fetch(conn, grant.format(sql.SQL(function), grantee), timeout=timeout)
     for row in await fetch(conn, _REMOTE_ROLE_GROUPS, timeout=timeout):
-        statement = sql.SQL("GRANT {} TO {}").format(
-            sql.Identifier(row["rolname"]), sql.Identifier(user)
-        )
+        statement = sql.SQL("GRANT {} TO {}").format(sql.Identifier(row["rolname"]), grantee)
         await fetch(conn, statement, timeout=timeout)
 
 
@@ -79,7 +75,7 @@ async def ensure_database(
     """Create the database, owned by `owner`, unless it exists. Raises Refused, Unavailable."""
     query = "SELECT 1 AS one FROM pg_database WHERE datname = %s"
     if not await fetch(conn, query, (name,), timeout=timeout):
-        statement = sql.SQL("CREATE DATABASE {} OWNER {}").format(
-            sql.Identifier(name), sql.Identifier(owner)
+        create = sql.SQL("CREATE DATABASE {} OWNER {}")
+        await fetch(
+            conn, create.format(sql.Identifier(name), sql.Identifier(owner)), timeout=timeout
         )
-        await fetch(conn, statement, timeout=timeout)

@@ -29,10 +29,8 @@ class IdleSlots:
         """Drop the slots that have been inactive for too long, except `kept`, the slots of members
         that stream from here. Raises Refused, Unavailable."""
         now, kept = time.monotonic(), kept | config.permanent_slots | config.ignored_slots
-        idle = {
-            slot.name for slot in await slot_queries.physical_slots(conn) if not slot.active
-        } - kept
-        idle.discard(ARCHIVE_SLOT)
+        slots = await slot_queries.physical_slots(conn)
+        idle = {slot.name for slot in slots if not slot.active} - kept - {ARCHIVE_SLOT}
         if "*" in config.ignored_slots:
             idle.clear()
         self._since = {name: self._since.get(name, now) for name in idle}

@@ -6,7 +6,7 @@ import logging
 import re
 import time
 from collections.abc import Iterable, Mapping
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import suppress
 from dataclasses import replace
 
 from pgregent.adapters.postgres import incidents, slot_files, sql
@@ -50,7 +50,6 @@ def _is_ignored(config: ServerConfig, slot: LogicalSlot) -> bool:
 
 
 def format_names(names: Iterable[str]) -> str:
-    """Format slot names for a message."""
     return ", ".join(sorted(names))
 
 
@@ -81,7 +80,7 @@ class LogicalSlots:
             if not (there or before.names or config.logical_slots):
                 self.problems, self._not_preserved = (), frozenset[str]()
                 return
-            async with local_session(config) as conn:
+            async with config.local_session() as conn:
                 await self._maintain(conn, config, before, timeout)
 
     async def _maintain(
@@ -102,9 +101,8 @@ class LogicalSlots:
             )
             await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
         missing = config.logical_slots.keys() - existing.keys()
-        if missing and await slot_queries.is_logical_primary(
-            conn
-        ):  # wal_level may wait for a restart.
+        # wal_level may wait for a restart.
+        if missing and await slot_queries.is_logical_primary(conn):
             await self._files(slot_files.add_created, config, missing)
             for name in sorted(missing):
                 await _create(config, name, timeout)
@@ -120,10 +118,7 @@ class LogicalSlots:
             n for n, slot in preserved.items() if not await self._enable_failover(config, slot)
         ]
         invalid = [n for n, slot in existing.items() if slot.lost and not _is_ignored(config, slot)]
-        self.problems = (
-            *_unprotected_problems(config, unprotected),
-            *_invalidated_problems(invalid),
-        )
+        self.problems = _unprotected_problems(config, unprotected) + _invalidated_problems(invalid)
 
     async def _enable_failover(self, config: ServerConfig, slot: LogicalSlot) -> bool:
         """Make the slot's consumer wait for the standbys, and return True if it does. This needs
@@ -157,7 +152,7 @@ class LogicalSlots:
             return
         self.problems, (timeline, sent, accepts_loss) = (), noted
         try:
-            async with local_session(config) as conn:
+            async with config.local_session() as conn:
                 if (await status_queries.observe(conn)).timeline == timeline:
                     forks = await self._files(timelines.forks, config.data_dir)
                     fork = forks[timeline].switch_lsn
@@ -241,15 +236,8 @@ async def _create(config: ServerConfig, name: str, timeout: float) -> None:
     """Create a configured slot. A failure is logged, and retried later."""
     slot = config.logical_slots[name]
     try:
-        async with local_session(config, slot.database) as conn:
+        async with config.local_session(slot.database) as conn:
             await slot_queries.create_logical_slot(conn, name, slot.plugin, timeout=timeout)
         log.info("created logical slot %s", name)
     except (Refused, Unavailable) as error:
         log.warning("could not create logical slot %s: %s", name, error)
-
-
-def local_session(
-    config: ServerConfig, database: str = ""
-) -> AbstractAsyncContextManager[sql.Connection]:
-    """Open a superuser session on this member's server. Raises Unavailable."""
-    return sql.session(config.local, config.superuser, timeout=2.0, dbname=database, superuser=True)

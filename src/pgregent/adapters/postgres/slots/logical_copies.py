@@ -9,7 +9,6 @@ cascading standby.
 
 import asyncio
 import logging
-import os
 import time
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
@@ -17,18 +16,19 @@ from dataclasses import dataclass
 
 from pgregent.adapters.postgres import incidents, slot_files, sql
 from pgregent.adapters.postgres.archive import restore_command
-from pgregent.adapters.postgres.atomic_files import FileRunner, fsync_dir, write_file
+from pgregent.adapters.postgres.atomic_files import (
+    FileRunner,
+    file_errors,
+    fsync_dir,
+    set_owner,
+    write_file,
+)
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries.slots import LogicalSlot
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.slots.logical import (
-    are_in_use,
-    format_names,
-    local_session,
-    slots_to_preserve,
-)
-from pgregent.adapters.postgres.wal.segments import file_errors, segment_size
+from pgregent.adapters.postgres.slots.logical import are_in_use, format_names, slots_to_preserve
+from pgregent.adapters.postgres.wal.segments import segment_size
 from pgregent.adapters.postgres.wal.timelines import newest_history, newest_segments
 from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.core.types import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED, Problem
@@ -99,9 +99,7 @@ class LogicalCopies:
                 **dict.fromkeys(tracked.foreign, "created manually on this standby: drop it"),
                 **dict.fromkeys(unlisted, "add it to `slots` or `ignore_slots` in this cluster"),
             }
-            reasons = "".join(
-                f"; {name}: {reason_of[name]}" for name in sorted(missing & reason_of.keys())
-            )
+            reasons = "".join(f"; {n}: {reason_of[n]}" for n in sorted(missing & reason_of.keys()))
             text = (
                 f"this standby has no copy of logical slots {format_names(missing)}: their "
                 f"consumers would miss changes if it became the primary{reasons}"
@@ -153,20 +151,19 @@ class LogicalCopies:
             own = {n: s for n, s in wanted.items() if n not in foreign and not config.nostream}
             missing = await self._advance_or_drop(config, own, before.names - foreign)
             # Without a host, the configured slots are expected but cannot be copied.
-            names = (
-                wanted.keys() | self._invalidated if source.host else config.logical_slots.keys()
-            )
+            configured = config.logical_slots.keys()
+            names = wanted.keys() | self._invalidated if source.host else configured
             await self._files(slot_files.write_tracked, config, names)
-            await self._files(slot_files.add_created, config, names & config.logical_slots.keys())
+            await self._files(slot_files.add_created, config, names & configured)
             # A slot that is used for a few seconds is not worth a restart.
-            due = missing & (before.names | config.logical_slots.keys())
+            due = missing & (before.names | configured)
             return await self._request_restart(config, source, [wanted[n] for n in sorted(due)])
 
     async def _has_work(self, config: ServerConfig, source: Upstream) -> bool:
-        may_have = source.has_logical_slots or (
-            config.upstream_cluster is not None and config.needs_logical_wal
+        upstream_may_have = config.upstream_cluster is not None and config.needs_logical_wal
+        return (
+            source.has_logical_slots or upstream_may_have or await self._files(are_in_use, config)
         )
-        return may_have or await self._files(are_in_use, config)
 
     async def _fetch_wanted(
         self, config: ServerConfig, source: Upstream, before: frozenset[str]
@@ -192,7 +189,7 @@ class LogicalCopies:
         oldest = min(await self._files(newest_segments, config.data_dir), default=0)
         oldest *= await self._files(segment_size, config.data_dir)
         missing = set(wanted)
-        async with local_session(config) as own:
+        async with config.local_session() as own:
             status = await status_queries.observe(own)
             if not status.in_recovery:
                 raise Unavailable("postgres", "this standby has been promoted")
@@ -239,9 +236,8 @@ class LogicalCopies:
             return False
 
     async def _release_restart_lock(self) -> None:
-        if self._restart_lock is not None:
-            turn, self._restart_lock = self._restart_lock, None
-            await sql.close(turn)
+        conn, self._restart_lock = self._restart_lock, None
+        await sql.close(conn)
 
     async def install(self, config: ServerConfig, source: Upstream) -> None:
         """Copy the missing logical slots from `source` to the stopped server. Failures are only
@@ -259,9 +255,8 @@ class LogicalCopies:
                 log.warning("could not copy logical slots: %s", error)
             if held:
                 await self._stop_holding()
-                self._hold_task = asyncio.create_task(
-                    _hold_until_feedback(config, held[0], sessions.pop_all())
-                )
+                holding = _hold_until_feedback(config, held[0], sessions.pop_all())
+                self._hold_task = asyncio.create_task(holding)
 
     async def _install_missing(
         self,
@@ -279,9 +274,8 @@ class LogicalCopies:
             if (config.data_dir / "pg_replslot" / name / "state").exists():
                 continue
             try:
-                if original := await sessions.enter_async_context(
-                    self._hold_slot(config, source, slot)
-                ):
+                holding = self._hold_slot(config, source, slot)
+                if original := await sessions.enter_async_context(holding):
                     held.append(original.holder)
                     await self._install(config, source, original)
             except (Refused, Unavailable) as error:
@@ -294,9 +288,8 @@ class LogicalCopies:
         """Hold and yield the slot on `source`; None if it does not exist. Raises Refused if it
         cannot be copied, Unavailable."""
         server, name = sql.Server(source.host, source.port), slot.name
-        async with sql.session(
-            server, config.remote_role, timeout=2.0, dbname=slot.database
-        ) as holder:
+        session = sql.session(server, config.remote_role, timeout=2.0, dbname=slot.database)
+        async with session as holder:
             since = await slot_queries.pin_logical_slot(holder, name)
             if since is None:
                 yield None
@@ -320,18 +313,16 @@ class LogicalCopies:
         have = await self._files(newest_segments, config.data_dir)
         return range(original.first_segment, min(have, default=original.first_segment))
 
-    async def _install(
-        self, config: ServerConfig, source: Upstream, original: _PrimarySlot
-    ) -> None:
+    async def _install(self, config: ServerConfig, source: Upstream, slot: _PrimarySlot) -> None:
         async with restore_command.primary_session(config, source) as primary:
-            for number in reversed(await self._missing_segments(config, original)):
+            for number in reversed(await self._missing_segments(config, slot)):
                 path = config.data_dir / "pg_wal" / primary.segment_name(number)
                 size = primary.segment_size
                 if not await restore_command.download(config, primary, path, size, archived=True):
                     raise Refused(f"{primary.name} has removed {path.name}")
-        if original.name in config.logical_slots:
-            await self._files(slot_files.add_created, config, [original.name])
-        await self._files(_write_state, config, original)
+        if slot.name in config.logical_slots:
+            await self._files(slot_files.add_created, config, [slot.name])
+        await self._files(_write_state, config, slot)
 
     async def _stop_holding(self) -> None:
         if self._hold_task is not None:
@@ -357,7 +348,7 @@ async def _advance(
     if original.confirmed_lsn <= copy.confirmed_lsn:
         return True
     try:
-        async with local_session(config, copy.database) as conn:
+        async with config.local_session(copy.database) as conn:
             end = min(original.confirmed_lsn, (await status_queries.observe(conn)).replay_lsn)
             for start in range(copy.confirmed_lsn, end, ADVANCE_STEP):
                 await slot_queries.advance_copy(conn, copy.name, min(start + ADVANCE_STEP, end))
@@ -393,7 +384,7 @@ async def _wait_for_feedback(config: ServerConfig, primary: sql.Connection) -> N
 async def _feedback_interval(config: ServerConfig) -> float:
     """Return the seconds between this standby's reports to its upstream; 0 while it sends none."""
     with suppress(Refused, Unavailable):
-        async with local_session(config) as conn:
+        async with config.local_session() as conn:
             return await slot_queries.feedback_interval(conn)
     return 0.0
 
@@ -408,8 +399,7 @@ def _write_state(config: ServerConfig, original: _PrimarySlot) -> None:
         write_file(path, original.snapshot, config.owner)
     with file_errors(f"could not create {slot}"):
         unfinished.mkdir(mode=0o700, exist_ok=True)
-        if config.owner is not None:
-            os.chown(unfinished, config.owner.uid, config.owner.gid)
+        set_owner(unfinished, config.owner)
         write_file(unfinished / "state", original.state, config.owner)
         unfinished.rename(slot)
         fsync_dir(slot.parent)

@@ -43,9 +43,8 @@ class MemberSlots:
             await physical.maintain(conn, config, members, self._files)
             self.kept = await physical.slot_positions(conn, config, members.members)
             if standby:
-                await self._idle.drop_expired(
-                    conn, config, set(map(config.slot_of, members.downstream))
-                )
+                in_use = set(map(config.slot_of, members.downstream))
+                await self._idle.drop_expired(conn, config, in_use)
         await self._files(physical_copies.forget_consumers, config)
 
     async def sync_copies(

@@ -37,7 +37,7 @@ async def create_after_promotion(
 
 @dataclass(frozen=True, slots=True)
 class SlotMembers:
-    """The members that need slots; see the Postgres port's method that maintains slots."""
+    """The members that need slots; see ports.postgres.PostgresServer.keep_slots."""
 
     members: tuple[str, ...]
     downstream: tuple[str, ...] = ()
@@ -51,10 +51,8 @@ async def maintain(
     members. Raises Refused, Unavailable."""
     await _drop_unconfigured(conn, config, files)
     cascaded_lsns = {config.slot_of(member): lsn for member, lsn in request.cascaded_lsns.items()}
-    member_slots, downstream = (
-        set(map(config.slot_of, request.members)),
-        set(map(config.slot_of, request.downstream)),
-    )
+    member_slots = set(map(config.slot_of, request.members))
+    downstream = set(map(config.slot_of, request.downstream))
     existing = {s.name: s for s in await slot_queries.physical_slots(conn)}
     idle = {s.name for s in existing.values() if not s.active}
     others = set(existing) - config.permanent_slots - config.ignored_slots - {ARCHIVE_SLOT}
@@ -67,9 +65,8 @@ async def maintain(
             await slot_queries.create_slot(conn, name)
         await _advance(conn, cascaded_lsns, {n: existing[n] for n in idle & downstream})
         return
-    if not existing.keys() - config.permanent_slots - {
-        ARCHIVE_SLOT
-    } and status.timeline in await files(history_files, config.data_dir):
+    has_member_slots = existing.keys() - config.permanent_slots - {ARCHIVE_SLOT}
+    if not has_member_slots and status.timeline in await files(history_files, config.data_dir):
         # The server may have just been promoted, and the reply lost.
         await files(correct_fork, config.data_dir, status.timeline, config.owner)
     wanted = (member_slots if config.use_slots else set[str]()) | config.permanent_slots
@@ -87,9 +84,8 @@ async def slot_positions(
     """Return this server's slots for `members` and its configured slots. Raises Unavailable."""
     of_members = set(map(config.slot_of, members))
     wanted = of_members | config.permanent_slots | config.logical_slots.keys()
-    found = {
-        name: at for name, at in (await slot_queries.positions(conn)).items() if name in wanted
-    }
+    positions = await slot_queries.positions(conn)
+    found = {name: lsn for name, lsn in positions.items() if name in wanted}
     own = config.slot_of(config.name) if config.use_slots else ""
     return KeptSlots(found, tuple(sorted(of_members & found.keys())), own)
 

@@ -9,7 +9,6 @@ from pgregent.adapters.postgres.atomic_files import FileRunner, write_file
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.slots.logical import local_session
 from pgregent.adapters.postgres.standby import upstream_host
 from pgregent.ports.postgres import FOLLOWED, Upstream
 
@@ -35,7 +34,7 @@ class PhysicalCopies:
         if not config.permanent_slots:
             return
         await self._files(slot_files.add_created, config, config.permanent_slots)
-        async with local_session(config) as own:
+        async with config.local_session() as own:
             for slot in await slot_queries.physical_slots(own):
                 if slot.name in config.permanent_slots and slot.wal_status == "lost":
                     await slot_queries.drop_idle(own, slot.name)
@@ -44,12 +43,9 @@ class PhysicalCopies:
                 return
             async with upstream_host.session(config, source) as there:
                 await _sync_slots(own, there, config, source.name)
-                if (
-                    config.upstream_cluster is not None
-                ):  # This member may become the standby leader.
-                    await self._files(
-                        _record_consumers, config, await slot_queries.physical_slots(there)
-                    )
+                if config.upstream_cluster is not None:  # This member may become the leader.
+                    slots = await slot_queries.physical_slots(there)
+                    await self._files(_record_consumers, config, slots)
 
     async def _sync_as_leader(
         self, own: sql.Connection, config: ServerConfig, source: Upstream, since: dict[str, float]
@@ -68,9 +64,8 @@ class PhysicalCopies:
                 await slot_queries.advance(own, slot.name, max(replayed, slot.restart_lsn))
         elif due:
             async with upstream_host.session(config, source) as there:
-                positions = {
-                    s.name: s.restart_lsn for s in await slot_queries.physical_slots(there)
-                }
+                originals = await slot_queries.physical_slots(there)
+            positions = {slot.name: slot.restart_lsn for slot in originals}
             for slot in due:
                 await slot_queries.advance_idle(own, slot, positions.get(slot.name, 0))
 

@@ -44,6 +44,8 @@ MAX_HISTORY_GAP = 56
 """How many missing history files a promotion searches past: earlier releases did not archive those
 of skipped timelines."""
 
+_RESTORE_FAILED = "%s has removed WAL that this standby needs, and restoring it failed: %s"
+
 log = logging.getLogger("pgregent")
 
 
@@ -92,11 +94,7 @@ class ArchiveRestorer:
                     self.failed_for = now() - self._failing_since
                     if str(error) != last_error:
                         last_error = str(error)
-                        text = (
-                            "%s has removed WAL that this standby needs, and restoring it failed: "
-                            "%s"
-                        )
-                        log.warning(text, source.name, last_error)
+                        log.warning(_RESTORE_FAILED, source.name, last_error)
             await asyncio.sleep(RETRY_S)
 
     async def _restore_removed(self, source: Upstream) -> None:
@@ -144,9 +142,8 @@ class ArchiveRestorer:
         status = await self.wait_for_replay()
         gap = MAX_HISTORY_GAP if self._promoting else 0
         end = await self._replay_position(status)
-        await self._restore_segments(
-            await self.timelines.lineage(status.system_identifier, end, gap), None
-        )
+        lineage = await self.timelines.lineage(status.system_identifier, end, gap)
+        await self._restore_segments(lineage, None)
 
     async def _restore_segments(
         self, lineage: restore_command.Lineage, upstream: sql.Connection | None
@@ -236,9 +233,8 @@ async def replay_whole_archive(config: ServerConfig, files: FileRunner, observer
     command = await files(upstream_archive.command, config)
     if not command:
         return 0
-    restorer = ArchiveRestorer(
-        replace(config, restore_command=command), files, observer, promoting=True
-    )
+    config = replace(config, restore_command=command)
+    restorer = ArchiveRestorer(config, files, observer, promoting=True)
     # Until recovery has read the new configuration, it may run restore_command itself.
     await asyncio.sleep(RECOVERY_POLLS_WITHIN)
     if why := await _restore_with_retries(restorer):

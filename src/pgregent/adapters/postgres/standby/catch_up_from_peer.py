@@ -7,11 +7,11 @@ that is half written.
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import FileRunner
+from pgregent.adapters.postgres.atomic_files import FileRunner, file_errors
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.layout import PAGE
 from pgregent.adapters.postgres.wal.segment_files import MAX_PART, NewSegment
-from pgregent.adapters.postgres.wal.segments import file_errors, segment_name, segment_size
+from pgregent.adapters.postgres.wal.segments import segment_name, segment_size
 from pgregent.adapters.postgres.wal.timelines import newest_segments
 from pgregent.core.errors import Refused
 

@@ -73,16 +73,14 @@ async def compare(
             return found if is_replaying else replace(found, diverged_at=None)
         is_receiving = previous.end is not None and end.lsn > previous.end.lsn
         has_all = own.replay_lsn == upstream_host.wal_end(status)
-        if _is_streaming(own, upstream_host.timeline(status)) and (
-            has_all or (is_receiving and is_replaying)
-        ):
+        keeps_up = has_all or (is_receiving and is_replaying)
+        if keeps_up and _is_streaming(own, upstream_host.timeline(status)):
             return found
         # Without a primary, it is not known yet which standby's WAL will be continued.
         if not no_primary and (left := await _diverged_at(config, conn, status, end)):
             return replace(found, diverged_at=left)
-    return replace(
-        found, wal_removed=not is_receiving and not await _has_next_wal(config, source, end)
-    )
+    removed = not is_receiving and not await _has_next_wal(config, source, end)
+    return replace(found, wal_removed=removed)
 
 
 async def _diverged_at(
@@ -167,10 +165,9 @@ def divergence_point(end: Position, ours: bytes, timeline: int, theirs: bytes) -
     own = [(e.timeline, e.switch_lsn) for e in parse_history(ours)]
     own = own or [entry for entry in other if entry[0] < end.timeline]
     own.append((end.timeline, end.lsn))
+    other.append((timeline, END_OF_TIME))
     common = 1
-    for (mine, reached), (found, ended) in zip(
-        own, [*other, (timeline, END_OF_TIME)], strict=False
-    ):
+    for (mine, reached), (found, ended) in zip(own, other, strict=False):
         if mine != found:
             return common
         common = min(reached, ended)

@@ -8,6 +8,7 @@ from dataclasses import replace
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.tasks import cancel
 from pgregent.core.errors import Unavailable
 from pgregent.ports.postgres import Upstream
 
@@ -41,8 +42,7 @@ async def choose(config: ServerConfig, source: Upstream) -> Upstream:
             else:
                 return one
     finally:
-        for task in queries:
-            task.cancel()
+        cancel(*queries)
     if not standbys:
         raise Unavailable("postgres", reason)
     return max(standbys, key=lambda found: (timeline(found[1]), wal_end(found[1])))[0]

@@ -6,8 +6,8 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import file_error
-from pgregent.adapters.postgres.wal.segments import file_errors, parse_lsn
+from pgregent.adapters.postgres.atomic_files import file_error, file_errors
+from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.core.errors import Refused, Unavailable
 
 

@@ -3,8 +3,9 @@
 import os
 from pathlib import Path
 
+from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.wal.layout import CHUNK, PAGE, page_header
-from pgregent.adapters.postgres.wal.segments import file_errors, segment_name, segment_size
+from pgregent.adapters.postgres.wal.segments import segment_name, segment_size
 from pgregent.adapters.postgres.wal.timelines import forks
 
 _SECTOR = 512

@@ -5,9 +5,8 @@ import os
 import shutil
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner, fsync_dir, write_file
+from pgregent.adapters.postgres.atomic_files import Owner, file_errors, fsync_dir, write_file
 from pgregent.adapters.postgres.wal.layout import CHUNK, check_segment
-from pgregent.adapters.postgres.wal.segments import file_errors
 
 MAX_PART = 16 << 20
 """The most bytes of a segment to request from another server or agent at once."""
@@ -67,17 +66,14 @@ class NewSegment:
                 self._temporary.unlink()
 
     def write(self, offset: int, data: bytes) -> None:
-        """Write `data` at `offset`."""
         with file_errors(self._failure):
             self._file.seek(offset)
             self._file.write(data)
 
     def copy(self, source: Path | int, length: int) -> None:
         """Copy the first `length` bytes of a file, or of a descriptor, which stays open."""
-        with (
-            file_errors(self._failure),
-            open(source, "rb", closefd=isinstance(source, Path)) as file,
-        ):
+        is_path = isinstance(source, Path)
+        with file_errors(self._failure), open(source, "rb", closefd=is_path) as file:
             for start in range(0, length, CHUNK):
                 self.write(start, file.read(min(CHUNK, length - start)))
 

@@ -1,13 +1,11 @@
 """Converts between LSNs, segment numbers and file names, and lists the segments in pg_wal."""
 
-import contextlib
 import os
 import re
 import struct
-from collections.abc import Generator
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import file_error
+from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.wal.layout import SEGMENT_SIZES
 from pgregent.core.errors import Bug, Refused
 
@@ -17,15 +15,6 @@ _FLOAT_FORMAT = struct.pack("=d", 1234567.0)
 """A constant in the control file. Its offset depends on the version; what follows it does not."""
 _SIZES = struct.Struct("=12xI")
 """What follows it: blcksz, relseg_size, xlog_blcksz and xlog_seg_size."""
-
-
-@contextlib.contextmanager
-def file_errors(failure: str) -> Generator[None]:
-    """Turn an OSError in the block into Refused, with a message that begins with `failure`."""
-    try:
-        yield
-    except OSError as error:
-        raise file_error(error, failure) from error
 
 
 def segment_size(data_dir: Path) -> int:

@@ -6,9 +6,15 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner, fsync_dir, remove_file, write_file
+from pgregent.adapters.postgres.atomic_files import (
+    Owner,
+    file_errors,
+    fsync_dir,
+    remove_file,
+    write_file,
+)
 from pgregent.adapters.postgres.wal import segments
-from pgregent.adapters.postgres.wal.segments import file_errors, file_names, segment_names
+from pgregent.adapters.postgres.wal.segments import file_names, segment_names
 from pgregent.core.errors import Bug, Refused
 
 # Every member writes the same bytes: archives compare files, and members copy them from each other.
@@ -134,11 +140,7 @@ def segment_in_history(history: bytes, timeline: int, number: int, size: int) ->
 
 
 def ensure_history(
-    data_dir: Path,
-    known: Mapping[int, bytes | None],
-    *,
-    below: int,
-    owner: Owner | None = None,
+    data_dir: Path, known: Mapping[int, bytes | None], *, below: int, owner: Owner | None = None
 ) -> tuple[int, ...]:
     """Give pg_wal a history file for each timeline from 2 to `below` - 1; return those written.
 
@@ -207,10 +209,8 @@ def correct_fork(data_dir: Path, timeline: int, owner: Owner | None = None) -> H
     if lineage[real].switch_lsn == end:
         return lineage[real]
     fork = HistoryEntry(lineage[real].timeline, end)
-    lines = [
-        f"{e.timeline}\t{segments.format_lsn(e.switch_lsn)}\tpgregent"
-        for e in (*lineage[:real], fork)
-    ]
+    entries = (*lineage[:real], fork)
+    lines = [f"{e.timeline}\t{segments.format_lsn(e.switch_lsn)}\tpgregent" for e in entries]
     write_file(path, "\n".join(lines) + "\n", owner)
     return fork
 
