@@ -44,12 +44,7 @@ class DynamicConfig:
     """The current dynamic configuration. `check` validates a new one before it is stored."""
 
     def __init__(
-        self,
-        dcs: Dcs,
-        key: str,
-        state_dir: Path,
-        bootstrap: Dynamic,
-        check: Check = _no_check,
+        self, dcs: Dcs, key: str, state_dir: Path, bootstrap: Dynamic, check: Check = _no_check
     ) -> None:
         self._dcs = dcs
         self._check = check

@@ -11,9 +11,7 @@ import uvloop
 
 from pgregent.adapters.clock import BoottimeClock
 from pgregent.adapters.postgres import tablespaces
-from pgregent.adapters.postgres.preflight import (
-    check_configuration,
-)
+from pgregent.adapters.postgres.preflight import check_configuration
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.process.guard_client import is_guard_running
 from pgregent.agent.dynamic_config import DynamicConfig
@@ -28,11 +26,7 @@ from pgregent.agent.settings import (
     make_dir,
     watchdog_error,
 )
-from pgregent.agent.start_checks import (
-    check_dcs,
-    check_server,
-    drop_unknown_parameters,
-)
+from pgregent.agent.start_checks import check_dcs, check_server, drop_unknown_parameters
 from pgregent.agent.state_file import StateFile
 from pgregent.agent.wiring import serve
 from pgregent.config.load import Loaded

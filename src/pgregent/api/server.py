@@ -49,11 +49,7 @@ def application(routes: Iterable[web.RouteDef], access: Access | None = None) ->
 def runner(app: web.Application) -> web.AppRunner:
     """Return a runner for `app`. It disconnects slow and idle clients, so they delay no others."""
     return web.AppRunner(
-        app,
-        access_log=None,
-        shutdown_timeout=0.2,
-        keepalive_timeout=IDLE_S,
-        lingering_time=BODY_S,
+        app, access_log=None, shutdown_timeout=0.2, keepalive_timeout=IDLE_S, lingering_time=BODY_S
     )
 
 

@@ -25,11 +25,7 @@ TIMEOUT_S = 5.0
 
 
 def call_agent(
-    target: Target,
-    name: str,
-    path: str,
-    payload: Mapping[str, object],
-    limit: float = TIMEOUT_S,
+    target: Target, name: str, path: str, payload: Mapping[str, object], limit: float = TIMEOUT_S
 ) -> dict[str, Any]:
     """POST `payload` to `path` on the agent of member `name`, and return its answer within `limit`
     seconds. Raises Refused with the agent's reason, and Unavailable."""

@@ -23,11 +23,7 @@ log = logging.getLogger("pgregent")
 
 
 def run_watch(
-    nodes: Iterable[Node],
-    secret: str,
-    scope: str,
-    runtime: str,
-    tls: ssl.SSLContext | None = None,
+    nodes: Iterable[Node], secret: str, scope: str, runtime: str, tls: ssl.SSLContext | None = None
 ) -> int:
     """Run until SIGTERM or SIGINT, and return the exit code. `secret` is the source of the
     cluster's key, `runtime` the path or host:port of HAProxy's runtime API, and `tls` the context

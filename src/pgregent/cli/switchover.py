@@ -26,10 +26,7 @@ _POLL_S = 0.05
 @target_options
 @cluster_argument
 @click.option(
-    "--candidate",
-    metavar="NAME",
-    default="",
-    help="The new primary [default: the best standby].",
+    "--candidate", metavar="NAME", default="", help="The new primary [default: the best standby]."
 )
 @click.option("--leader", "--primary", metavar="NAME", help="Fail unless this is the primary.")
 @scheduled_option("switchover")
@@ -70,9 +67,7 @@ def switchover(
 @target_options
 @cluster_argument
 @click.option(
-    "--candidate",
-    metavar="NAME",
-    help="The new primary. If omitted, the command prompts for it.",
+    "--candidate", metavar="NAME", help="The new primary. If omitted, the command prompts for it."
 )
 @click.option("--accept-loss", is_flag=True, help="Promote even if commits are lost.")
 @force_option

@@ -42,8 +42,7 @@ class DcsPostgresql(Section):
         default=(), description="lines of pg_ident.conf, unless postgresql.pg_ident is set"
     )
     basebackup: Options = Field(
-        default=(),
-        description="pg_basebackup options, unless postgresql.basebackup is set",
+        default=(), description="pg_basebackup options, unless postgresql.basebackup is set"
     )
     recovery_conf: RecoveryConf = Field(
         default={}, description="recovery parameters, unless postgresql.recovery_conf is set"

@@ -123,10 +123,7 @@ class Credentials(Section):
         default=None, description="whether to use GSSAPI encryption, as in libpq"
     )
     channel_binding: Annotated[str | None, choice("disable", "prefer", "require"), RELOADED] = (
-        Field(
-            default=None,
-            description="whether to use SCRAM channel binding, as in libpq",
-        )
+        Field(default=None, description="whether to use SCRAM channel binding, as in libpq")
     )
 
     @property
@@ -199,8 +196,7 @@ class Postgresql(_Listening):
     )
     callbacks: Annotated[Callbacks, RELOADED] = Callbacks()
     basebackup: Annotated[Options, RELOADED] = Field(
-        default=(),
-        description="pg_basebackup options for cloning this member",
+        default=(), description="pg_basebackup options for cloning this member"
     )
     create_replica_methods: Annotated[Methods, RELOADED] = Field(
         default=(),
@@ -368,8 +364,7 @@ class Watchdog(Section):
     resets the machine if the guard hangs, too."""
 
     mode: Annotated[
-        Literal["off", "automatic", "required"],
-        choice("off", "automatic", "required", false="off"),
+        Literal["off", "automatic", "required"], choice("off", "automatic", "required", false="off")
     ] = Field(
         default="off",
         description="`required`: promote this member only if it can use the watchdog device, a "

@@ -15,14 +15,7 @@ from pgregent.core.cascading import (
 )
 from pgregent.core.clone import clone_donor, ensure_clone
 from pgregent.core.divergence import diverged_at
-from pgregent.core.effects import (
-    Checkpoint,
-    Clone,
-    Follow,
-    Rewind,
-    Start,
-    Stop,
-)
+from pgregent.core.effects import Checkpoint, Clone, Follow, Rewind, Start, Stop
 from pgregent.core.failover.detection import watch_primary
 from pgregent.core.failover.voting import (
     end_catching_up,

@@ -26,10 +26,7 @@ FAULTS = {
     ),
     "dcs": Fault("DCS unavailable for 5 s", ("dcs",), FREEZE_S, restarts=False),
     "partition": Fault(
-        "primary cut off from the other members for 5 s",
-        ("partition",),
-        FREEZE_S,
-        restarts=False,
+        "primary cut off from the other members for 5 s", ("partition",), FREEZE_S, restarts=False
     ),
     "twice": Fault("PostgreSQL killed, then again on the new primary", ("postgres", "postgres")),
 }

@@ -106,7 +106,7 @@ class ClusterSupervisor:
     def _show_location(self) -> None:
         cluster = self._cluster
         self._progress(
-            f"{len(cluster.nodes)} nodes of PostgreSQL {cluster.server.version} in {cluster.path}",
+            f"{len(cluster.nodes)} nodes of PostgreSQL {cluster.server.version} in {cluster.path}"
         )
         if cluster.nodes_dir != cluster.path / "nodes":
             why = "PostgreSQL cannot run as root, and its user cannot enter the cluster's directory"

@@ -26,8 +26,7 @@ class Callbacks(Section):
     """Commands to run after events. Each gets three more arguments: action, role and scope."""
 
     on_start: Command = Field(
-        default=None,
-        description="a command to run after PostgreSQL has started",
+        default=None, description="a command to run after PostgreSQL has started"
     )
     on_stop: Command = Field(
         default=None, description="a command to run after PostgreSQL has stopped"
@@ -38,8 +37,7 @@ class Callbacks(Section):
         "standby cluster, or a replica again",
     )
     on_reload: Command = Field(
-        default=None,
-        description="a command to run after PostgreSQL has reloaded its configuration",
+        default=None, description="a command to run after PostgreSQL has reloaded its configuration"
     )
     on_restart: Command = Field(
         default=None,

@@ -33,8 +33,7 @@ class Etcd3(Section):
     username: Text | None = Field(default=None, description="the etcd user name")
     password: Secret | None = Field(default=None, description="the user's password")
     cacert: AbsolutePath | None = Field(
-        default=None,
-        description="the CA file used to verify etcd; default: the system's CAs",
+        default=None, description="the CA file used to verify etcd; default: the system's CAs"
     )
     cert: AbsolutePath | None = Field(default=None, description="the client certificate file")
     key: AbsolutePath | None = Field(

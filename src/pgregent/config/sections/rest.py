@@ -113,8 +113,7 @@ class RestSecurity(Section):
         "requests do",
     )
     allowlist: Annotated[tuple[str, ...], BeforeValidator(_allowlist), RELOADED] = Field(
-        default=(),
-        description="addresses, networks and host names that may send write requests",
+        default=(), description="addresses, networks and host names that may send write requests"
     )
     allowlist_include_members: Annotated[Flag, RELOADED] = Field(
         default=False, description="also allow write requests from the members' addresses"
@@ -177,8 +176,7 @@ class Ctl(Section):
         default=False, description="do not verify the agents' TLS certificates and host names"
     )
     cacert: AbsolutePath | None = Field(
-        default=None,
-        description="the CA file used to verify agents; default: restapi.cafile",
+        default=None, description="the CA file used to verify agents; default: restapi.cafile"
     )
     certfile: AbsolutePath | None = Field(
         default=None, description="the client certificate file; default: restapi.certfile"

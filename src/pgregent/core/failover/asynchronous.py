@@ -12,15 +12,7 @@ from dataclasses import replace
 
 from pgregent.core.requests import probe
 from pgregent.core.state import State
-from pgregent.core.types import (
-    Incarnation,
-    PgState,
-    Record,
-    Register,
-    Stage,
-    SyncSet,
-    Vote,
-)
+from pgregent.core.types import Incarnation, PgState, Record, Register, Stage, SyncSet, Vote
 
 DRIFT = 1.05
 """An upper bound for the ratio of two machines' clock speeds."""

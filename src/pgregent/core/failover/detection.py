@@ -1,15 +1,7 @@
 """Detects that the primary has failed, and begins an election."""
 
-from pgregent.core.failover.election import (
-    pre_vote,
-    rank,
-    suspicion,
-    wants_probe,
-    with_election,
-)
-from pgregent.core.failover.voting import (
-    TURN,
-)
+from pgregent.core.failover.election import pre_vote, rank, suspicion, wants_probe, with_election
+from pgregent.core.failover.voting import TURN
 from pgregent.core.requests import probe, write_register
 from pgregent.core.state import State
 from pgregent.core.types import Register

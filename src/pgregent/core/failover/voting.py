@@ -3,14 +3,7 @@
 from collections.abc import Mapping
 
 from pgregent.core.cascading import verify_timeline
-from pgregent.core.effects import (
-    CatchUp,
-    CompleteWal,
-    ReadWalEnd,
-    Seal,
-    Start,
-    Stop,
-)
+from pgregent.core.effects import CatchUp, CompleteWal, ReadWalEnd, Seal, Start, Stop
 from pgregent.core.failover.asynchronous import (
     can_fetch_from,
     missing_wal_bytes,
