@@ -2,7 +2,8 @@
 
 import ctypes
 import os
-from pathlib import Path
+
+from pgregent.adapters.postgres.postmaster import process_stat
 
 # Linux's numbers of these system calls. A Python that was built for an old C library, as
 # conda-forge's is, has neither os.pidfd_open nor signal.pidfd_send_signal.
@@ -31,27 +32,17 @@ def _system_call(*arguments: int) -> int:
 
 def is_alive(pid: int) -> bool:
     """True if the process exists and is not a zombie."""
-    parent_and_state = _stat(pid)
-    return parent_and_state is not None and parent_and_state[1] not in "ZX"
+    process = process_stat(pid)
+    return process is not None and process.state not in "ZX"
 
 
 def descendants(pid: int) -> list[int]:
     """Return all descendants of the process, parents first."""
     children: dict[int, list[int]] = {}
-    for entry in Path("/proc").iterdir():
-        if entry.name.isdigit() and (found := _stat(int(entry.name))) is not None:
-            children.setdefault(found[0], []).append(int(entry.name))
+    for name in os.listdir("/proc"):
+        if name.isdigit() and (process := process_stat(int(name))) is not None:
+            children.setdefault(process.parent, []).append(int(name))
     tree = [pid]
     for parent in tree:
         tree.extend(children.pop(parent, ()))
     return tree[1:]
-
-
-def _stat(pid: int) -> tuple[int, str] | None:
-    """Return the parent pid and the state of a process, or None if it does not exist."""
-    try:
-        text = Path(f"/proc/{pid}/stat").read_text(errors="replace")
-    except OSError:
-        return None
-    fields = text[text.rindex(")") + 2 :].split()
-    return int(fields[1]), fields[0]
