@@ -7,9 +7,7 @@ class BoottimeClock:
     """See ports.clock.Clock."""
 
     def now(self) -> float:
-        """See the port."""
         return time.clock_gettime(time.CLOCK_BOOTTIME)
 
     def epoch(self) -> float:
-        """See the port."""
         return time.time()

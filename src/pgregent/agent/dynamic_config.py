@@ -136,9 +136,8 @@ class DynamicConfig:
         """Parse the document. Raises Refused if it is invalid, and Unavailable."""
         stored, _ = await self._read()
         text = _compact(document)
-        dynamic = (
-            await run_in_parse_thread(parse_dynamic, text, "the new configuration", stored)
-        ).dcs
+        parsed = await run_in_parse_thread(parse_dynamic, text, "the new configuration", stored)
+        dynamic = parsed.dcs
         await self._check(dynamic)
         return dynamic
 

@@ -101,9 +101,8 @@ class Executor:
                 await self._server.barrier(synchronous_standby_names(effect.sync_set))
             elif isinstance(effect, PrepareClone):
                 source = self._upstream(effect.source)
-                await self._server.prepare_clone(
-                    source, self._clone_source(effect), effect.basebackup
-                )
+                donor = self._clone_source(effect)
+                await self._server.prepare_clone(source, donor, effect.basebackup)
             else:
                 result = await self._execute(effect)
         except Exception as error:
@@ -116,11 +115,8 @@ class Executor:
         took = self._clock.now() - asked_at
         log.debug("%s took %.0f ms", type(effect).__name__, took * 1000)
         if isinstance(effect, PrepareClone):
-            log.info(
-                "base backup from %s completed in %.0f s",
-                (effect.donor or effect.source).name,
-                took,
-            )
+            name = (effect.donor or effect.source).name
+            log.info("base backup from %s completed in %.0f s", name, took)
         observes = observes and not isinstance(effect, _NEEDS_NO_OBSERVATION)
         self._post(Done(effect, result, await self._server.observe() if observes else None))
 

@@ -116,9 +116,8 @@ async def _run(
             os.chown(log_dir, owner.uid, owner.gid)
         clock = BoottimeClock()
         state = State.at_start(settings, durable, clock.now(), clock.epoch())
-        state.dcs_foreign = bool(
-            at_start.register and is_foreign_register(durable.register, at_start.register)
-        )
+        stored = at_start.register
+        state.dcs_foreign = stored is not None and is_foreign_register(durable.register, stored)
         await serve(
             config,
             dynamic_config,

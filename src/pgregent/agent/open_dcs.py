@@ -17,14 +17,10 @@ async def open_dcs(config: AgentConfig, client: str, *, skip_dns: bool = False) 
     Refused, and Unavailable if the file of `local` is locked.
     """
     if config.zookeeper is not None:
-        await dns.resolve_first(
-            () if skip_dns else (server.host for server in config.zookeeper.hosts)
-        )
+        await dns.resolve_first(() if skip_dns else (s.host for s in config.zookeeper.hosts))
         return await _open_zookeeper(config.zookeeper, client)
     if config.etcd3 is not None:
-        await dns.resolve_first(
-            () if skip_dns else (member.host for member in config.etcd3.members)
-        )
+        await dns.resolve_first(() if skip_dns else (m.host for m in config.etcd3.members))
         return await _open_etcd(config.etcd3, client)
     if config.local is None:
         raise Refused("no DCS is configured; expected `zookeeper`, `etcd3` or `local`")

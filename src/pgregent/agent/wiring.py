@@ -192,6 +192,5 @@ def _handle_signals(agent: Agent, reload: Reload) -> None:
     loop.add_signal_handler(signal.SIGTERM, lambda: agent.post(Leave(cluster=False)))
     loop.add_signal_handler(signal.SIGINT, lambda: agent.post(Leave(cluster=True)))
     loop.add_signal_handler(signal.SIGUSR1, lambda: agent.post(RestartAgent()))
-    signal.pthread_sigmask(
-        signal.SIG_UNBLOCK, {signal.SIGINT}
-    )  # `up` starts agents with it blocked.
+    # `up` starts agents with SIGINT blocked.
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})

@@ -27,7 +27,6 @@ class Events:
         self._others: dict[str, list[Event]] = {}
 
     def routes(self) -> list[web.RouteDef]:
-        """Return the route."""
         return read_routes(
             EVENTS_PATH, lambda _: web.json_response({"v": VERSION, "events": self._own()})
         )

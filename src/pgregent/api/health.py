@@ -31,9 +31,8 @@ def passes_check(node: Node, path: str, parameters: Mapping[str, str]) -> bool:
         return node.pg_state == "running"
     if path.startswith("/read-only") and (node.serving or node.is_standby_leader):
         return True
-    return _is_replica(node, lag, parameters.get("replication_state")) and _matches_sync_state(
-        node, path
-    )
+    is_replica = _is_replica(node, lag, parameters.get("replication_state"))
+    return is_replica and _matches_sync_state(node, path)
 
 
 def is_ready(node: Node, parameters: Mapping[str, str]) -> bool:

@@ -136,9 +136,7 @@ class Node:
         another member."""
         state, register = self.state, self.state.register
         ours = register.system_id if register is not None else ""
-        is_other_cluster = (
-            bool(ours and state.postgres.system_id) and state.postgres.system_id != ours
-        )
+        is_other_cluster = bool(ours) and state.postgres.system_id not in ("", ours)
         running = self.pg_state == "running" and state.postgres.state is PgState.STANDBY
         return (
             running

@@ -97,11 +97,8 @@ def _format_time(seconds: float) -> str:
 
 def _replication(node: Node) -> list[dict[str, Any]]:
     sync_set = node.sync_set
-    labels = (
-        {m.label.lower() for m in sync_set.members}
-        if sync_set is not None and sync_set.k
-        else set[str]()
-    )
+    synchronous = sync_set.members if sync_set is not None and sync_set.k else ()
+    labels = {member.label.lower() for member in synchronous}
     members = (p.record.incarnation for p in node.state.peers.values() if p.record is not None)
     names = {member.label.lower(): member.name for member in members}
     rows: list[dict[str, Any]] = []
@@ -114,10 +111,8 @@ def _replication(node: Node) -> list[dict[str, Any]]:
             row |= {"usename": walsender.user, "client_addr": walsender.client_addr or None}
         if walsender.streaming:
             row["state"] = "streaming"
-        row |= {
-            "sync_state": _sync_kind(node) if is_sync else "async",
-            "sync_priority": int(is_sync),
-        }
+        row["sync_state"] = _sync_kind(node) if is_sync else "async"
+        row["sync_priority"] = int(is_sync)
         rows.append(row)
     return rows
 

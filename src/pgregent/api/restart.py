@@ -97,10 +97,8 @@ class RestartService:
         wanted = parse_conditions(body)
         if not wanted.are_met(self.node):
             return text_response(503, "restart conditions are not satisfied")
-        started_at, timeout = (
-            state.server_started_at,
-            wanted.timeout or state.settings.primary_start_timeout,
-        )
+        started_at = state.server_started_at
+        timeout = wanted.timeout or state.settings.primary_start_timeout
         try:
             self.restart()
         except Refused as refused:

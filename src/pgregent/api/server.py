@@ -71,7 +71,6 @@ class _Site(web.BaseSite):
 
     @property
     def name(self) -> str:
-        """The site's address."""
         return f"{'http' if self._ssl_context is None else 'https'}://{self._host}:{self._port}"
 
     async def start(self) -> None:

@@ -29,11 +29,8 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
     register = state.register
     primary = register.primary.name if register and register.term else None
     primary_record = records.get(register.primary.name) if register else None
-    is_serving = (
-        serving(state)
-        if primary == state.me.name
-        else bool(primary_record and primary_record.serving)
-    )
+    reports_serving = bool(primary_record and primary_record.serving)
+    is_serving = serving(state) if primary == state.me.name else reports_serving
     end = primary_record.position.lsn if primary_record and primary_record.position else 0
     restart, switchover = node.scheduled_restart, node.scheduled_switchover
     return {
@@ -151,8 +148,6 @@ def _lag(lsn: int | None, end: int) -> int | None:
 
 
 def routes(node: Node, processes: Processes) -> list[web.RouteDef]:
-    """Return the route."""
-
     def answer(request: web.Request) -> web.Response:
         return web.json_response(status(node, processes))
 

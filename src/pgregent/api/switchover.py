@@ -101,9 +101,7 @@ class SwitchoverService:
         if isinstance(at, web.Response):
             return at
         register = self.state.register
-        primary = (
-            register.primary.name if register is not None and _has_leader(register) else "nobody"
-        )
+        primary = register.primary.name if register and _has_leader(register) else "nobody"
         if wanted.leader != primary:
             return text_response(412, f"leader name does not match: {primary} is the leader")
         try:
@@ -176,9 +174,8 @@ class SwitchoverService:
             if serves.term > before.term or (serves.follows and serves.primary != before.primary):
                 return _success_response(wanted, serves.primary.name)
             if self.state.switchovers_ended > ended:
-                return text_response(
-                    503, f"{wanted.action.title()} failed: {self.state.switchover_failure}"
-                )
+                failure = self.state.switchover_failure
+                return text_response(503, f"{wanted.action.title()} failed: {failure}")
             if stopped:
                 return text_response(503, f"{wanted.action.title()} failed: {self.state.why}")
         why = f"{wanted.action.title()} status unknown after {WAIT_S:g} seconds"
@@ -205,9 +202,8 @@ def _has_leader(register: Register) -> bool:
 def _success_response(wanted: SwitchoverRequest, name: str) -> web.Response:
     if wanted.candidate in ("", name):
         return text_response(200, f'Successfully {wanted.past_tense} to "{name}"')
-    return text_response(
-        200, f'{wanted.past_tense.capitalize()} to "{name}" instead of "{wanted.candidate}"'
-    )
+    text = f'{wanted.past_tense.capitalize()} to "{name}" instead of "{wanted.candidate}"'
+    return text_response(200, text)
 
 
 def _name(body: dict[str, Any], key: str) -> str:

@@ -73,7 +73,6 @@ def _describe_wal(member: Mapping[str, Any], candidate: str) -> str:
 
 
 def _promote(target: Target, candidate: str, payload: Mapping[str, object]) -> None:
-
     call_agent(target, candidate, ACCEPT_LOSS, payload)
     click.echo(f"{candidate}: promotion requested")
     progress = Progress()

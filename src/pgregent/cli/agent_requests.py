@@ -151,7 +151,6 @@ def require_status(name: str, status: Mapping[str, Any] | None) -> Mapping[str, 
 
 
 def role_option(help_text: str, default: str | None = None) -> Any:
-    """Return the option -r."""
     return click.option("-r", "--role", type=click.Choice(ROLES), default=default, help=help_text)
 
 

@@ -43,9 +43,8 @@ def _member_dsn(statuses: Statuses, role: str, wanted: str | None) -> str:
     members = [m for m in (statuses.best or {}).get("members") or () if m.get("host")]
     for member in members:
         name = member["name"]
-        if wanted in (None, name) and has_role(
-            name, statuses.primary, role, statuses.standby_leader
-        ):
+        in_role = has_role(name, statuses.primary, role, statuses.standby_leader)
+        if wanted in (None, name) and in_role:
             return f"host={member['host']} port={member['port']}"
     known = ", ".join(m["name"] for m in members) or "none"
     asked = f"--member {wanted}" if wanted else f"--role {role}"

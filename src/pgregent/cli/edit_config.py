@@ -39,7 +39,6 @@ class StoredConfig:
 
 def read_stored(target: Target) -> StoredConfig:
     """Read the configuration via an agent that reaches the DCS. Raises Refused, Unavailable."""
-
     statuses = poll_agents_or_fail(target)
     reaching = (n for n, s in statuses.by_node.items() if s is not None and s["dcs"]["ok"])
     agent = next(reaching, None) or str(statuses.best_name)

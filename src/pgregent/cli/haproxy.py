@@ -175,7 +175,6 @@ def _load(files: tuple[str, ...]) -> list[AgentConfig]:
 
 
 def _hold_timeout(files: tuple[str, ...], configs: list[AgentConfig]) -> float:
-
     expected = configs[0].pgregent.hold_timeout
     for file, config in zip(files, configs, strict=True):
         if config.pgregent.hold_timeout != expected:
@@ -212,9 +211,8 @@ def agents_tls(files: Sequence[str], configs: Sequence[AgentConfig]) -> Tls | No
         ca_file = _unquoted_path(restapi.cafile, f"{file}: restapi.cafile")
     else:
         ca_file = SYSTEM_CA
-    return Tls(
-        ca_file, _certificate(file, configs[0]) if _needs_client_certificate(configs) else None
-    )
+    certificate = _certificate(file, configs[0]) if _needs_client_certificate(configs) else None
+    return Tls(ca_file, certificate)
 
 
 def _needs_client_certificate(configs: Iterable[AgentConfig]) -> bool:

@@ -60,7 +60,6 @@ def as_yaml(value: object) -> str:
 
 
 def print_json(value: object) -> None:
-    """Print the value as indented JSON."""
     click.echo(json.dumps(value, indent=2, ensure_ascii=False))
 
 
@@ -79,7 +78,6 @@ def print_rows(form: str, columns: Sequence[str], rows: Sequence[Mapping[str, An
 
 
 def print_table(title: str, columns: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> None:
-    """Print rows as a table for people."""
     from rich import box
     from rich.console import Console
     from rich.table import Table

@@ -70,11 +70,8 @@ def _reinitialize(
         nonlocal replication
         if status.get("reads_archive"):
             replication = "restoring WAL from the archive"
-        return (
-            not wait
-            or replication != "streaming"
-            or find_member(status, name)["state"] == "streaming"
-        )
+        must_stream = wait and replication == "streaming"
+        return not must_stream or find_member(status, name)["state"] == "streaming"
 
     seconds = follow_operation(target, name, is_over, _TIMEOUT_S)
     done = f"rebuilt and {replication}" if wait else "rebuild started"

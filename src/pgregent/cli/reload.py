@@ -32,7 +32,6 @@ def command(target: Target, names: tuple[str, ...], role: str, force: bool) -> N
 
 
 def _reload(target: Target, name: str) -> bool:
-
     try:
         warnings = call_agent(target, name, RELOAD, {}, _TIMEOUT_S)["remarks"]
     except Unavailable as unavailable:

@@ -83,9 +83,7 @@ def command(
     status_of = {name: statuses.by_node.get(name) for name in members}
     waiting: dict[str, Pending] = {}
     if at is None:
-        waiting = {
-            name: _fetch_pending_restart(target, name, status_of[name], pending) for name in members
-        }
+        waiting = {n: _fetch_pending_restart(target, n, status_of[n], pending) for n in members}
         members = [
             n for n in members if _is_older(status_of[n], below) and (waiting[n] or not pending)
         ]
@@ -98,9 +96,7 @@ def command(
     if at is not None:
         filters = {"restart_pending": pending, "postgres_version": pg_version}
         conditions = {key: value for key, value in filters.items() if value}
-        schedule_restarts(
-            target, {name: status_of[name] for name in members}, at, conditions, force
-        )
+        schedule_restarts(target, {n: status_of[n] for n in members}, at, conditions, force)
         return
     confirm(f"{target.scope}: restart {', '.join(members)}?", force)
     standbys = members[:-1] if members[-1] == statuses.primary else []
@@ -172,7 +168,6 @@ def _wait_for_replay(target: Target, name: str, primary: str, limit: float) -> M
 
 
 def _restart(target: Target, name: str, before: Mapping[str, Any] | None, limit: float) -> None:
-
     before = require_status(name, before)
     call_agent(target, name, RESTART, {"started_at": before["started_at"]})
     old = before["processes"]["postmaster"]

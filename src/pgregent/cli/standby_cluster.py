@@ -70,7 +70,6 @@ def demote_cluster(target: Target, force: bool, **options: object) -> None:
 
 
 def _set_standby_cluster(target: Target, section: dict[str, Any]) -> None:
-
     stored = read_stored(target)
     store_config(target, stored, {**stored.config, KEY: section})
 

@@ -72,7 +72,6 @@ class Target:
 
     @property
     def no_answer_message(self) -> str:
-        """The message for when no agent answers."""
         return f"no agent answers; {self.hint}"
 
     @property
@@ -150,7 +149,6 @@ async def _discover_agents(agents: Agents, tls: ssl.SSLContext | None) -> Agents
 
 def poll_agents(target: Target) -> Statuses:
     """Fetch the status of all agents in parallel. Takes at most a second."""
-
     return asyncio.run(fetch_statuses(target.agents, target.tls))
 
 

@@ -44,11 +44,8 @@ def _summary(statuses: Statuses) -> dict[str, Any]:
 
 def _lines(statuses: Statuses) -> list[str]:
     summary = _summary(statuses)
-    lines = [
-        summary["why"] or "the agents have not reported a cluster state yet",
-        summary["succession"] or "",
-        "",
-    ]
+    why = summary["why"] or "the agents have not reported a cluster state yet"
+    lines = [why, summary["succession"] or "", ""]
     for name, member in summary["members"].items():
         parts = (member["state"], member["why"])
         lines.append(f"{name}: {': '.join(str(part) for part in parts if part)}")

@@ -107,11 +107,8 @@ def forget_secrets(environ: MutableMapping[str, str]) -> tuple[str, ...]:
     user and to root; a …_FILE variable keeps the secret out of /proc, too.
     """
     settings = _settings()
-    secret = [
-        name
-        for name in environ
-        if (name in settings and settings[name].is_secret) or name in _FULL_CONFIG_NAMES
-    ]
+    secret_names = {name for name, setting in settings.items() if setting.is_secret}
+    secret = [name for name in environ if name in secret_names or name in _FULL_CONFIG_NAMES]
     for name in secret:
         del environ[name]
     return tuple(sorted(secret))

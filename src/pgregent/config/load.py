@@ -174,11 +174,8 @@ def _ignore_stored(document: Document, stored: Document) -> list[Finding]:
     found: list[Finding] = []
     for keys in list(unknown_keys(Dcs, document.value)):
         if stored.has(keys) and stored.at(keys) == document.at(keys):
-            what = (
-                unknown_key_message(Dcs, _DYNAMIC, keys)
-                if len(found) < FINDINGS_MAX
-                else "unknown key"
-            )
+            is_shown = len(found) < FINDINGS_MAX
+            what = unknown_key_message(Dcs, _DYNAMIC, keys) if is_shown else "unknown key"
             found.append(document.finding(keys, f"{what}; ignored, a newer pgregent may use it"))
             document.pop(keys)
     return found

@@ -225,7 +225,6 @@ class Postgresql(_Listening):
 
     @property
     def log_file(self) -> Path:
-        """The server's log file."""
         return self.data_dir.parent / "log" / "postgresql.log"
 
     @field_validator("config_dir")

@@ -73,7 +73,6 @@ class Document:
         return isinstance(around, dict) and keys[-1] in around
 
     def warn(self, keys: Keys, text: str) -> None:
-        """Add a warning about the key `keys`."""
         self.warnings.append(self.finding(keys, text))
 
     def pop(self, keys: Keys) -> Any:
@@ -102,7 +101,6 @@ class Document:
         _copy_below(self.variables, like, keys)
 
     def move(self, old: Keys, new: Keys) -> None:
-        """Move the key `old` to the path `new`."""
         self.put(new, self.pop(old), old)
 
 

@@ -104,14 +104,18 @@ def _member_with_data(state: State) -> str:
     return next((r.incarnation.name for r in records if r and r.register and r.register.term), "")
 
 
+def _why_not_created(holder: str) -> str:
+    return (
+        f"not creating a cluster: {holder} already has one, and must restore its register "
+        "in the DCS"
+    )
+
+
 def _create(state: State, register: Register) -> None:
     postgres = state.postgres
     match postgres.state:
         case PgState.ABSENT if holder := _member_with_data(state):
-            state.why = (
-                f"not creating a cluster: {holder} already has one, and must restore its register "
-                "in the DCS"
-            )
+            state.why = _why_not_created(holder)
         case PgState.ABSENT:
             state.why = "creating the cluster: running initdb"
             request(state, Initdb())
@@ -122,10 +126,7 @@ def _create(state: State, register: Register) -> None:
             # An earlier agent started it, and may not have created the roles: start it again.
             request(state, Stop(immediate=False))
         case PgState.PRIMARY if holder := _member_with_data(state):
-            state.why = (
-                f"not creating a cluster: {holder} already has one, and must restore its register "
-                "in the DCS"
-            )
+            state.why = _why_not_created(holder)
         case PgState.PRIMARY if state.now - state.register_seen_at < MIN_CREATE_TIME:
             state.why = (
                 "creating the cluster: waiting in case a member with existing data is starting"

@@ -40,16 +40,10 @@ def choose_upstream(state: State, register: Register) -> Incarnation:
         if record is not None and _cascades_in_standby_cluster(state, record):
             return record.incarnation
         return root_upstream(state, register)
-    if (
-        record is None
-        or state.now < state.cascade_avoided_until
-        or _is_needed_as_sync(state, register)
-    ):
+    avoided = state.now < state.cascade_avoided_until
+    if record is None or avoided or _is_needed_as_sync(state, register):
         return register.primary
-    if (
-        can_be_upstream(record, register)
-        and state.recent_record(record.incarnation.name) is not None
-    ):
+    if can_be_upstream(record, register) and state.recent_record(record.incarnation.name):
         state.cascade_seen_at = state.now
         return record.incarnation
     now = (state.server.upstream, state.server.upstream_term)
@@ -60,11 +54,8 @@ def choose_upstream(state: State, register: Register) -> Incarnation:
 
 def _cascades_in_standby_cluster(state: State, cascade: Record) -> bool:
     """Whether this member of a standby cluster streams from `cascade` instead of the leader."""
-    if (
-        state.is_standby_leader
-        or cascade.leaving
-        or state.recent_record(cascade.incarnation.name) is None
-    ):
+    silent = state.recent_record(cascade.incarnation.name) is None
+    if state.is_standby_leader or cascade.leaving or silent:
         return False
     stays = state.server.upstream == cascade.incarnation and state.postgres.streaming
     return cascade.streaming or stays
@@ -72,9 +63,7 @@ def _cascades_in_standby_cluster(state: State, cascade: Record) -> bool:
 
 def _is_needed_as_sync(state: State, register: Register) -> bool:
     """Whether commits would wait for ever if this standby did not stream from the primary."""
-    others = (
-        state.recent_record_or_dcs(name) for name in state.peers if name != register.primary.name
-    )
+    others = (state.recent_record_or_dcs(n) for n in state.peers if n != register.primary.name)
     direct = sum(r is not None and r.sync and not (r.relay or r.nostream) for r in others)
     return direct < state.settings.minimum_k
 
@@ -99,10 +88,8 @@ def ensure_timeline_verified(state: State, register: Register, source: Incarnati
     """Whether this standby may follow `source`, or be promoted, after it streamed from a cascading
     upstream. If that is not known yet, this seals the server to find out."""
     durable, position = state.durable, state.postgres.position
-    if durable.relayed == NOBODY or (durable.relayed, durable.relayed_in) == (
-        source,
-        register.term,
-    ):
+    same_upstream = (durable.relayed, durable.relayed_in) == (source, register.term)
+    if durable.relayed == NOBODY or same_upstream:
         return True
     reached = state.server.sealed_timeline
     if state.postgres.state is PgState.STARTING and position is not None:
@@ -120,11 +107,8 @@ def verify_timeline(state: State, reached: int) -> bool:
     cascade, since, register = state.durable.relayed, state.durable.relayed_in, state.register
     if cascade == NOBODY or register is None:
         return True
-    if (
-        reached <= since
-        or _was_written_by(register, reached, cascade)
-        or _follows_timeline(state, cascade, reached)
-    ):
+    known = reached <= since or _was_written_by(register, reached, cascade)
+    if known or _follows_timeline(state, cascade, reached):
         state.durable = replace(state.durable, relayed=NOBODY, relayed_in=0)
         return True
     record = state.recent_record(cascade.name)

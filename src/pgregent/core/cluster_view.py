@@ -32,11 +32,8 @@ def accept_register(state: State, register: Register) -> None:
     if claimed and (by_another or state.postgres.system_id not in ("", register.system_id)):
         # Another member created the cluster first: this member's new data directory is of no use.
         state.durable = replace(state.durable, stage=Stage.CLONE)
-    changed = known is None or (known.term, known.round, known.electing) != (
-        register.term,
-        register.round,
-        register.electing,
-    )
+    election = (register.term, register.round, register.electing)
+    changed = known is None or (known.term, known.round, known.electing) != election
     state.durable = replace(state.durable, register=register)
     state.seq_seen_at = state.now
     state.register_absent = False

@@ -137,7 +137,7 @@ class Keys:
 
     @property
     def register(self) -> str:
-        """The one value that decides."""
+        """The register's key."""
         return f"{self.prefix}/register"
 
     def member(self, name: str) -> str:

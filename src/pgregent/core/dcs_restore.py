@@ -47,9 +47,8 @@ def plan_restore(state: State) -> None:
         state.cas = WriteRegister(state.lost_seq, register)
         state.out.append(state.cas)
     elif not state.restore_blocker:
-        _write(
-            state, register, "the DCS lost data; the register was restored from the members' copies"
-        )
+        why = "the DCS lost data; the register was restored from the members' copies"
+        _write(state, register, why)
 
 
 def restore_by_operator(state: State, seq: int) -> None:

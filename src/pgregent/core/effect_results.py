@@ -97,10 +97,8 @@ def _apply_result(
         case Stop():
             _note_stopped(state)
         case Start(term, sync_set, upstream, deadline):
-            state.server.confirmed_deadline, state.server.closed_to_clients = (
-                deadline,
-                sync_set is not None,
-            )
+            state.server.confirmed_deadline = deadline
+            state.server.closed_to_clients = sync_set is not None
             state.started_server, state.server_started_at = True, state.now
             state.restarting, state.start_error = None, ""
             # The guard ignored any deadline while nothing ran: send it again.
@@ -119,7 +117,7 @@ def _apply_result(
         case AdmitClients():
             state.server.closed_to_clients = False
         case Promote():
-            # A standby lets clients in.
+            # A standby accepts client connections.
             state.server.closed_to_clients = False
             if isinstance(result, Promoted):
                 _note_promoted(state, effect, result)
@@ -246,7 +244,7 @@ def handle_failed(state: State, answer: Failed) -> None:
         _note_stopped(state)
     if isinstance(answer.effect, Start):
         end_restart(state, answer.reason)
-        told_in = state.server.requested_term
+        term = state.server.requested_term
         _forget_server(state)
         # Its recovery may only take longer than the agent waits.
-        state.server.requested_term = told_in
+        state.server.requested_term = term

@@ -32,11 +32,8 @@ def failover_candidates(state: State, own: Record, without: frozenset[str]) -> l
     register = state.register
     if register is None or register.term == 0 or not state.dcs_ok or state.settings.paused:
         return []
-    alive = {
-        m: r
-        for m, r in _alive(state, own).items()
-        if m != register.primary and m.name not in without
-    }
+    standbys = {m: r for m, r in _alive(state, own).items() if m != register.primary}
+    alive = {m: r for m, r in standbys.items() if m.name not in without}
     if not can_elect(register, frozenset(alive)) or _all_lag(state, own, register):
         return []
     return sorted(m.name for m, r in alive.items() if r.eligible and r.dcs_ok)
@@ -57,29 +54,26 @@ def explain_failover(state: State, own: Record) -> str:
     register = state.register
     if register is None or register.term == 0:
         return _without_primary(register)
-    able = failover_candidates(state, own, frozenset())
-    if able:
-        why = f"if {register.primary.name} failed now, {' or '.join(able)} would take over"
+    primary = register.primary.name
+    if able := failover_candidates(state, own, frozenset()):
+        why = f"if {primary} failed now, {' or '.join(able)} would take over"
         least = min(backlog(all_records(state, own)[name]) for name in able)
         return f"{why}, after replaying {least >> 20} MB of WAL" if least > BACKLOG else why
     if state.settings.paused:
-        return f"no standby would take over from {register.primary.name}: the cluster is paused"
+        return f"no standby would take over from {primary}: the cluster is paused"
     if not state.dcs_ok:
-        return f"no standby could take over from {register.primary.name}: the DCS is unavailable"
+        return f"no standby could take over from {primary}: the DCS is unavailable"
     if _all_lag(state, own, register):
         return (
-            f"no standby would take over from {register.primary.name}: all lag by more than "
+            f"no standby would take over from {primary}: all lag by more than "
             "maximum_lag_on_failover"
         )
-    if register.sync_set.k == 0 and not register.sync_set.asynchronous:
-        return (
-            f"no standby could take over from {register.primary.name}: none is known to have all "
-            "commits"
-        )
-    need = f"{register.sync_set.electors} of "
-    need += ", ".join(m.name for m in register.sync_set.members)
+    sync_set = register.sync_set
+    if sync_set.k == 0 and not sync_set.asynchronous:
+        return f"no standby could take over from {primary}: none is known to have all commits"
+    need = f"{sync_set.electors} of {', '.join(m.name for m in sync_set.members)}"
     return (
-        f"no standby could take over from {register.primary.name}: a failover needs {need} to be "
+        f"no standby could take over from {primary}: a failover needs {need} to be "
         "running, eligible and connected to the DCS"
     )
 
@@ -126,17 +120,15 @@ def explain_failures(state: State, own: Record) -> dict[str, str]:
                 else "writes would stop until this member is back: " + explain_failover(state, own)
             )
         elif register.sync_set.k and any(m.name == name for m in register.sync_set.members):
-            left = len(register.sync_set.members) - 1
-            found[name] = (
-                "writes would continue without a pause"
-                if left >= register.sync_set.k
-                else (
+            if len(register.sync_set.members) > register.sync_set.k:
+                found[name] = "writes would continue without a pause"
+            elif state.dcs_ok:
+                found[name] = (
                     "writes would pause briefly, until this member is removed from the "
                     "synchronous standbys"
                 )
-                if state.dcs_ok
-                else "writes would be blocked until this member or the DCS is back"
-            )
+            else:
+                found[name] = "writes would be blocked until this member or the DCS is back"
         else:
             found[name] = "writes would continue: no commit waits for this member"
     return found
@@ -152,11 +144,8 @@ def explain_cluster(state: State, own: Record) -> str:
     if register.electing:
         return f"an election is in progress (round {register.round}): {register.why}"
     record = all_records(state, own).get(register.primary.name)
+    primary, term = register.primary.name, register.term
     if record is not None and record.serving:
-        effect = register.sync_set.effect
-        return f"{register.primary.name} is primary of term {register.term}; {effect}"
-    said = record.why if record is not None else "no heartbeat received"
-    return (
-        f"{register.primary.name} is primary of term {register.term} but does not accept writes: "
-        f"{said}"
-    )
+        return f"{primary} is primary of term {term}; {register.sync_set.effect}"
+    why = record.why if record is not None else "no heartbeat received"
+    return f"{primary} is primary of term {term} but does not accept writes: {why}"

@@ -44,7 +44,7 @@ def is_eligible(state: State) -> bool:
 
 def has_healthy_candidate(state: State, register: Register, fault: Fault) -> bool:
     """Whether the standbys without a fault could elect one of them. One of an earlier release does
-    not tell of its disk, which may be the same."""
+    not report disk faults, and may share the primary's disk."""
     healthy = [
         record
         for name, peer in state.peers.items()

@@ -126,7 +126,7 @@ def _reported_wal_ends(state: State) -> dict[str, Position]:
 
 
 def _starts_after_planned_stop(state: State) -> bool:
-    """A start that has not begun waits for the DCS: nobody should wait for that."""
+    """Whether the standbys should wait for this primary's restart: not while it awaits the DCS."""
     begins = state.dcs_ok or isinstance(state.pg, Start)
     return state.restart_is_starting and state.is_primary and begins
 
@@ -166,7 +166,7 @@ def _put(state: State, record: Record, last: Record | None) -> None:
     if suspicious and state.now - state.suspected_at >= VOTE_PUT_AFTER:
         every = min(every, PUT_EVERY_SUSPICIOUS)
     if record.dcs_lost:
-        # Who finds the DCS empty has to learn that the cluster exists.
+        # A member that finds the DCS empty must learn that the cluster exists.
         every = 0.0 if last is None or not last.dcs_lost else min(every, PUT_EVERY_LOST)
     late_vote = record.vote != state.put_vote and (
         record.vote is None or state.now - state.voted_at >= VOTE_PUT_AFTER
@@ -183,9 +183,8 @@ def _put(state: State, record: Record, last: Record | None) -> None:
     if late_vote or announces or state.now - state.put_at >= every:
         state.put_at, state.put_vote = state.now, record.vote
         needed = late_vote or announces or unheard or every < PUT_EVERY
-        state.out.append(
-            PutMember(record, not needed and _is_equivalent(state.own_dcs_record, record))
-        )
+        if_absent = not needed and _is_equivalent(state.own_dcs_record, record)
+        state.out.append(PutMember(record, if_absent))
 
 
 def _is_equivalent(stored: Record | None, record: Record) -> bool:
@@ -212,7 +211,7 @@ def _is_equivalent(stored: Record | None, record: Record) -> bool:
 
 
 def _has_hardly_moved(stored: Record, record: Record) -> bool:
-    """Whether all positions that the records tell of are the same but for IDLE_WAL bytes."""
+    """Whether no position in the records differs by more than IDLE_WAL bytes."""
 
     def positions(one: Record) -> dict[str, Position]:
         own = {"": one.position or Position(0, 0), "replayed": Position(0, one.replay_lsn)}

@@ -33,7 +33,7 @@ def lease_end(state: State) -> float | None:
     assert register is not None
     if register.sync_set.k == 0 and not register.sync_set.asynchronous:
         return None
-    # Who began an election counts from then on: reading of it is no proof where others rely on it.
+    # In asynchronous mode others rely on the lease, so a read that shows an election renews none.
     relied_on = any(sync_set.asynchronous for sync_set in register.rules)
     read_at = state.confirmed_at if relied_on else state.read_at
     return max(read_at, _granted_at(state, register)) + _lease_duration(state, register)

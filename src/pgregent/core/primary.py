@@ -143,11 +143,8 @@ def _run_primary(state: State, register: Register) -> None:
             state.durable, promoted=register.term, promoting=0, stage=Stage.NONE
         )
         state.promotions_failed = 0
-    if (
-        sync_set.asynchronous
-        and len(register.rules) > 1
-        and not _deadline_is_confirmed(state, sync_set)
-    ):
+    changing = len(register.rules) > 1
+    if sync_set.asynchronous and changing and not _deadline_is_confirmed(state, sync_set):
         # From here on, others rely on the guard.
         state.why = "waiting for the guard to confirm the lease"
     elif state.server.applied != sync_set:
@@ -239,9 +236,8 @@ def _open(state: State, register: Register) -> None:
     if state.started_server:
         state.announce("primary", why, outage=outage)
     else:
-        state.announce(
-            "resume", f"a new agent took over the running primary of term {register.term}"
-        )
+        why = f"a new agent took over the running primary of term {register.term}"
+        state.announce("resume", why)
 
 
 def _update_sync_set(state: State, register: Register) -> None:
@@ -454,13 +450,8 @@ def _plan_during_election(state: State, register: Register) -> None:
             # Another barrier re-arms it, and shows that acknowledgements still come.
             state.reclaim_armed, state.reclaim_round = False, register.round
             state.server.confirmed = state.server.barrier = None
-            write_register(
-                state,
-                with_election_cancelled(
-                    register,
-                    f"election cancelled: {state.me.name} is healthy and remains the primary",
-                ),
-            )
+            why = f"election cancelled: {state.me.name} is healthy and remains the primary"
+            write_register(state, with_election_cancelled(register, why))
         return
     if (end := _wal_end_while_starting(state, register)) is not None:
         # It cannot vote, and perhaps nobody can: all lost their power with the same WAL.

@@ -55,9 +55,7 @@ def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> b
     if isinstance(effect, Start | ApplySyncSet) and effect.sync_set is not None:
         # From here on the names may be empty, whatever becomes of the effect: only a CHECKPOINT
         # after the next reload makes the sync flag certain again.
-        state.names_were_empty = state.names_were_empty or not synchronous_standby_names(
-            effect.sync_set
-        )
+        state.names_were_empty |= not synchronous_standby_names(effect.sync_set)
     if isinstance(effect, ApplySyncSet):
         # Nothing is known of the sync set in force until it is done, also if it fails.
         state.server.applied = state.server.confirmed = state.server.barrier = None
@@ -99,13 +97,9 @@ def address(state: State, member: Incarnation) -> tuple[str, int]:
 
 
 def commit_barrier(state: State, sync_set: SyncSet, term: int) -> None:
-    """Ask for a barrier under `sync_set`; one under another sync set is abandoned, not
-    cancelled."""
-    if (
-        state.server.barrier is None
-        or state.server.barrier.sync_set != sync_set
-        or state.server.barrier.term != term
-    ):
+    """Request a barrier under `sync_set`. One under another set is abandoned, not cancelled."""
+    barrier = state.server.barrier
+    if barrier is None or barrier.sync_set != sync_set or barrier.term != term:
         state.barriers += 1
         state.server.barrier = Barrier(sync_set, term, state.barriers)
         state.out.append(state.server.barrier)

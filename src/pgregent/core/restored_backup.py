@@ -24,7 +24,7 @@ def is_restored(state: State, register: Register) -> bool:
 
 
 def why_not_served(state: State, register: Register) -> str:
-    """The sentence with the remedy, while the backup is not served."""
+    """Explain why the restored backup is not started, and what the operator can do."""
     return (
         f"the data directory is on timeline {state.postgres.disk_timeline}, not {register.term}: "
         "if it is a restored backup, move the state directory away and run `pgregent adopt "
@@ -49,10 +49,8 @@ def others_have_no_data(state: State, register: Register) -> bool:
 def serving_backup(state: State, register: Register) -> Register:
     """The register of a cluster that begins with the backup. It lists no earlier terms, so that a
     member that comes back with old data sets that aside."""
-    term, why = (
-        state.postgres.disk_timeline,
-        f"{state.me.name} starts the cluster from a restored backup",
-    )
+    term = state.postgres.disk_timeline
+    why = f"{state.me.name} starts the cluster from a restored backup"
     return replace(
         register,
         term=term,

@@ -127,7 +127,7 @@ def _stop_for_clone(state: State) -> bool:
 
 def _stop_if_diverged(state: State, register: Register) -> bool:
     """Stop a standby cluster's server that cannot follow the upstream cluster, once it can be
-    rewound or a copy is complete. Until then it serves, and can be promoted."""
+    rewound or a clone is complete. Until then it serves, and can be promoted."""
     postgres, stage = state.postgres, state.durable.stage
     starts = postgres.state is PgState.STARTING
     if not register.follows or not (starts or postgres.state is PgState.STANDBY):
@@ -135,7 +135,7 @@ def _stop_if_diverged(state: State, register: Register) -> bool:
     never_opens = starts and is_silent(state, state.settings.primary_start_timeout)
     lsn = NEEDS_CLONE if never_opens and stage is Stage.REWOUND else diverged_at(postgres)
     if not lsn and state.server.streaming_steadily and not state.reinitializing:
-        state.clone_ready = None  # It streams again: a copy that was made for it grows old.
+        state.clone_ready = None  # It streams again, so its clone would become outdated.
     if not lsn or state.settings.paused or why_upstream_unavailable(state, register):
         return False
     if _leader_has_diverged_too(state, register, lsn):
@@ -156,8 +156,7 @@ def _leader_has_diverged_too(state: State, register: Register, lsn: int) -> bool
         return False
     if own is None or record is None or record.position is None:
         return True
-    # The upstream cluster goes on neither with this member's timeline nor with this site's last
-    # one.
+    # The upstream cluster continues neither this member's timeline nor this site's last one.
     ended = record.position.timeline in (own.timeline, register.last_term)
     return ended and record.position.lsn > lsn
 
@@ -178,11 +177,8 @@ def _waits_for_former_upstream(state: State, register: Register) -> bool:
     earlier = starts and 0 < state.server.requested_term < register.term
     lately = state.now - state.register_seen_at < STUCK_RESTART
     if register.follows:
-        good = (
-            ("", 0),
-            address(state, choose_upstream(state, register)),
-            address(state, register.primary),
-        )
+        upstream = choose_upstream(state, register)
+        good = (("", 0), address(state, upstream), address(state, register.primary))
         earlier = starts and has_upstream(state) and state.server.upstream_address not in good
         lately = state.now - state.seq_seen_at < STUCK_RESTART
     return earlier and not lately and not state.settings.paused
@@ -200,10 +196,8 @@ def reclone_if_promoted_manually(state: State, register: Register) -> None:
     own = {durable.promoting, durable.promoted}
     own |= {t.term for t in register.terms if t.writer == state.me}
     if timeline and timeline not in own and durable.stage is Stage.NONE:
-        state.announce(
-            "refused",
-            f"this member was promoted manually to timeline {timeline}, and will be recloned",
-        )
+        why = f"this member was promoted manually to timeline {timeline}, and will be recloned"
+        state.announce("refused", why)
         state.durable, state.server.vote = replace(durable, stage=Stage.CLONE), None
 
 
@@ -246,9 +240,8 @@ def _follow(state: State, register: Register) -> None:
             state.why = f"connecting to {what} {source.name} (term {register.term})"
             if register.follows:
                 state.why = f"connecting to {source.name}"
-            request(
-                state, Follow(source, register.term, name), preempt=isinstance(state.pg, Checkpoint)
-            )
+            effect = Follow(source, register.term, name)
+            request(state, effect, preempt=isinstance(state.pg, Checkpoint))
         return
     state.why = f"streaming from {source.name}"
     if not register.follows:
@@ -310,12 +303,8 @@ def _clone_if_stuck(state: State, register: Register) -> None:
     end = postgres.position.lsn if postgres.position else 0
     lsn = max(postgres.replay_lsn, end)
     # PostgreSQL asks for more only when it has replayed what it has, which may take long.
-    moves = (
-        state.server.streaming_steadily
-        or postgres.replay_lsn < end
-        or lsn != state.server.stuck_lsn
-    )
-    moves = moves or state.settings.nostream
+    replays = postgres.replay_lsn < end or lsn != state.server.stuck_lsn
+    moves = replays or state.server.streaming_steadily or state.settings.nostream
     if moves or state.settings.paused or not primary_serves(state, register):
         state.server.stuck_lsn, state.stuck_since = lsn, state.now
         return
@@ -336,8 +325,8 @@ def _clone_if_stuck(state: State, register: Register) -> None:
 
 
 def can_be_spared(state: State, register: Register) -> bool:
-    """Whether an election can do without this member's data. Rules that name the member need it,
-    unless the primary can change them, for which it and this member must reach the DCS."""
+    """Whether an election can do without this member's data. Sync sets that name the member need
+    it, unless the primary can change them, for which both must reach the DCS."""
     named = any(state.me == r.writer or state.me in r.members for r in register.rules)
     record = state.recent_record(register.primary.name)
     changes = state.dcs_ok and record is not None and record.dcs_ok
@@ -371,10 +360,8 @@ def _start(state: State, register: Register) -> None:
         state.why = f"starting as a standby of {source.name}"
         if stage is Stage.REWOUND:
             state.why = f"pg_rewind has finished: starting as a standby of {source.name}"
-        request(
-            state,
-            Start(register.term, None, source, application_name=application_name(state, register)),
-        )
+        name = application_name(state, register)
+        request(state, Start(register.term, None, source, application_name=name))
     else:
         state.why = "starting PostgreSQL without an upstream, to find the end of WAL"
         request(state, Start(register.term, None, None))
@@ -465,7 +452,7 @@ def _rewind_or_clone(state: State, register: Register, how: Rejoin, because: str
         effect = Clone(source, term, donor, state.reinit_from_leader)
     state.durable = new_incarnation(before, stage)
     if how is Rejoin.CLONE and keeps:
-        # One rename puts a complete copy in the place of a usable directory. Whichever of the two
+        # One rename replaces a usable directory by a complete clone. Whichever of the two
         # is there after a failure can be started, and may be all that is left of the cluster.
         state.durable = replace(state.durable, stage=Stage.NONE, promoted=before.promoted)
     if not request(state, effect):

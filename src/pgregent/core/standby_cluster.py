@@ -40,6 +40,9 @@ SKIPPED_TERMS = RESTORE_SKIPPED_TERMS + 8
 SETTINGS_KNOWN = 3.0
 """Seconds after its start, or after the last change of the register, in which a leader waits for
 the newest dynamic configuration before it promotes the cluster."""
+STAYS_STOPPED = (
+    "the cluster is paused: PostgreSQL stays stopped until `pgregent restart` or `pgregent resume`"
+)
 
 
 def plan_standby_cluster(state: State, register: Register) -> None:
@@ -65,10 +68,7 @@ def plan_standby_cluster(state: State, register: Register) -> None:
     if plan_reinitialize(state, register):
         return
     if state.stays_stopped and state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
-        state.why = (
-            "the cluster is paused: PostgreSQL stays stopped until `pgregent restart` or "
-            "`pgregent resume`"
-        )
+        state.why = STAYS_STOPPED
         return
     run_standby(state, register)
 
@@ -87,9 +87,8 @@ def _switch_leader(state: State, register: Register, candidate: str) -> None:
         end_switchover(state, "the candidate can no longer take over")
     else:
         why = f"switchover from {state.me.name} to {target}"
-        write_register(
-            state, replace(register, seq=register.seq + 1, primary=record.incarnation, why=why)
-        )
+        leader = record.incarnation
+        write_register(state, replace(register, seq=register.seq + 1, primary=leader, why=why))
 
 
 def _update_leader_identity(state: State, register: Register) -> None:
@@ -100,11 +99,8 @@ def _update_leader_identity(state: State, register: Register) -> None:
         write_register(state, replace(signed, seq=register.seq + 1))
 
 
-# --- promotion and demotion of the whole cluster -------------------------------------------------
-
-
 def _try_promote(state: State, register: Register) -> bool:
-    """Make this leader the primary of a new term; False while it first has to follow on."""
+    """Make this leader the primary of a new term; False if it must stay a standby for now."""
     if state.postgres.state is not PgState.STANDBY or state.durable.stage is not Stage.NONE:
         return False
     if state.now - max(state.seq_seen_at, state.started_at) < SETTINGS_KNOWN:
@@ -115,7 +111,7 @@ def _try_promote(state: State, register: Register) -> bool:
         request(state, Seal(register.round, read_archive=True))
         return True
     # Among members with the same end of WAL, prefer one that has the logical slots.
-    ends = {name: (*log[:2], log[2] > 0) for name, log in leader_candidates(state).items()}
+    ends = {name: (*rank[:2], rank[2] > 0) for name, rank in leader_candidates(state).items()}
     end = (vote.position.timeline, vote.position.lsn, state.priority > 0)
     furthest = max(sorted(ends), key=lambda n: ends[n], default=state.me.name)
     record = state.peer(furthest).record if furthest != state.me.name else None
@@ -127,18 +123,13 @@ def _try_promote(state: State, register: Register) -> bool:
         target = record.incarnation
         write_register(state, replace(register, seq=register.seq + 1, primary=target, why=why))
     else:
-        write_register(
-            state,
-            _with_promotion(
-                state, register, vote, max((log[0] for log in ends.values()), default=0)
-            ),
-        )
+        newest = max((wal_end[0] for wal_end in ends.values()), default=0)
+        write_register(state, _with_promotion(state, register, vote, newest))
     return True
 
 
 def _with_promotion(state: State, register: Register, vote: Vote, newest: int) -> Register:
-    """The register with this leader as the primary of a term that the upstream cluster never
-    had."""
+    """The register with this leader as the primary, in a term the upstream cluster never had."""
     why = f"the standby cluster was promoted, with its leader {state.me.name} as the primary"
     newest = max(vote.position.timeline, vote.newest_history, newest)
     if newest == register.last_term:

@@ -259,8 +259,7 @@ class State:
     cascade_seen_at: float = float("-inf")
     """When the cascading upstream was last known to be streaming itself."""
     cascade_avoided_until: float = float("-inf")
-    """Until when this standby streams from the primary, because its cascading upstream sent no
-    WAL."""
+    """Until when this standby streams from the primary: its cascading upstream sent no WAL."""
     slots_at: float = float("-inf")
     slots: tuple[bool, tuple[str, ...], tuple[str, ...]] = (False, (), ())
     """The newest request about slots: whether it was made as the primary, all members, and those
@@ -362,13 +361,9 @@ class State:
 
     @property
     def reads_archive(self) -> bool:
-        """Whether this is a running standby that may never stream, but get its WAL from an
-        archive."""
-        has_no_host = (
-            self.is_standby_leader
-            and self.postgres.has_restore_command
-            and not self.settings.follows_host
-        )
+        """Whether this is a running standby that may get all its WAL from an archive."""
+        restores = self.is_standby_leader and self.postgres.has_restore_command
+        has_no_host = restores and not self.settings.follows_host
         return (self.settings.nostream or has_no_host) and self.postgres.state is PgState.STANDBY
 
     @property

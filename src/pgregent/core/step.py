@@ -68,7 +68,7 @@ from pgregent.core.operations.switchover import (
 from pgregent.core.primary import plan_primary
 from pgregent.core.problems import note_problems
 from pgregent.core.standby import plan_standby
-from pgregent.core.standby_cluster import plan_demotion, plan_standby_cluster
+from pgregent.core.standby_cluster import STAYS_STOPPED, plan_demotion, plan_standby_cluster
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import check_standby_names, note_walsenders
 from pgregent.core.types import PgState, Postgres, Register, Stage
@@ -84,8 +84,7 @@ def step(state: State, event: Event, now: float, epoch: float = 0.0) -> list[Eff
     state.now, state.epoch, state.out = now, epoch, []
     _apply_event(state, event)
     if state.running and not isinstance(state.pg, Stop):
-        # If somebody stops the server while no agent runs and the cluster is paused, the server is
-        # to stay stopped.
+        # A server that is stopped while no agent runs and the cluster is paused must stay stopped.
         state.allow_start(False)
     _note_standby(state)
     if not state.exiting:
@@ -115,10 +114,7 @@ def _decide(state: State) -> None:
         pass
     elif state.stays_stopped and _is_stopped(state) and not register.electing:
         state.down, state.suspicion = False, None
-        state.why = (
-            "the cluster is paused: PostgreSQL stays stopped until `pgregent restart` or "
-            "`pgregent resume`"
-        )
+        state.why = STAYS_STOPPED
     elif state.is_primary:
         plan_primary(state)
     else:
@@ -128,10 +124,8 @@ def _decide(state: State) -> None:
     plan_accepted_loss(state)
     plan_removal(state)
     if state.register_lost:
-        lost = "the DCS lost data"
-        state.why = (
-            f"{lost}: {state.restore_blocker or 'restoring the register'}; meanwhile: {state.why}"
-        )
+        lost, blocker = "the DCS lost data", state.restore_blocker or "restoring the register"
+        state.why = f"{lost}: {blocker}; meanwhile: {state.why}"
     if state.postgres.login_error:
         state.why += f"; the agent cannot log in to PostgreSQL: {state.postgres.login_error}"
 

@@ -116,9 +116,8 @@ def application_names(state: State, member: Incarnation) -> frozenset[str]:
 
 def _unconfirmed_for(state: State, member: Incarnation) -> float:
     """Seconds for which the member has had WAL to confirm, and has confirmed none."""
-    behind = (
-        state.unconfirmed.get(name, (0, state.now)) for name in application_names(state, member)
-    )
+    names = application_names(state, member)
+    behind = (state.unconfirmed.get(name, (0, state.now)) for name in names)
     return state.now - min(since for _, since in behind)
 
 
@@ -155,8 +154,7 @@ def streaming_members(state: State) -> frozenset[Incarnation]:
 
 
 def may_count(state: State, record: Record) -> bool:
-    """Whether a sync set may name the member: it stays, and no tag keeps it from confirming
-    commits."""
+    """Whether a sync set may name the member: it stays, and no tag keeps it from confirming."""
     return (record.sync or not state.settings.synchronous) and not record.leaving
 
 
@@ -309,20 +307,18 @@ def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
 
 
 def with_set_appended(register: Register, sync_set: SyncSet, why: str) -> Register:
-    """The register with `sync_set` listed last, after the `mixture` that may hold on the way."""
+    """The register with `sync_set` listed last, after its `transitional_set`, if it needs one."""
     mixed = replace(register, rules=(*register.rules, *transitional_set(register.rules, sync_set)))
     return replace(register, seq=register.seq + 1, rules=with_sync_set(mixed, sync_set), why=why)
 
 
 def with_old_sets_dropped(register: Register, why: str) -> Register:
-    """The register with the last sync set only: allowed after a barrier was acknowledged under
-    it."""
+    """The register with only the last sync set. A barrier must have been acknowledged under it."""
     return replace(register, seq=register.seq + 1, rules=register.rules[-1:], why=why)
 
 
 def check_standby_names(state: State) -> None:
-    """Somebody else may have changed synchronous_standby_names: then the sync set is applied
-    again."""
+    """Have the sync set applied again if somebody else has changed synchronous_standby_names."""
     applied, postgres = state.server.applied, state.postgres
     same = applied is None or postgres.standby_names == synchronous_standby_names(applied)
     if same or postgres.state is not PgState.PRIMARY or state.pg is not None:

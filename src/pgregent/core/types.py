@@ -47,8 +47,7 @@ class Stored:
     others: Mapping[str, object] = field(
         default_factory=dict[str, object], compare=False, repr=False, kw_only=True
     )
-    """Fields of a newer release that this one does not know. It ignores them, and writes them
-    back."""
+    """Unknown fields of a newer release. This one ignores them, and writes them back."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +131,7 @@ class Term(Stored):
 
 @dataclass(frozen=True, slots=True)
 class Register(Stored):
-    """The one DCS value that decides. `seq` grows by one with every successful CAS."""
+    """The DCS value that names the primary. `seq` grows by one with every successful CAS."""
 
     seq: int
     round: int
@@ -166,8 +165,7 @@ class Register(Stored):
 
     @property
     def named(self) -> frozenset[Incarnation]:
-        """The members that commits or an election may need: the primary, and all in the sync
-        sets."""
+        """The members that commits or an election may need: the primary and those in `rules`."""
         return frozenset({self.primary, *(m for r in self.rules for m in (r.writer, *r.members))})
 
     def is_copy_of(self, other: "Register") -> bool:
@@ -331,7 +329,7 @@ class Postgres:
     """While stopped, the newest timeline with a real history file or in the control file."""
     clean: bool = False
     was_primary: bool = False
-    """While stopped, whether it last ran as a primary (and is not a copy of one)."""
+    """While stopped, whether it last ran as a primary (and is not a clone of one)."""
     checkpoint_lsn: int = 0
     """While stopped, the LSN of a primary's shutdown checkpoint, its last WAL record; else 0."""
     answered_at: float = 0.0
@@ -426,8 +424,7 @@ class Record:
     outage: float = 0.0
     agent_pid: int = 0
     agent_restarts: int = 0
-    """The term of this primary while its agent is being restarted and its PostgreSQL goes on; else
-    0."""
+    """The term of this primary while its agent restarts and PostgreSQL keeps running; else 0."""
     awaits: int = 0
     """The term of the primary whose announced agent restart this member is waiting for; else 0."""
     proved: Mapping[str, Position] = field(default_factory=dict[str, Position])

@@ -25,10 +25,10 @@ def has_upstream(state: State) -> bool:
 
 
 def clone_upstream(state: State, register: Register) -> Incarnation:
-    """The server that a new data directory is made from. A copy of the upstream cluster stays good
-    if this member stops leading meanwhile."""
-    copy = state.clone_ready or state.clone_in_progress
-    begun = copy is not None and copy.source == REMOTE
+    """The server that a new data directory is made from. A clone of the upstream cluster stays
+    usable if this member stops leading meanwhile."""
+    clone = state.clone_ready or state.clone_in_progress
+    begun = clone is not None and clone.source == REMOTE
     if begun and register.follows and state.settings.follows:
         return REMOTE
     return root_upstream(state, register)

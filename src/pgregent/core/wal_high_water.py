@@ -71,8 +71,7 @@ def reset_if_wal_lost(state: State, end: Position) -> bool:
         "`pgregent reinit`)",
     )
     # Without `promoted`, the member would seem to have been promoted manually.
-    state.durable = replace(
-        new_incarnation(state.durable, state.durable.stage), promoted=state.durable.promoted
-    )
+    renewed = new_incarnation(state.durable, state.durable.stage)
+    state.durable = replace(renewed, promoted=state.durable.promoted)
     state.server.vote = None
     return True

@@ -19,7 +19,6 @@ _STYLES = (
 
 
 def page(report: Report, drill: Drill) -> str:
-    """Return the HTML of the report."""
     wrong = bool(drill.violations)
     began = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(drill.began))
     return document(

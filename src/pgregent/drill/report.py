@@ -98,9 +98,7 @@ def report(drill: Drill, scope: str, last: PreviousReport | None) -> Report:
         faults=[_summarise_fault(f, rounds) for f in dict.fromkeys(r.fault for r in rounds)],
         rounds=rounds,
         errors=dict(Counter(errors).most_common()),
-        violations=[
-            _describe(drill, violation) for violation in drill.violations[:_VIOLATIONS_MAX]
-        ],
+        violations=[_describe(drill, v) for v in drill.violations[:_VIOLATIONS_MAX]],
         last=last,
     )
 

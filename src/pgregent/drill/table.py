@@ -62,7 +62,6 @@ class Table:
         )
 
     def keys(self) -> list[int]:
-        """Return the keys of all rows."""
         return [int(key or 0) for (key,) in self._run_with_retries(f"SELECT key FROM {TABLE}")]
 
     def remove(self) -> None:

@@ -1,4 +1,4 @@
-"""The store that agents agree through: four verbs, no locks, no sessions."""
+"""The DCS as the agents use it: reads, writes and a watch, without locks or sessions."""
 
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
@@ -7,7 +7,7 @@ from typing import Protocol
 
 @dataclass(frozen=True, slots=True)
 class Versioned:
-    """A stored value and the store's version of it (>= 1, grows with every change of the key)."""
+    """A stored value and its version in the DCS (>= 1, grows with every change of the key)."""
 
     value: bytes
     version: int
@@ -61,10 +61,10 @@ class Dcs(Protocol):
     def watch(self, prefix: str) -> AsyncIterator[None]:
         """Yield once at the start and then after changes under `prefix` (changes may be merged).
 
-        Never raises because the store is away: yields when it is back.
+        Never raises because the DCS is unreachable: yields when it is reachable again.
         """
         ...
 
     async def close(self) -> None:
-        """Free everything."""
+        """Close the connection and stop all tasks."""
         ...

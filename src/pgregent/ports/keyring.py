@@ -65,7 +65,7 @@ def matching_key(key: Key, holds: Callable[[bytes], bool]) -> bytes | None:
 
 
 async def reload_key(key: Key) -> None:
-    """Look for a new key in the member's file: somebody uses none of the accepted ones."""
+    """Check the member's file for a new key. Call this if a peer uses no accepted key."""
     if isinstance(key, Keyring):
         await key.reload()
 

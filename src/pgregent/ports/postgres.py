@@ -36,8 +36,7 @@ class Upstream:
 
 @dataclass(frozen=True, slots=True)
 class Donor:
-    """A standby that is copied in the primary's place, and the newest timeline that the copy may
-    have."""
+    """A standby that is cloned instead of the primary, and the clone's newest allowed timeline."""
 
     member: Upstream
     newest: int
@@ -56,8 +55,7 @@ class KeptSlots:
 
 @dataclass(frozen=True, slots=True)
 class ReplicaMethod:
-    """A way to fill a new data directory: pg_basebackup, or the words of the operator's
-    `command`."""
+    """A way to fill a new data directory: pg_basebackup, or the operator's `command`."""
 
     name: str
     command: tuple[str, ...] = ()
@@ -87,8 +85,7 @@ class Answer(Enum):
 
 
 class OnExit(Protocol):
-    """Is called when a server has ended unasked; the arguments are those of
-    core.events.PostgresExited."""
+    """Called when the server exits unexpectedly; see core.events.PostgresExited."""
 
     def __call__(self, why: str, *, data_at_fault: bool = ...) -> None: ...
 
@@ -97,11 +94,11 @@ class PostgresServer(Protocol):
     """One member's server."""
 
     async def open(self, on_exit: OnExit) -> None:
-        """Take over or start the guard; `on_exit` hears why a server ended unasked."""
+        """Take over or start the guard; `on_exit` is called if the server exits unexpectedly."""
         ...
 
     async def observe(self) -> Postgres:
-        """Look at the server, or at the data directory when none runs. Never raises."""
+        """Observe the server, or the data directory if none runs. Never raises."""
         ...
 
     async def start(
@@ -171,7 +168,7 @@ class PostgresServer(Protocol):
         ...
 
     async def admit(self) -> None:
-        """Let clients into a server that was started as a primary."""
+        """Accept client connections on a server that was started as a primary."""
         ...
 
     async def barrier(self, names: str) -> None:
@@ -199,17 +196,17 @@ class PostgresServer(Protocol):
     async def prepare_clone(
         self, source: Upstream, donor: Donor | None = None, basebackup: bool = False
     ) -> None:
-        """Make a copy of `source`, or of a standby in its place, beside the data directory, whose
-        server may go on serving reads. Returns at once if there is a complete copy that can follow
-        `source`. With `basebackup`, pg_basebackup makes a new copy in any case."""
+        """Take a base backup of `source` or `donor` next to the data directory, whose server may
+        keep serving reads. Returns at once if there is a complete one that can follow `source`.
+        With `basebackup`, pg_basebackup takes a new one in any case."""
         ...
 
     async def clone(
         self, source: Upstream, donor: Donor | None = None, basebackup: bool = False
     ) -> None:
-        """Set the data directory aside and put a complete copy in its place. The server has to be
-        stopped. Without a complete copy that can follow `source`, this makes one first, as `copy`
-        does, or waits for the one that is being made."""
+        """Set the stopped server's data directory aside and replace it by a base backup. Without a
+        complete one that can follow `source`, this first takes one as `prepare_clone` does, or
+        waits for the one in progress."""
         ...
 
     async def restore_backup(self, system_id: str, newest: int) -> None:
@@ -234,7 +231,7 @@ class PostgresServer(Protocol):
     ) -> None:
         """On a primary, have physical slots for exactly these members, and drop idle slots of
         others. Idle slots of `cascading` members, which may stream from elsewhere, keep WAL from
-        the given positions on. On a standby, have slots for the members `downstreams`, drop those
+        the given positions on. On a standby, have slots for the `downstreams`, drop those
         of all other members, since idle ones would hold back its WAL, and copy the operator's from
         `primary` (None: from the server that this one streams from)."""
         ...
@@ -252,7 +249,7 @@ class PostgresServer(Protocol):
         ...
 
     async def close(self) -> None:
-        """Let go of guard and server; both go on."""
+        """Disconnect from the guard and the server; both keep running."""
         ...
 
     def processes(self) -> tuple[int | None, int | None]:

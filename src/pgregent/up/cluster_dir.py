@@ -74,7 +74,6 @@ class ClusterDir:
         return (self.path / "nodes").resolve()
 
     def node_dir(self, name: str) -> Path:
-        """The directory of one node."""
         return self.nodes_dir / name
 
     def agent_file(self, name: str) -> Path:
@@ -82,7 +81,6 @@ class ClusterDir:
         return self.node_dir(name) / "agent.yml"
 
     def data_dir(self, name: str) -> Path:
-        """PostgreSQL's data directory."""
         return self.node_dir(name) / "data"
 
     def state_dir(self, name: str) -> Path:
@@ -90,7 +88,6 @@ class ClusterDir:
         return self.node_dir(name) / "data.pgregent"
 
     def log_dir(self, name: str) -> Path:
-        """The directory of one node's log files."""
         return self.node_dir(name) / "log"
 
     def agent_lock(self, name: str) -> Path:
@@ -113,7 +110,6 @@ class ClusterDir:
 
     @property
     def gate_log(self) -> Path:
-        """The gate's log file."""
         return self.path / "log" / "gate.log"
 
     def secret_file(self, name: str) -> Path:

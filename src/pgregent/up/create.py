@@ -89,9 +89,7 @@ def _place_nodes(cluster: ClusterDir, owner: Owner | None) -> None:
 def _make_secrets(cluster: ClusterDir) -> None:
     directory = cluster.path / "secrets"
     directory.mkdir(mode=0o700, exist_ok=True)
-    used = any(
-        cluster.data_dir(node.name).joinpath("PG_VERSION").exists() for node in cluster.nodes
-    )
+    used = any((cluster.data_dir(n.name) / "PG_VERSION").exists() for n in cluster.nodes)
     for name in ("superuser", "replication", APP, "restapi"):
         file = cluster.secret_file(name)
         if file.exists():

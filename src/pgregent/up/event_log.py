@@ -101,7 +101,6 @@ class PrettyPrinter:
         self._printed_at: dict[tuple[str, str], float] = {}
 
     def show(self, event: Event) -> None:
-        """Print an event."""
         from rich.text import Text
 
         kind, why = str(event.get("event", "?")), str(event.get("why", ""))

@@ -112,11 +112,7 @@ def check_resume(cluster: ClusterDir, options: UpOptions) -> None:
     ]
     if options.bin_dir is not None and options.bin_dir.resolve() != Path(cluster.server.bin_dir):
         given.append(("--bin-dir", str(options.bin_dir), cluster.server.bin_dir))
-    wrong = [
-        f"{opt} {requested} (was {have})"
-        for opt, requested, have in given
-        if requested not in (None, have)
-    ]
+    wrong = [f"{opt} {new} (was {old})" for opt, new, old in given if new not in (None, old)]
     if wrong:
         raise Refused(
             f"the cluster in {cluster.path} was created with other options: {', '.join(wrong)}; "

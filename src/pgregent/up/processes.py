@@ -32,7 +32,6 @@ def up_pid(cluster: ClusterDir) -> int | None:
 
 
 def gate_pid(cluster: ClusterDir) -> int | None:
-    """Return the pid of the gate."""
     return lock_holder(cluster.gate_lock)
 
 

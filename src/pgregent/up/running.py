@@ -36,14 +36,12 @@ def run_cluster(cluster: ClusterDir, printer: Printer, program: tuple[str, ...] 
 
 
 def agent_spec(cluster: ClusterDir, name: str, program: tuple[str, ...]) -> ProcessSpec:
-    """Return how to run one agent."""
     argv = (*program, "agent", str(cluster.agent_file(name)))
     log = cluster.log_dir(name) / "agent.log"
     return ProcessSpec(f"agent {name}", argv, log, cluster.agent_lock(name))
 
 
 def gate_spec(cluster: ClusterDir, program: tuple[str, ...]) -> ProcessSpec:
-    """Return how to run the gate."""
     argv = (*program, "gate", str(cluster.path))
     return ProcessSpec("gate", argv, cluster.gate_log, cluster.gate_lock)
 

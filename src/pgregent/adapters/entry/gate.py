@@ -98,12 +98,10 @@ class Gate:
 
     @property
     def rw_address(self) -> Address:
-        """Where the read-write port listens."""
         return self._listeners[Port.RW].getsockname()[:2]
 
     @property
     def ro_address(self) -> Address:
-        """Where the read-only port listens."""
         return self._listeners[Port.RO].getsockname()[:2]
 
     @property

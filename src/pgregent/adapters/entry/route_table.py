@@ -26,7 +26,6 @@ class RouteTable:
         self._without_tls = set[Address]()
 
     def change(self, routes: Routes) -> None:
-        """Replace the routes."""
         if routes.primary is not None:
             self._serving = (routes.primary, routes.term)
         elif self._serving is not None and self._serving[1] != routes.term:

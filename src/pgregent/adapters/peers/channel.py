@@ -89,7 +89,6 @@ class PeerChannel:
         return [web.get(PATH, self._accept)]
 
     def publish(self, payload: bytes) -> None:
-        """See ports.peers.Peers."""
         if self._role is Role.SUBSCRIBER:
             raise Bug("a subscriber of the peer channel does not publish")
         if len(payload) > MAX_PAYLOAD_BYTES:
@@ -110,12 +109,10 @@ class PeerChannel:
         self._start_dialers()
 
     def reasons(self) -> Mapping[str, str]:
-        """See ports.peers.Peers."""
         absent = [n for n in self._peers if (Role.PEER, n) not in self._links]
         return {name: self._why_absent(name) for name in absent}
 
     async def start(self) -> None:
-        """See ports.peers.Peers."""
         connector = http.connector(self._tls, force_close=True)
         trace = aiohttp.TraceConfig()
         trace.on_request_redirect.append(_refuse_redirect)
@@ -125,7 +122,6 @@ class PeerChannel:
         self._start_dialers()
 
     async def close(self) -> None:
-        """See ports.peers.Peers."""
         session, self._session = self._session, None
         if session is None:
             return

@@ -92,9 +92,7 @@ class FailoverKey:
 
     def _set_entry(self, entry: Versioned | None) -> None:
         self._entry = entry
-        self._node.scheduled_switchover = (
-            scheduled_switchover(entry.value) if entry is not None else None
-        )
+        self._node.scheduled_switchover = scheduled_switchover(entry.value) if entry else None
 
     async def _handle_request(self, entry: Versioned) -> None:
         """Execute the request if it is due, or report why it is rejected; never do either twice."""

@@ -32,11 +32,8 @@ def running_patronis(entries: Entries, base: str, *, leader_counts: bool = True)
 def running_agents(entries: Entries, base: str) -> tuple[str, ...]:
     """Return the members where a pgregent agent is running: its key vanishes when it exits."""
     prefix = f"{base}/members/"
-    ours = (
-        k
-        for k, e in entries.items()
-        if k.startswith(prefix) and documents.is_from_pgregent(e.value)
-    )
+    members = (key for key in entries if key.startswith(prefix))
+    ours = (key for key in members if documents.is_from_pgregent(entries[key].value))
     return tuple(sorted(key.removeprefix(prefix) for key in ours))
 
 

@@ -30,7 +30,6 @@ class SignedConfig:
     pending: PendingRestart | None = None
 
     def routes(self) -> list[web.RouteDef]:
-        """Return the routes."""
         handlers = {SHOW_CONFIG: self._show, EDIT_CONFIG: self._edit, RELOAD: self._reload}
         return [web.post(path, json_errors(handler, 422)) for path, handler in handlers.items()]
 

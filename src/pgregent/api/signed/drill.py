@@ -28,7 +28,6 @@ class Drill:
         self._node, self._key, self._processes = node, key, processes
 
     def routes(self) -> list[web.RouteDef]:
-        """Return the routes."""
         return [web.post(DRILL, json_errors(self._post))]
 
     async def _post(self, request: web.Request) -> web.Response:

@@ -34,7 +34,6 @@ class SignedOperations:
     switchovers: SwitchoverService
 
     def routes(self) -> list[web.RouteDef]:
-        """Return the routes."""
         handlers = {
             signing.SWITCHOVER: self._switchover,
             signing.RESTART: self._restart,

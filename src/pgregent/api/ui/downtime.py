@@ -14,9 +14,7 @@ def downtimes(register: Register | None, events: Iterable[Event]) -> list[dict[s
     if register is None:
         return []
     terms = [term for term in register.terms if term.writer != NOBODY]
-    primary_events = [
-        event for event in events if event["event"] == "primary" and event.get("outage_ms")
-    ]
+    primary_events = [e for e in events if e["event"] == "primary" and e.get("outage_ms")]
     periods: list[dict[str, Any]] = []
     for before, term in zip([None, *terms], terms, strict=False):
         own = [

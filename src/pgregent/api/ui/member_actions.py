@@ -21,7 +21,6 @@ class MemberActions:
         self._node, self._forward = node, forward
 
     def routes(self) -> list[web.RouteDef]:
-        """Return the routes."""
         return [
             web.post("/ui/restart", json_errors(self._restart)),
             web.post("/ui/reinitialize", json_errors(self._reinitialize)),
@@ -35,9 +34,8 @@ class MemberActions:
 
     async def _reinitialize(self, request: web.Request) -> web.Response:
         member = await self._member(request)
-        await self._forward.start(
-            member.api_url, REINITIALIZE, {"incarnation": member.incarnation.id}
-        )
+        fields = {"incarnation": member.incarnation.id}
+        await self._forward.start(member.api_url, REINITIALIZE, fields)
         return started_response()
 
     async def _member(self, request: web.Request) -> Record:

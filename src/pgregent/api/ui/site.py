@@ -38,7 +38,6 @@ class Site:
         self._changed = asyncio.Event()
 
     def routes(self) -> list[web.RouteDef]:
-        """Return the routes."""
         stream = web.get("/ui/stream", self._streams.serve, allow_head=False)
         page = read_routes("/ui", self._page)
         files, events = self._files.routes(), self._events.routes()

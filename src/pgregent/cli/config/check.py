@@ -76,11 +76,8 @@ def _server_to_test(config: AgentConfig) -> tuple[ServerConfig, bool, str]:
     try:
         bin_dir = installation.find_bin_dir(config.postgresql.bin_dir, data_dir=data_dir)
     except Refused as refused:
-        return (
-            build_server_config(config, dcs, Path("/"), None),
-            False,
-            f"test start skipped: {refused}",
-        )
+        skipped = f"test start skipped: {refused}"
+        return build_server_config(config, dcs, Path("/"), None), False, skipped
     if not os.access(data_dir.parent, os.W_OK | os.X_OK):
         test_start = f"test start skipped: this user cannot write to {data_dir.parent}"
         return build_server_config(config, dcs, bin_dir, None), False, test_start
@@ -98,9 +95,8 @@ def _hba_warnings(document: Document, server: ServerConfig) -> Iterator[Finding]
 
 def _unknown_parameter_warning(document: Document, name: str) -> Finding:
     text = f"{NO_EFFECT}: the installed PostgreSQL does not recognize this parameter"
-    return document.finding(
-        next(_parameter_keys(document, name), ("postgresql", "parameters")), text
-    )
+    keys = next(_parameter_keys(document, name), ("postgresql", "parameters"))
+    return document.finding(keys, text)
 
 
 def _locate(document: Document, text: str, initdb_lines: int) -> Finding:

@@ -49,7 +49,6 @@ class AdoptionPlan:
 
     @property
     def role(self) -> str:
-        """The role that this member gets."""
         if not isinstance(self.plan, TakeOver):
             return "a standby"
         return "the standby cluster's leader" if self.plan.register.follows else "the primary"
@@ -89,7 +88,6 @@ def _is_register_active(scope: Scope) -> bool:
 
 
 def _is_standby_cluster(scope: Scope, dynamic: Dynamic) -> bool:
-    """True if this is a standby cluster."""
     if scope.register is not None and _is_register_active(scope):
         return scope.register.follows
     return dynamic.standby_cluster.is_configured

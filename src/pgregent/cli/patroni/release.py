@@ -24,11 +24,7 @@ async def release_host(config: AgentConfig) -> None:
     """Return this host to Patroni. Raises Refused, Unavailable."""
 
     async with open_scope(config) as scope:
-        if (
-            scope.register is not None
-            and scope.register.is_released_to_patroni
-            and not scope.locked
-        ):
+        if scope.register and scope.register.is_released_to_patroni and not scope.locked:
             click.echo("nothing to be done: this host was already released to Patroni")
             return
         if is_guard_running(scope.state_dir):
@@ -58,7 +54,6 @@ async def release_host(config: AgentConfig) -> None:
 
 
 def _shutdown_state(scope: Scope, control: ControlData | None) -> Stopped:
-
     if control is None:
         return Stopped(0, clean=False, was_primary=False)
     primary = control.state == "shut down" and not (scope.data_dir / "standby.signal").exists()
@@ -66,7 +61,6 @@ def _shutdown_state(scope: Scope, control: ControlData | None) -> Stopped:
 
 
 def _read_control_file(scope: Scope) -> ControlData | None:
-
     if not (scope.data_dir / "PG_VERSION").exists():
         return None
     return controldata(scope.bin_dir, scope.data_dir)
@@ -108,7 +102,6 @@ def _restore_files(scope: Scope, server: ServerConfig) -> None:
 
 
 def _set_aside(path: Path, suffix: str) -> Path:
-
     aside = path.with_name(f"{path.name}.{suffix}-{time.strftime('%Y%m%dT%H%M%S')}")
     path.rename(aside)
     fsync_dir(path.parent)

@@ -54,7 +54,6 @@ class Scope:
 
     @property
     def data_dir(self) -> Path:
-        """PostgreSQL's data directory."""
         return self.config.postgresql.data_dir
 
     @property

@@ -23,22 +23,16 @@ from pgregent.core.migration.adoption import DataDir, NothingToDo, first_member
 async def adopt_standalone(config: AgentConfig) -> None:
     """Make this host's server the first member. Raises Refused, Unavailable."""
     async with open_scope(config) as scope:
-        document = merge_patch(
-            scope.dynamic.document, dynamic_config_changes(scope.dynamic.document)
-        )
+        stored = scope.dynamic.document
+        document = merge_patch(stored, dynamic_config_changes(stored))
         dynamic = await scope.dynamic.validate(document)
         server = await check_server(scope, dynamic)
         _check_conf_file(server)
         document = merge_patch(_current_cluster_wide_config(server), document)
         data = await _inspect_data_dir(server)
-        own, patroni_state = (
-            scope.store.load(config.name),
-            read_patroni_state(scope.entries, scope.base),
-        )
+        own, patroni = scope.store.load(config.name), read_patroni_state(scope.entries, scope.base)
         strict = dynamic.synchronous_mode_strict
-        plan = first_member(
-            own, data, patroni_state, scope.register, now=time.time(), strict=strict
-        )
+        plan = first_member(own, data, patroni, scope.register, now=time.time(), strict=strict)
         if isinstance(plan, NothingToDo):
             click.echo(f"nothing to be done: {plan.why}")
             return

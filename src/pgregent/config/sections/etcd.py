@@ -46,14 +46,12 @@ class Etcd3(Section):
 
     @property
     def members(self) -> tuple[HostPort, ...]:
-        """The members to connect to."""
         if parts := self._url:
             return (HostPort(parts.hostname or "", parts.port or ETCD_PORT),)
         return self.hosts if self.host is None else (self.host,)
 
     @property
     def scheme(self) -> str:
-        """`http` or `https`."""
         return self._url.scheme if self._url else self.protocol
 
     @property

@@ -150,7 +150,6 @@ class RestSecurity(Section):
 
     @property
     def scheme(self) -> str:
-        """`https` or `http`."""
         return "http" if self.certfile is None else "https"
 
     @model_validator(mode="after")

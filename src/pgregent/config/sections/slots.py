@@ -45,7 +45,6 @@ def _slot(name: str, about: Mapping[Any, Any]) -> Mapping[str, str]:
 
 
 def physical_slots(slots: Mapping[str, Mapping[str, str]]) -> frozenset[str]:
-    """Return the names of the physical slots."""
     return frozenset(name for name, about in slots.items() if about["type"] == "physical")
 
 

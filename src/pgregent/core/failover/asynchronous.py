@@ -50,7 +50,7 @@ def votes_from_disk(state: State, register: Register) -> bool:
         return False
     early = state.now - state.register_seen_at < DISK_VOTE_LIMIT
     vote = state.server.vote
-    # A start that fails takes the vote with it, and `unread`: then the member votes once more.
+    # A failed start resets the vote and `wal_end_unreadable`: then the member votes once more.
     voted = vote is not None and vote.round == register.round
     able = not voted and not state.server.wal_end_unreadable
     return (early or able) and state.durable.stage is Stage.NONE
@@ -101,8 +101,7 @@ def missing_wal_bytes(state: State, register: Register, cast: Mapping[Incarnatio
     ends = [v.position for m, v in cast.items() if v.eligible or can_fetch_from(state, m)]
     missing = {r.writer.id for r in register.rules if r.asynchronous and r.writer not in cast}
     reported = max(
-        (end for identity, end in state.reported_wal_ends.items() if identity in missing),
-        default=None,
+        (end for i, end in state.reported_wal_ends.items() if i in missing), default=None
     )
     if reported is None or not ends or max(ends) >= reported:
         return 0

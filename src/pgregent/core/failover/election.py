@@ -47,14 +47,12 @@ def suspicion(state: State) -> Suspicion | None:
     record = peer.record
     if record is not None and not peer.closed and peer.heard_at >= state.started_at:
         if record.incarnation != register.primary:
-            return Suspicion(
-                term, True, f"primary {name} came back without its data or state directory"
-            )
+            why = f"primary {name} came back without its data or state directory"
+            return Suspicion(term, True, why)
         asks = _asks_for_failover(register, record)
         if asks and record.state is PgState.PRIMARY:
-            return Suspicion(
-                term, True, f"primary {name} reports that it cannot accept writes: {record.why}"
-            )
+            why = f"primary {name} reports that it cannot accept writes: {record.why}"
+            return Suspicion(term, True, why)
         if asks:
             return Suspicion(term, True, f"primary {name} reports that PostgreSQL is down")
     if peer.is_down:
@@ -69,26 +67,20 @@ def suspicion(state: State) -> Suspicion | None:
     if silent >= answer_limit:
         return Suspicion(term, False, f"no response from primary {name} for {silent:.1f} s")
     if state.now - heard >= heartbeat_limit:
-        return Suspicion(
-            term,
-            False,
-            f"no heartbeat from the agent of primary {name} for {state.now - heard:.1f} s",
-        )
+        why = f"no heartbeat from the agent of primary {name} for {state.now - heard:.1f} s"
+        return Suspicion(term, False, why)
     since = max(peer.not_primary_since, state.register_seen_at, state.started_at)
     restarts = record is not None and record.restarts and not peer.closed
     limit = state.settings.primary_start_timeout if restarts else state.settings.startup_grace
     if state.now - since >= limit:
-        waited = state.now - since
         reported = record is not None and record.state in _NOT_RUNNING
-        return Suspicion(
-            term, reported, f"{name} has not come up as the primary after {waited:.0f} s"
-        )
+        why = f"{name} has not come up as the primary after {state.now - since:.0f} s"
+        return Suspicion(term, reported, why)
     stuck = record.answered_ago if record is not None and record.serving else 0.0
     limit = max(3 * state.settings.suspect_after, STUCK_LIMIT)
     if stuck >= limit and silent < state.settings.suspect_after:
-        return Suspicion(
-            term, False, f"PostgreSQL on primary {name} has not responded for {stuck:.1f} s"
-        )
+        why = f"PostgreSQL on primary {name} has not responded for {stuck:.1f} s"
+        return Suspicion(term, False, why)
     return None
 
 
@@ -155,7 +147,7 @@ def _beat_stopped(state: State) -> bool:
     peer = state.peer(register.primary.name)
     if not state.dcs_ok:
         return False
-    # While it is heard over the channel, it beats slowly in the DCS.
+    # While the channel works, the primary writes its heartbeat to the DCS only rarely.
     since = max(peer.beat_changed_at, peer.heard_at, state.started_at)
     return state.now - since >= state.settings.suspect_after
 
@@ -185,9 +177,8 @@ def choose_winner(register: Register, cast: Mapping[Incarnation, Vote]) -> Incar
     """The eligible voter that may become the primary, or None. It must have at least as much WAL as
     a set of voters that satisfies every sync set. The largest such set is all voters that are not
     ahead of it."""
-    return _member_with_all_commits(
-        register, cast, frozenset(m for m, vote in cast.items() if vote.eligible)
-    )
+    eligible = frozenset(m for m, vote in cast.items() if vote.eligible)
+    return _member_with_all_commits(register, cast, eligible)
 
 
 def catch_up_plan(
@@ -261,9 +252,7 @@ def with_winner(
         and v.position.lsn <= vote.position.lsn
         and _may_count(state, m)
     )
-    lossy = any(
-        sync_set.asynchronous and sync_set.writer not in cast for sync_set in register.rules
-    )
+    lossy = any(s.asynchronous and s.writer not in cast for s in register.rules)
     start = vote.position
     # The history keeps the cause of the election with its result.
     both = why if why == register.why else f"{register.why}; {why}"
@@ -308,10 +297,8 @@ def vote_is_eligible(state: State) -> tuple[bool, str]:
     if state.leaving is not None:
         return False, "the member is shutting down"
     if state.postgres.replay_paused:
-        return (
-            False,
-            "WAL replay is paused (manually, or because parameters are lower than the primary's)",
-        )
+        why = "WAL replay is paused (manually, or because parameters are lower than the primary's)"
+        return False, why
     if state.postgres.state is not PgState.STANDBY:
         return False, "PostgreSQL is not running"
     if state.durable.stage is not Stage.NONE:

@@ -52,6 +52,7 @@ def seal_and_vote(state: State, register: Register) -> None:
     if voted and not needs_parameter_restart(state) and not starts:
         renew_eligibility(state)
         return
+    sealed = state.server.sealed_timeline
     match state.postgres.state:
         case PgState.PRIMARY:
             state.why = "election in progress: stopping PostgreSQL to vote from the WAL on disk"
@@ -59,13 +60,9 @@ def seal_and_vote(state: State, register: Register) -> None:
         case PgState.STANDBY if state.durable.stage is Stage.CLONE:
             state.why = "the data directory must be recloned; stopping PostgreSQL"
             request(state, Stop(immediate=True), preempt=True)
-        case PgState.STANDBY if state.server.sealed_timeline and not verify_timeline(
-            state, state.server.sealed_timeline
-        ):
-            state.why = (
-                "checking the timeline received from the cascading upstream "
-                f"{state.durable.relayed.name}"
-            )
+        case PgState.STANDBY if sealed and not verify_timeline(state, sealed):
+            cascade = state.durable.relayed.name
+            state.why = f"checking the timeline received from the cascading upstream {cascade}"
         case PgState.STANDBY if state.durable.promoting:
             state.why = "election in progress: stopping PostgreSQL to abort its promotion"
             request(state, Stop(immediate=True), preempt=True)
@@ -97,9 +94,8 @@ def seal_and_vote(state: State, register: Register) -> None:
 
 def try_elect_winner(state: State, register: Register) -> None:
     """Name the new primary once the votes suffice: the winner at once, the others in turn."""
-    cast = prefer_slots(
-        state, register, without_silent_primaries(state, register, votes(state, register))
-    )
+    cast = without_silent_primaries(state, register, votes(state, register))
+    cast = prefer_slots(state, register, cast)
     cast = prefer_replayed(state, register, cast)
     counted, waits = required_sync_sets(state, register, cast)
     winner = choose_winner(counted, cast)

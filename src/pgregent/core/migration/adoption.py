@@ -140,15 +140,15 @@ def check_scope(
     known = register or own.register
     if known is not None and (why := why_superseded(known, patroni)):
         raise Refused(why)
+    if register is None and own.register is not None:
+        raise Refused(
+            "this member belongs to a pgregent cluster whose register is missing from the "
+            "DCS: start the agents, which restore it"
+        )
     if in_force is None and own.register is not None:
         raise Refused(
             "this member's state directory belongs to a pgregent cluster that is no longer in "
             "the DCS: run `pgregent release` here first"
-            if register is not None
-            else (
-                "this member belongs to a pgregent cluster whose register is missing from the "
-                "DCS: start the agents, which restore it"
-            )
         )
     return in_force
 
@@ -256,9 +256,8 @@ def _check_last_primary(name: str, data: DataDir, patroni: PatroniState) -> None
         who = patroni.last_primary
         found = f"it is {who}" if who and who != name else "see `patronictl list` or `history`"
         raise Refused(f"the data directory is a standby's: adopt the primary first: {found}")
-    named = {
-        key: who for key, who in (("leader", patroni.leader), ("sync", patroni.primary)) if who
-    }
+    keys = {"leader": patroni.leader, "sync": patroni.primary}
+    named = {key: who for key, who in keys.items() if who}
     if not named:
         # The key `history` may show a promotion only after many commits.
         raise Refused(
@@ -339,8 +338,7 @@ def is_untouched(register: Register) -> bool:
     """Whether the register is still as an adoption wrote it: no agent has changed it."""
     if not register.terms or register.seq != register.round:
         return False
-    # After `pgregent dcs restore`, seq and round are equal, too, but the last term is a skipped
-    # one.
+    # `pgregent dcs restore` also leaves seq and round equal, but its last term is a skipped one.
     last = register.terms[-1]
     return (last.term, last.why) == (register.term, register.why)
 
@@ -377,8 +375,8 @@ def _superseded_message(before: str, patroni: PatroniState) -> str:
 def _past_terms(
     lineage: tuple[EndedTimeline, ...], history: tuple[EndedTimeline, ...]
 ) -> tuple[Term, ...]:
-    """The terms before the last one, so that WAL that ends in one of them is told from one that has
-    diverged. Their writers are names only: none of those incarnations is a member."""
+    """The terms before the last one, which distinguish WAL that ends in one of them from diverged
+    WAL. Their writers are names only: none of those incarnations is a member."""
     by_timeline = {ended.timeline: ended for ended in history}
     found: list[Term] = []
     before = EndedTimeline(0, 0)

@@ -65,9 +65,8 @@ class Missing:
 def missing_members(state: State, register: Register) -> tuple[Missing, ...]:
     """The members, known or named by the register, that do not answer. They may have more commits
     than is known, or still acknowledge some."""
-    names = {m.name for m in register.named} | {
-        n for n, p in state.peers.items() if p.record is not None
-    }
+    names = {m.name for m in register.named}
+    names |= {n for n, p in state.peers.items() if p.record is not None}
     silent = sorted(n for n in names - {state.me.name, ""} if _answering(state, n) is None)
     return tuple(_missing(state, name) for name in silent)
 
@@ -217,8 +216,7 @@ def _elect_self(state: State, register: Register, asked: AcceptLoss) -> None:
     if why := _why_not_best(state, register) or _objection(state, register):
         _cancel(state, why)
         return
-    left = state.register_seen_at + OBJECTION_TIME - state.now
-    if left > 0:
+    if state.register_seen_at + OBJECTION_TIME > state.now:
         state.why = (
             "failover with accepted loss: waiting in case a live primary cancels the election"
         )
@@ -232,10 +230,8 @@ def _why_not_best(state: State, register: Register) -> str:
     only_mine = replace(register, rules=(make_sync_set(state, state.me, ()),))
     best = choose_winner(only_mine, votes(state, register))
     if best is None:
-        return (
-            state.server.vote.reason
-            or "this member's WAL is on a timeline that no known primary wrote"
-        )
+        unknown = "this member's WAL is on a timeline that no known primary wrote"
+        return state.server.vote.reason or unknown
     return "" if best == state.me else f"{best.name} has more WAL: make {best.name} the primary"
 
 

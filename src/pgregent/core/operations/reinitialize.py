@@ -36,9 +36,8 @@ def _why_not_now(state: State, register: Register) -> str:
     if register.electing:
         return f"an election is in progress: {register.why}"
     if not primary_serves(state, register):
-        return (
-            f"cannot clone from the primary {register.primary.name}, which is not accepting writes"
-        )
+        name = register.primary.name
+        return f"cannot clone from the primary {name}, which is not accepting writes"
     if not can_be_spared(state, register):
         return (
             "commits or a failover may depend on this member's WAL: wait until the primary and "
@@ -55,30 +54,26 @@ def begin_reinitialize(state: State, from_leader: bool) -> None:
     # A restart may still be waiting to start the data directory that is replaced now.
     end_restart(state, "the member is being reinitialized")
     state.reinitializing, state.clone_failure = Reinitializing(state.now, from_leader), ""
-    state.announce(
-        "reinitialize", "reinitialization requested by the operator: cloning the primary"
-    )
+    why = "reinitialization requested by the operator: cloning the primary"
+    state.announce("reinitialize", why)
 
 
 def plan_reinitialize(state: State, register: Register) -> bool:
-    """Leave the sync set and stop PostgreSQL once the copy is complete; False while the member goes
-    on as usual. Its old data counts until it is replaced: an election, or the next agent, finds a
-    standby that was stopped."""
+    """Leave the sync set and stop PostgreSQL once the clone is complete; False while the member
+    continues as usual. Its old data counts until it is replaced: an election, or the next agent,
+    finds a standby that was stopped."""
     if (reinit := state.reinitializing) is None:
         return False
-    why = (
-        "the member was elected as the new primary"
-        if state.is_primary
-        else _why_not_now(state, register)
-    )
+    elected = "the member was elected as the new primary"
+    why = elected if state.is_primary else _why_not_now(state, register)
     if why and state.clone_in_progress is not None and not (state.is_primary or register.electing):
-        return False  # The copy may take hours, and goes on while the primary is not heard.
+        return False  # The clone may take hours, and continues while the primary is silent.
     if why:
         state.announce("refused", f"reinitialize: cancelled: {why}")
         state.reinitializing = None
         return False
     if state.postgres.state is not PgState.ABSENT and not ensure_clone(state, register):
-        # The member serves, votes and confirms commits until the copy is complete.
+        # The member serves, votes and confirms commits until the clone is complete.
         reinit.since = state.now
         return False
     if is_still_in_sync_set(state, register, reinit.since):

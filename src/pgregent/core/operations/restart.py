@@ -28,9 +28,8 @@ def restart_refusal(state: State) -> str:
     if register.electing:
         return f"an election is in progress: {register.why}"
     unusable = state.durable.stage is not Stage.NONE or isinstance(state.pg, Clone | Rewind)
-    if unusable or state.postgres.state not in _RESTARTABLE:
-        return f"not possible in this state: {state.why}"
-    if state.is_primary and state.running and not state.server.opened:
+    opening = state.is_primary and state.running and not state.server.opened
+    if unusable or opening or state.postgres.state not in _RESTARTABLE:
         return f"not possible in this state: {state.why}"
     return why_dcs_unavailable(state) if state.is_primary else ""
 
@@ -74,15 +73,13 @@ def _why_not_to_stop(state: State) -> str:
     """Why a primary is not stopped after all, though the checkpoint may be done; empty if it is."""
     if not state.is_primary or isinstance(state.pg, Stop):
         return ""
-    return (
-        why_dcs_unavailable(state)
-        if state.server.opened
-        else "the member was elected as the new primary"
-    )
+    if state.server.opened:
+        return why_dcs_unavailable(state)
+    return "the member was elected as the new primary"
 
 
 def end_restart(state: State, why: str) -> None:
-    """Give up the restart, if one is under way, because of `why`."""
+    """Cancel the restart, if one is in progress, because of `why`."""
     if state.restarting is not None:
         state.announce("refused", f"restart: cancelled: {why}")
         state.restarting = None

@@ -118,15 +118,13 @@ def _possible_candidates(state: State) -> list[Record]:
     register = state.register
     if register is None or not register.rules:
         return []
+    members = register.sync_set.members
     records = (state.recent_record(name) for name in sorted(state.peers))
     return [
         record
         for record in records
         if record is not None
-        and (
-            record.incarnation in register.sync_set.members
-            or _is_async_cascading(state, register, record)
-        )
+        and (record.incarnation in members or _is_async_cascading(state, register, record))
         and record.eligible
         and record.state is PgState.STANDBY
         and not record.leaving
@@ -186,7 +184,8 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
     named = state.recent_record(asked.candidate)
     if _has_to_join(state, register, asked.candidate):
         return slots_refusal(state, [named] if named else [])
-    able = [record.incarnation.name for record in _possible_candidates(state)]
+    possible = _possible_candidates(state)
+    able = [record.incarnation.name for record in possible]
     members = [m.name for m in register.sync_set.members]
     if asked.candidate and asked.candidate not in members + able:
         could = ", ".join(able) or "nobody"
@@ -195,9 +194,7 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
             "could take over"
         )
     if candidate(state, asked) is None:
-        others = [
-            r for r in _possible_candidates(state) if asked.candidate in ("", r.incarnation.name)
-        ]
+        others = [r for r in possible if asked.candidate in ("", r.incarnation.name)]
         if why := slots_refusal(state, [r for r in others if r.dcs_ok]):
             return why
         who = f"{asked.candidate} cannot" if asked.candidate else "no standby can"
@@ -222,9 +219,8 @@ def _has_to_join(state: State, register: Register, name: str) -> bool:
 def _lead_refusal(state: State, register: Register, asked: Switchover) -> str:
     """Why this member of a standby cluster does not hand over; empty if it does."""
     if not state.is_standby_leader:
-        return (
-            f"{state.me.name} is not the leader of this standby cluster, {register.primary.name} is"
-        )
+        leader = register.primary.name
+        return f"{state.me.name} is not the leader of this standby cluster, {leader} is"
     if asked.term or state.leaving is not None or state.settings.promotes:
         return f"not possible in this state: {state.why}"
     if state.switchover is not None:
@@ -251,8 +247,7 @@ def why_dcs_unavailable(state: State) -> str:
 
 def begin_switchover(state: State, asked: Switchover) -> None:
     """Begin the switchover, or announce why not."""
-    refusal = switchover_refusal(state, asked)
-    if refusal:
+    if refusal := switchover_refusal(state, asked):
         state.announce("refused", f"switchover: {refusal}")
         _note_end(state, refusal)
         return
@@ -271,19 +266,15 @@ def plan_switchover(state: State, switchover: SwitchingOver) -> bool:
     if register.electing:
         return end_switchover(state, "an election has started")
     stopping = isinstance(state.pg, Stop)
-    if (
-        state.postgres.state is PgState.PRIMARY
-        and not stopping
-        and (why := why_dcs_unavailable(state))
-    ):
+    serves = state.postgres.state is PgState.PRIMARY and not stopping
+    if serves and (why := why_dcs_unavailable(state)):
         return end_switchover(state, why)
     joins = not switchover.holding and _has_to_join(state, register, asked.candidate)
     match state.postgres.state:
         case PgState.PRIMARY if joins:
             if state.now - switchover.since > JOIN_LIMIT:
-                end_switchover(
-                    state, f"{asked.candidate} has not become a synchronous standby in time"
-                )
+                why = f"{asked.candidate} has not become a synchronous standby in time"
+                end_switchover(state, why)
             return False
         case PgState.PRIMARY if candidate(state) is not None or stopping:
             stop_to_hand_over(state, switchover, "switchover")
@@ -326,19 +317,16 @@ def _hand_over(state: State, register: Register, operation: Shutdown) -> bool:
     if postgres.disk_timeline == 0:
         return True
     target = candidate(state)
-    complete = (
-        postgres.clean and postgres.checkpoint_lsn and postgres.disk_timeline == register.term
-    )
-    if not complete or target is None:
+    complete = postgres.clean and postgres.checkpoint_lsn
+    if not complete or postgres.disk_timeline != register.term or target is None:
         return False
     state.why = f"waiting for {target.incarnation.name} to replay the shutdown checkpoint"
     if target.replay_lsn > postgres.checkpoint_lsn:
         if state.durable.handing != register.seq:
             # The write may take effect without an answer.
             state.durable = replace(state.durable, handing=register.seq)
-        write_register(
-            state, with_switchover(state, register, target.incarnation, postgres.checkpoint_lsn)
-        )
+        switched = with_switchover(state, register, target.incarnation, postgres.checkpoint_lsn)
+        write_register(state, switched)
     return True
 
 
