@@ -25,7 +25,16 @@ if TYPE_CHECKING:
     from pgregent.drill.run import Drill
 
 _EXIT_NOT_HEALTHY, _EXIT_LOST, _EXIT_INTERRUPTED = 1, 3, 130
-_COLUMNS = ("Fault", "Rounds", "Writes out", "95 %", "Worst", "Last time", "Whole again", "Errors")
+_COLUMNS = (
+    "Fault",
+    "Rounds",
+    "Write downtime",
+    "95 %",
+    "Worst",
+    "Last time",
+    "Recovered after",
+    "Errors",
+)
 
 
 @click.command("drill")
@@ -172,11 +181,11 @@ def _show_table(report: "Report") -> None:
         {
             "Fault": of_all.fault,
             "Rounds": of_all.rounds,
-            "Writes out": ms(of_all.outage_ms.median),
+            "Write downtime": ms(of_all.outage_ms.median),
             "95 %": ms(of_all.outage_ms.p95),
             "Worst": ms(of_all.outage_ms.worst),
             "Last time": ms(report.previous_median(of_all.fault)),
-            "Whole again": f"{of_all.whole_s.worst:5.1f} s",
+            "Recovered after": f"{of_all.whole_s.worst:5.1f} s",
             "Errors": of_all.errors,
         }
         for of_all in report.faults
