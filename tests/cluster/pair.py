@@ -240,7 +240,10 @@ class Pair(Nodes):
             return why
         statuses = filter(None, map(self.status, self.members))
         fates = [s["if_dies"][s["name"]] for s in statuses if s["name"] == s["primary"]]
-        return "" if any("would take over" in fate for fate in fates) else f"it would stop: {fates}"
+        # The comma excludes "no standby would take over from ...".
+        return (
+            "" if any("would take over," in fate for fate in fates) else f"it would stop: {fates}"
+        )
 
     def with_password(self, **changed: Any) -> str:
         """Return the connection string, changed."""

@@ -27,7 +27,8 @@ def cluster(bin_dir: Path) -> Iterator[Cluster]:
         options = [word for change in changes for word in ("-s", change)]
         done = found.cli("edit-config", *options, "--force", "-q")
         assert done.code == 0, done.message
-        wait_for("nobody is waited for", lambda: "no standby" in found.cli("why").out, timeout=20.0)
+        expected = "commits wait for no standby"
+        wait_for("asynchronous commits", lambda: expected in found.cli("why").out, timeout=20.0)
         yield found
 
 

@@ -51,7 +51,7 @@ def test_standbys_get_their_wal_where_their_tags_say(site: Site) -> None:
     assert "BACKUP FROM: primary" in (site.base / "n3/data/backup_label.old").read_text()
     assert (site.base / "archive/asked").read_text() == asked, "only pg_basebackup is to run"
     rebuilt = site.cli("reinit", "n4", "--wait", "--force")
-    assert "n4: rebuilt, and reads the archive, after " in rebuilt.out, rebuilt.message
+    assert "n4: rebuilt and restoring WAL from the archive after " in rebuilt.out, rebuilt.message
     site.wait_sql("n3", UPSTREAM, [(site.ports["n2"],)])
 
     site.kill("n2")  # The one that streamed from it turns to the primary.

@@ -318,19 +318,19 @@ def test_reload_says_what_became_of_it(cluster: Cluster) -> None:
         file.write_text(f"{kept}tags: {{zone: b}}\nnamespace: /elsewhere\n")
         done = cluster.cli("reload", name, "--force")
         assert done.code == 0, done.message
-        said = [f"{name}: its file was read again"]
-        said.append("  namespace was changed: restart the agent to use it")
+        said = [f"{name}: configuration reloaded"]
+        said.append("  namespace has changed; restart the agent to apply it")
         assert done.out.splitlines() == said
         (row,) = [row for row in cluster.listed() if row["Member"] == name]
         assert row["Tags"] == {"zone": "b"}
         file.write_text("scope: [")
         done = cluster.cli("reload", "-r", "replica", "--force")
         assert (done.code, f"failed: {name}: {file}:1: not valid YAML" in done.err) == (1, True)
-        assert done.out == f"{other}: its file was read again\n"
+        assert done.out == f"{other}: configuration reloaded\n"
     finally:
         file.write_text(kept)
     done = cluster.cli("reload", row["Cluster"], "--force")
-    assert (done.code, done.out.count("its file was read again")) == (0, 3)
+    assert (done.code, done.out.count("configuration reloaded")) == (0, 3)
 
 
 def test_failover_and_switchover_tell_their_steps(cluster: Cluster) -> None:
@@ -340,11 +340,12 @@ def test_failover_and_switchover_tell_their_steps(cluster: Cluster) -> None:
     assert done.code == 0, done.message
     assert f"Successfully failed over to {candidate!r} after " in done.out
     seconds = [float(line.split()[0]) for line in done.out.splitlines()[:-1]]
-    steps = [line.split()[2] for line in done.out.splitlines()[:-1]]
+    steps = [line.split(maxsplit=2)[2] for line in done.out.splitlines()[:-1]]
     assert seconds == sorted(seconds)
-    assert steps[0] == "requested"
-    assert set(steps[1:-2]) <= {"begun:", "no"}  # "no writes: …"
-    assert steps[-2:] == ["new", "serves:"]  # "new primary: …"
+    assert steps[0] == f"switchover requested from {primary}"
+    assert {step.partition(":")[0] for step in steps[1:-2]} <= {"in progress", "write downtime"}
+    assert steps[-2].startswith(f"new primary: {candidate} for term ")
+    assert steps[-1] == f"{candidate} accepts writes"
     assert cluster.wait_healthy() == candidate
     file = cluster.dir / "nodes" / other / "agent.yml"
     arguments = ("--leader", candidate, "--candidate", primary, "--force")
@@ -357,8 +358,8 @@ def test_top_shows_the_cluster_and_its_last_outage(cluster: Cluster) -> None:
     assert cluster.cli("switchover", "--force", timeout=90).code == 0
     primary = cluster.wait_healthy()
     shown = cluster.cli("top").out
-    assert f"{primary} takes writes" in shown
-    assert f" ms until {primary} took them" in shown
+    assert f"{primary} accepts writes" in shown
+    assert f" ms; {primary} became the primary" in shown
     assert "committed " in shown
 
 
@@ -369,7 +370,7 @@ def test_top_gives_the_terminal_back(cluster: Cluster) -> None:
     top = subprocess.Popen(command, env=environ, stdout=terminal, stderr=terminal)
     os.close(terminal)  # Else reading would hang once `top` has ended.
     try:
-        read_until(controller, b"takes writes")
+        read_until(controller, b"accepts writes")
         top.send_signal(signal.SIGINT)
         shown = read_until(controller, LEFT)
         assert top.wait(30) == 0, shown
@@ -410,7 +411,7 @@ def test_restart_keeps_the_primary_and_tells_its_steps(cluster: Cluster) -> None
     done = cluster.cli("restart", primary, "--force", timeout=60)
     assert done.code == 0, done.message
     lines = done.out.splitlines()
-    assert lines[0] == f"{primary}: requested"
+    assert lines[0] == f"{primary}: restart requested"
     assert lines[-1].startswith(f"{primary}: restarted after ")
     assert started(cluster)[primary] != before[primary]
     assert cluster.wait_healthy() == primary
@@ -492,7 +493,7 @@ def test_reinit_makes_a_standby_anew(cluster: Cluster) -> None:
     assert_refused(cluster.cli("reinit", "--force"), "MEMBER: missing")
     done = cluster.cli("reinit", name, "--force", "--wait", timeout=60)
     assert done.code == 0, done.message
-    assert f"{name}: rebuilt, and streams, after " in done.out
+    assert f"{name}: rebuilt and streaming after " in done.out
     assert data.stat().st_ino != before
     assert cluster.wait_healthy() == primary
 
@@ -510,7 +511,7 @@ def test_pause_and_resume(cluster: Cluster) -> None:
     assert cluster.wait_healthy() == primary
     # PostgreSQL's fast shutdown, as by pg_ctl.
     send([cluster.postmaster(primary)], signal.SIGINT)
-    said = "the cluster is paused: its PostgreSQL stays as it is"
+    said = "the cluster is paused: PostgreSQL stays stopped"
     wait_for("it is left alone", lambda: said in cluster.cli("list").out, timeout=20, every=0.5)
     done = cluster.cli("restart", primary, "--force", timeout=60)
     assert done.code == 0, done.message

@@ -136,13 +136,13 @@ def schema(cluster: Cluster) -> Iterator[None]:
 def test_a_schema_of_another_making_or_another_drill_is_left_alone(cluster: Cluster) -> None:
     done = cluster.cli("drill", "--fault", "postgres")
     assert (done.code, done.out) == (2, "")
-    assert "has a schema pgregent_drill that no drill made: rename that schema" in done.err
+    assert "schema pgregent_drill exists and was not created by a drill: rename it" in done.err
     assert query(cluster, "SELECT mine FROM pgregent_drill.written") == []
     query(cluster, f"COMMENT ON SCHEMA pgregent_drill IS '{MARK}'")
     with psycopg.connect(cluster.dsn, application_name=APPLICATION):
         done = cluster.cli("drill", "--fault", "postgres")
     assert (done.code, done.out) == (2, "")
-    assert "another drill writes to this cluster" in done.err
+    assert "another drill is running on this cluster" in done.err
 
 
 @pytest.mark.usefixtures("schema")
@@ -156,7 +156,7 @@ def test_agents_hit_their_own_members_only_if_their_files_allow_that(cluster: Cl
     command = ("drill", "-c", str(files[0]), "--fault", "postgres")
     done = run_cli(*command)
     assert (done.code, done.out) == (2, "")
-    assert "n1, n2, n3 do not allow" in done.err
+    assert "drills are not enabled on n1, n2, n3;" in done.err
     assert cluster.postmaster(primary) == postmaster
     for file in files:
         file.write_text(file.read_text().replace("\npgregent:\n", "\npgregent:\n  drill: true\n"))

@@ -109,7 +109,7 @@ def test_a_commit_that_no_standby_has(version: int, plain: PlainCluster) -> None
                 conn.execute("INSERT INTO t VALUES (2)")
                 if version < 17:
                     wait_for("the second row", lambda: 2 in rows(), timeout=30)
-                    assert "get commits before the standbys" in cluster.cli("why").out
+                    assert "receive commits before the standbys" in cluster.cli("why").out
                 else:
                     wait_for("a waiting walsender", lambda: conn.execute(held).rowcount, timeout=30)
                 kill_node(cluster, old)

@@ -48,7 +48,7 @@ def test_a_member_is_taken_out_for_good_and_comes_back(pair: Pair) -> None:
         return done[-1].code == 0
 
     wait_for("it is taken out", removed, timeout=ASK_AGAIN, every=1.0)
-    assert f"{gone}: no member any more" in done[-1].out
+    assert f"{gone}: removed after " in done[-1].out
     rows = json.loads(pair.cli_of(primary, "list", "-f", "json").out)
     assert [row["Member"] for row in rows] == [primary]
     slots = "SELECT count(*) FROM pg_replication_slots"
@@ -62,7 +62,7 @@ def test_the_way_out(pair: Pair) -> None:
     (new,) = pair.standbys()
     execute(pair, old, "CREATE TABLE kept (n int)")
     refused = pair.cli_of(new, "failover", "--candidate", new, "--accept-loss", "--force")
-    assert refused.code == 2 and f"{old}'s agent answers" in refused.err, refused.message
+    assert refused.code == 2 and f"the agent of {old} is running" in refused.err, refused.message
 
     kill_node(pair, new)
     # It returns when the primary has gone on alone.
@@ -75,11 +75,11 @@ def test_the_way_out(pair: Pair) -> None:
     def looked() -> bool:
         # Nobody answers the question: nothing is begun.
         said.append(pair.cli_of(new, "failover", "--candidate", new, "--accept-loss"))
-        return said[-1].code == 1 and "may this be lost?" in said[-1].out
+        return said[-1].code == 1 and "Accept the loss?" in said[-1].out
 
     wait_for("the loss is shown", looked, timeout=ASK_AGAIN, every=1.0)
-    assert f"{old} does not answer: when it was last heard" in said[-1].out
-    assert f"under the rule of {old}: the primary alone" in said[-1].out
+    assert f"{old} does not answer: at its last report" in said[-1].out
+    assert f"the synchronous standbys of {old}: the primary alone" in said[-1].out
     assert pair.writable([new]) == []
 
     [page] = [b for b in blocks(DOCS / "operations.md") if "--accept-loss" in b.text]

@@ -350,6 +350,6 @@ def test_no_agent_starts_beside_patroni(patronis: Patronis) -> None:
     file.chmod(0o600)
     done = _run(*COMMAND, "agent", str(file))
     assert done.code == 2, done.message
-    assert "/service/other: found Patroni running there (p1), expected" in done.err
+    assert "Patroni is running under the DCS key /service/other (p1); stop" in done.err
     assert "Traceback" not in done.err
     assert not (folder / name).exists()

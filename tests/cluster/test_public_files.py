@@ -170,7 +170,8 @@ class Described:
                 status = json.loads(answer.read())
         except OSError:
             return False
-        return "would take over" in status["if_dies"].get(status["primary"], "")
+        # The comma excludes "no standby would take over from ...".
+        return "would take over," in status["if_dies"].get(status["primary"], "")
 
     def kill_primary(self) -> Path:
         """Kill the postmaster to which clients write; returns its data directory."""

@@ -289,12 +289,14 @@ def test_a_reload_takes_the_file(secured: Secured) -> None:
     secured.write("n2", namespace="/elsewhere")
     os.kill(secured.agents["n2"].pid, signal.SIGHUP)
     until("the tags are gone", lambda: "tags" not in secured.document("n2", "/patroni"))
-    until("it is said", lambda: "the configuration was read again" in secured.log("n2"))
-    assert secured.log("n2").count("was read again") == 1, "the first time only errors were logged"
-    assert "namespace was changed: restart the agent to use it" in secured.log("n2")
+    until("it is said", lambda: "reloaded the configuration" in secured.log("n2"))
+    assert secured.log("n2").count("reloaded the configuration") == 1, (
+        "the first reload logs only errors"
+    )
+    assert "namespace has changed; restart the agent to apply it" in secured.log("n2")
     (secured.base / "n2.yml").write_text("scope: [")
     assert secured.change("n2", "POST", "/reload", {})[0] == 202
-    until("it is refused", lambda: "the configuration stays as it was" in secured.log("n2"))
+    until("it is refused", lambda: "configuration, keeping the previous one" in secured.log("n2"))
     secured.write("n2")
     until("the cluster is whole", secured.whole)
 

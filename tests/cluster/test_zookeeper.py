@@ -139,10 +139,10 @@ def test_zookeeper_stopped_while_clients_write(trials: Trials[Pair]) -> None:
                 assert listed.code == 0, listed.message
                 rows = {row["Member"]: row["State"] for row in json.loads(listed.out)}
                 assert rows == {trial.primary: "running", trial.standbys[0]: "streaming"}
-            alone = "nobody could take over"
+            alone = "no standby could take over"
             wait_for("it is noticed", lambda: alone in explained(pair), timeout=30, every=0.5)
             refused = pair.cli("switchover", "--force")
-            assert (refused.code, "the DCS does not answer" in refused.err) == (2, True)
+            assert (refused.code, "the DCS is unavailable" in refused.err) == (2, True)
             # The fault is this long: not a wait for anything.
             time.sleep(max(0.0, stopped + ZOOKEEPER_OUTAGE - time.monotonic()))
             pair.zookeeper.start()
@@ -210,7 +210,7 @@ def test_zookeeper_emptied_while_the_needed_standby_is_down(trials: Trials[Pair]
             pair.zookeeper.kill()
             kill_node(pair, standby)
             empty_zookeeper(pair)
-            waits = f"waiting for {standby}, who could have elected another primary"
+            waits = f"waiting for {standby}, which could have elected another primary"
             said = lambda: waits in explained(pair)  # noqa: E731
             wait_for("it says what it waits for", said, timeout=30, every=0.5)
             assert waits in pair.cli_of(trial.primary, "list").out
@@ -219,7 +219,7 @@ def test_zookeeper_emptied_while_the_needed_standby_is_down(trials: Trials[Pair]
             assert shown.code == 2, shown.message
             assert f"primary {trial.primary}" in shown.out
             assert waits in shown.out
-            assert f"what can be lost: commits that only {standby}" in shown.out
+            assert f"possible data loss: commits that exist only on {standby}" in shown.out
             assert "nothing was changed" in shown.err
             with operator(pair.zookeeper.host) as client:
                 assert client.exists(REGISTER) is None  # pyright: ignore[reportUnknownMemberType]
@@ -297,7 +297,9 @@ def test_a_switchover_with_another_password_is_refused(
         other.write_text(text.replace("password: rep-pass", "password: another"))
         done = run_cli("switchover", "-c", str(other), "--force")
         assert done.code == 2, done.message
-        assert "is this the file of another cluster, or another password?" in done.err
-        assert "another" not in done.err.replace("another cluster, or another password", "")
+        assert (
+            "check that the file belongs to this cluster and has its current password" in done.err
+        )
+        assert "another" not in done.err, "the password is not printed"
         assert pair.wait_healthy() == trial.primary
         assert not trial.events("switchover")

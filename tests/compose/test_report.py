@@ -112,7 +112,7 @@ def test_down_and_up_keeps_everything(report: Project) -> None:
     assert query(MASTER, "SELECT system_identifier FROM pg_control_system()") == identifier
     until("and so is the standby", lambda: query(SLAVE, "SELECT count(*) FROM users"))
     assert query(SLAVE, "SELECT system_identifier FROM pg_control_system()") == identifier
-    assert "written again from the copies" in report("logs", "--no-color")
+    assert "restored from the members' copies" in report("logs", "--no-color")
     assert "aside" not in run("docker", "exec", "pg-master", "ls", "/var/lib/postgresql/data")
     assert "aside" not in run("docker", "exec", "pg-slave", "ls", "/var/lib/postgresql/data")
 

@@ -86,7 +86,7 @@ def test_switchover_from_a_third_container(two: Project) -> None:
 def test_a_refused_switchover_says_why(two: Project) -> None:
     asked = "pgregent switchover -c /postgres0.yml --candidate nobody --force"
     said = run("docker", "exec", THIRD, "sh", "-c", f"{asked} 2>&1; echo $?")
-    assert "nobody does not have all commits" in said
+    assert "nobody is not a synchronous standby" in said
     assert said.endswith("2\n")
 
 
@@ -100,4 +100,4 @@ def test_who_had_diverged_was_rewound(two: Project) -> None:
     lines = two("logs", "--no-color", "pg-master", "pg-slave").splitlines()
     assert any("rejoin" in line and "rewind from" in line for line in lines)
     assert not any("rewind: pg_rewind failed" in line for line in lines)
-    assert not any("cannot be used: clone" in line for line in lines)
+    assert not any("is unusable; running clone" in line for line in lines)

@@ -103,7 +103,7 @@ def give_back(pair: PatroniPair, primary: str, standby: str) -> None:
     done(pair, "release", primary)
     forgotten = pair.ours("agent", standby)
     assert forgotten.code == 2, forgotten.message
-    assert "was given back to Patroni" in forgotten.err
+    assert "was released to Patroni" in forgotten.err
     done(pair, "release", standby)
     for name in (primary, standby):
         left = [p for p in pair.members[name].data_dir.iterdir() if "pgregent" in p.name]

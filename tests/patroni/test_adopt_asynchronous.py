@@ -31,13 +31,13 @@ def check_warns_of_lag(site: Site) -> None:
     """`adopt --check` on the primary b1, before and while all standbys receive nothing."""
     checked = site.on_host("b1", "adopt", "--check")
     assert "maximum_lag_on_failover (1048576 bytes)" in checked.out, checked.message
-    assert "none would take over" not in checked.out
+    assert "none could be promoted" not in checked.out
     senders = [pid for (pid,) in site.sql("b1", "SELECT pid FROM pg_stat_replication")]
     try:
         for pid in senders:
             os.kill(pid, signal.SIGSTOP)
         site.sql("b1", "CREATE TABLE bulk AS SELECT generate_series(1, 50000)")
-        assert "none would take over" in site.on_host("b1", "adopt", "--check").out
+        assert "none could be promoted" in site.on_host("b1", "adopt", "--check").out
     finally:
         for pid in senders:
             os.kill(pid, signal.SIGCONT)
@@ -51,7 +51,7 @@ def beside_a_patroni(site: Site, etcd: EtcdServer, primary: str) -> str:
     site.start_patroni(left)
     site.wait_sql(left, "SELECT status FROM pg_stat_wal_receiver", [("streaming",)])
     wait_for(
-        "it is told", lambda: f"runs in this scope as {left}: stop it" in site.tail(), timeout=30
+        "it is told", lambda: f"running in this scope as {left}; stop it" in site.tail(), timeout=30
     )
     site.kill(primary)
     site.wait_for("/primary", other)

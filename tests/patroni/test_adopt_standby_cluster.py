@@ -64,7 +64,7 @@ def test_patroni_promoted_it_meanwhile(bin_dir: Path, tmp_path: Path) -> None:
             wait_for("its keys go", lambda: not any(value(etcd, key) for key in gone), timeout=60)
             for command in ("adopt", "agent"):
                 refused = second.on_host("b1", command)
-                assert refused.code == 2 and "by its keys b2 was made the primary" in refused.err
+                assert refused.code == 2 and "it has promoted b2 since" in refused.err
         finally:
             etcd.kill()
 
@@ -102,7 +102,7 @@ def test_over_and_back(bin_dir: Path, tmp_path: Path) -> None:
             for name in second.names:
                 second.stop(name)
             for name in second.names:
-                assert f"{name} is given back" in done(second, "release", name)
+                assert f"{name} is released to Patroni" in done(second, "release", name)
             second.start_patroni("b1")
             second.wait_for("/standby-leader", "b1")
             second.start_patroni("b2")

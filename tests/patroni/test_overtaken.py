@@ -39,7 +39,7 @@ def test_what_patroni_acknowledged_is_not_given_up(pair: PatroniPair) -> None:
     for name in (first, second):
         refused = pair.ours("agent", name)
         assert refused.code == 2, refused.message
-        assert f"by its keys {second} was made the primary since" in refused.err
+        assert f"it has promoted {second} since" in refused.err
     done(pair, "release", second)
     done(pair, "release", first)
     done(pair, "adopt", second)

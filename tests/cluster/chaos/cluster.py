@@ -230,7 +230,8 @@ class ChaosCluster(Nodes):
         if (rule["k"], len(best["members"])) != (k, len(self.names)):
             return f"not the rule that was asked for: {rule}"
         sentence = str(best["if_dies"][best["primary"]])
-        return "" if "would take over" in sentence else sentence
+        # The comma excludes "no standby would take over from ...".
+        return "" if "would take over," in sentence else sentence
 
     async def wait_redundant(self, timeout: float) -> str:
         """Wait until the cluster is whole, restarting what ends; return the primary."""

@@ -109,7 +109,8 @@ class DcsRefusesWrites(_Dcs):
         where = self.cluster.net.hosts[self.leader()].address, f"/service/{SCOPE}/pgregent"
         self.undo.callback(refuses, *where, False)
         refuses(*where, True)
-        wait_for("`why` says so", lambda: "no writes" in self.cluster.cli("why").out, timeout=30)
+        expected = "writes to the DCS fail"
+        wait_for("`why` reports it", lambda: expected in self.cluster.cli("why").out, timeout=30)
 
 
 class AlterSystem(Nemesis):
