@@ -124,7 +124,7 @@ class Cluster(Nodes):
         return make_conninfo(**{**parts, **changed})
 
     def logs(self) -> Iterable[Path]:
-        """Return the files that tell what happened."""
+        """Return the log files."""
         nodes = sorted(self.dir.glob("nodes/*/log/*")) + sorted(self.dir.glob("nodes/*/log"))
         return [self.base / "up.stderr", *nodes, *sorted(self.dir.glob("*.log"))]
 

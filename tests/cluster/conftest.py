@@ -25,7 +25,7 @@ def keeper(request: pytest.FixtureRequest, bin_dir: Path) -> Iterator[Keeper]:
 
 @pytest.fixture
 def trials(keeper: Keeper) -> Trials:
-    """The module's cluster, whole, with the history of what was written to it."""
+    """The module's healthy cluster, with the history of what was written to it."""
     return keeper.trials()
 
 

@@ -1,4 +1,4 @@
-"""A cluster whose members run different releases, each started by hand as by a service manager."""
+"""A cluster whose members run different releases, each started manually as by a service manager."""
 
 import os
 import signal

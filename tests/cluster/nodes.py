@@ -165,7 +165,7 @@ class Nodes(ABC):
 
     @abstractmethod
     def logs(self) -> Iterable[Path]:
-        """Return the files that tell what happened."""
+        """Return the log files."""
 
     def other_entries(self) -> dict[str, str]:
         """Return connection strings through further entry points, by their names."""
@@ -247,7 +247,7 @@ class Nodes(ABC):
             return {}
 
     def unhealthy(self) -> str:
-        """Return why the cluster is not whole, or "".
+        """Return why the cluster is not healthy, or "".
 
         Each agent is asked how all members are, and each server, since agents notice a fault a
         moment later. Commands are left out: to start them again and again slows down what is waited
@@ -299,8 +299,8 @@ class Nodes(ABC):
         texts: list[str] = []
         for log in filter(Path.is_file, self.logs()):
             text = log.read_text(errors="replace").splitlines()
-            told = [line for line in text if not any(noise in line for noise in _NOISE)]
-            texts += [f"--- {log.relative_to(self.base)}", *told[-lines:]]
+            output = [line for line in text if not any(noise in line for noise in _NOISE)]
+            texts += [f"--- {log.relative_to(self.base)}", *output[-lines:]]
         events = [json.dumps(e.body) for stream in self._streams for e in stream.since()]
         return "\n".join([*texts, "--- last events", *events[-2 * lines :]])
 

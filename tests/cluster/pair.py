@@ -207,7 +207,7 @@ class Pair(Nodes):
         return {GATE: self._dsn(self._others[2])} if self._with_gate else {}
 
     def cli(self, *arguments: str, timeout: float = 30.0) -> Finished:
-        """Run a command from outside: it is told the first member's file (`-c`)."""
+        """Run a command from outside: it gets the first member's file (`-c`)."""
         return self.cli_of(next(iter(self.files)), *arguments, timeout=timeout)
 
     def cli_of(
@@ -235,7 +235,7 @@ class Pair(Nodes):
         return belonging_to(self.base / "nodes" / name)
 
     def unhealthy(self) -> str:
-        """Return why the cluster is not whole, or ""; whole is who would survive its primary."""
+        """Return why the cluster is not healthy, or ""; it must be able to fail over."""
         if why := super().unhealthy():
             return why
         statuses = filter(None, map(self.status, self.members))
@@ -250,7 +250,7 @@ class Pair(Nodes):
         return make_conninfo(self.dsn, **changed)
 
     def logs(self) -> Iterable[Path]:
-        """Return the files that tell what happened."""
+        """Return the log files."""
         patterns = ("*.log", "nodes/*/*.log", "nodes/*/log/*")
         return [log for pattern in patterns for log in sorted(self.base.glob(pattern))]
 

@@ -1,4 +1,4 @@
-"""Plain PostgreSQL, started by hand: for the floor of the benchmark and for the harness's tests."""
+"""Plain PostgreSQL without pgregent: for the floor of the benchmark and the harness's tests."""
 
 import os
 import secrets
@@ -195,7 +195,7 @@ def reap() -> None:
 
 
 class PlainCluster:
-    """A primary and standbys under ANY 1, set up by hand. Use as a context manager."""
+    """A primary and standbys under ANY 1, set up manually. Use as a context manager."""
 
     def __init__(self, bin_dir: Path, nodes: int = 3) -> None:
         self.root = make_directory("pgregent-plain-")

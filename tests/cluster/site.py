@@ -125,7 +125,7 @@ class Site:
         self._agents[name].wait(10)
 
     def stop(self, name: str) -> None:
-        """End a member's agent in good order, and PostgreSQL with it."""
+        """Stop a member's agent cleanly, and PostgreSQL with it."""
         self._agents[name].send_signal(signal.SIGTERM)
         self._agents[name].wait(WITHIN_S)
 

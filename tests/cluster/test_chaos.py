@@ -93,7 +93,7 @@ def arrives(network: net.Net, sender: str, receiver: str) -> bool:
 
 
 @pytest.mark.needs("namespaces")
-def test_a_cut_is_one_way_and_mends(network: net.Net) -> None:
+def test_a_cut_is_one_way_and_heals(network: net.Net) -> None:
     assert arrives(network, "a", "b")
     network.cut("a", "b")
     assert not arrives(network, "a", "b")
@@ -230,8 +230,8 @@ def test_the_longest_silence_is_the_one_after_the_fault() -> None:
 
 
 ONE, TWO = Incarnation("n1", "1"), Incarnation("n2", "2")
-RULE, WIDER = SyncSet(ONE, 0, ()), SyncSet(ONE, 1, (TWO,))
-REGISTER = Register(7, 3, 1, ONE, (RULE,), False, "42", (Term(1, ONE, 0, 0),))
+SYNC_SET, WIDER = SyncSet(ONE, 0, ()), SyncSet(ONE, 1, (TWO,))
+REGISTER = Register(7, 3, 1, ONE, (SYNC_SET,), False, "42", (Term(1, ONE, 0, 0),))
 
 
 @pytest.mark.parametrize(
@@ -239,8 +239,8 @@ REGISTER = Register(7, 3, 1, ONE, (RULE,), False, "42", (Term(1, ONE, 0, 0),))
     [
         (REGISTER, replace(REGISTER, electing=True, round=4), "electing"),
         (REGISTER, replace(REGISTER, term=2), "appoint"),
-        (REGISTER, replace(REGISTER, rules=(RULE, WIDER)), "append"),
-        (replace(REGISTER, rules=(RULE, WIDER)), replace(REGISTER, rules=(WIDER,)), "drop"),
+        (REGISTER, replace(REGISTER, rules=(SYNC_SET, WIDER)), "append"),
+        (replace(REGISTER, rules=(SYNC_SET, WIDER)), replace(REGISTER, rules=(WIDER,)), "drop"),
         (replace(REGISTER, electing=True), REGISTER, "back"),
         (REGISTER, replace(REGISTER, seq=8), ""),
         (None, REGISTER, "appoint"),

@@ -162,7 +162,7 @@ def test_serial_executions_are_accepted_and_their_mutants_are_not(seed: int) -> 
     assert not_serializable(planted, final), "what failed is there"
 
 
-def test_a_cycle_is_told_with_its_way() -> None:
+def test_a_cycle_is_reported_with_its_path() -> None:
     history, final, _ = WRONG["G2: write skew"]
     (found,) = not_serializable(history, final)
     assert "T0 -rw-> T1 -rw-> T0" in found

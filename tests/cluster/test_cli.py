@@ -309,7 +309,7 @@ def test_edit_config_refuses_what_postgresql_would_not_start_with(cluster: Clust
     assert stored(cluster) == before
 
 
-def test_reload_says_what_became_of_it(cluster: Cluster) -> None:
+def test_reload_reports_each_agents_result(cluster: Cluster) -> None:
     as_the_manual_says(cluster, "pgregent reload --force")
     name, other = cluster.standbys()
     file = cluster.dir / "nodes" / name / "agent.yml"
@@ -333,7 +333,7 @@ def test_reload_says_what_became_of_it(cluster: Cluster) -> None:
     assert (done.code, done.out.count("configuration reloaded")) == (0, 3)
 
 
-def test_failover_and_switchover_tell_their_steps(cluster: Cluster) -> None:
+def test_failover_and_switchover_print_their_steps(cluster: Cluster) -> None:
     primary, (candidate, other) = cluster.primary(), cluster.standbys()
     assert_refused(cluster.cli("failover", "--force", "--candidate", "n9"), "n9")
     done = cluster.cli("failover", "--force", "--candidate", candidate, timeout=90)
@@ -363,7 +363,7 @@ def test_top_shows_the_cluster_and_its_last_outage(cluster: Cluster) -> None:
     assert "committed " in shown
 
 
-def test_top_gives_the_terminal_back(cluster: Cluster) -> None:
+def test_top_restores_the_terminal(cluster: Cluster) -> None:
     controller, terminal = os.openpty()
     command = (*COMMAND, "top", "-d", str(cluster.dir))
     environ = clean_environment(TERM="xterm", LINES="40", COLUMNS="120")
@@ -400,7 +400,7 @@ def started(cluster: Cluster) -> dict[str, str]:
     return found
 
 
-def test_restart_keeps_the_primary_and_tells_its_steps(cluster: Cluster) -> None:
+def test_restart_keeps_the_primary_and_prints_its_steps(cluster: Cluster) -> None:
     primary, standbys = cluster.primary(), cluster.standbys()
     before, mark = started(cluster), cluster.events.mark()
     as_the_manual_says(cluster, "pgregent restart --pg-version 15.13 --force")
@@ -461,7 +461,7 @@ def restarted(cluster: Cluster, before: dict[str, str]) -> set[str]:
 
 
 @pytest.mark.postgresql(15)  # Too long for `make test`.
-def test_restart_is_of_those_where_parameters_wait_for_it(cluster: Cluster) -> None:
+def test_restart_pending_restarts_only_members_that_need_it(cluster: Cluster) -> None:
     before = started(cluster)
     name = cluster.standbys()[0]
     assert "There is no member to restart" in cluster.cli("restart", "--pending", "--force").out
@@ -485,7 +485,7 @@ def test_restart_is_of_those_where_parameters_wait_for_it(cluster: Cluster) -> N
     assert "There is no member to restart" in cluster.cli("restart", "--pending", "--force").out
 
 
-def test_reinit_makes_a_standby_anew(cluster: Cluster) -> None:
+def test_reinit_reclones_a_standby(cluster: Cluster) -> None:
     primary, (name, _) = cluster.primary(), cluster.standbys()
     data = cluster.dir / "nodes" / name / "data"
     before = data.stat().st_ino
@@ -501,7 +501,7 @@ def test_reinit_makes_a_standby_anew(cluster: Cluster) -> None:
 @pytest.mark.postgresql(15)  # Too long for `make test`.
 def test_pause_and_resume(cluster: Cluster) -> None:
     """A primary that crashes meanwhile is started in its place; one that is shut down stays down,
-    and nobody succeeds it until the end of the pause."""
+    and there is no failover until the cluster is resumed."""
     primary, mark = cluster.primary(), cluster.events.mark()
     as_the_manual_says(cluster, "pgregent pause --wait")
     assert_refused(cluster.cli("pause"), "already paused")

@@ -84,9 +84,7 @@ def test_two_killed_primaries_lose_nothing(cluster: Cluster) -> None:
     assert schemas(cluster) == []
 
 
-def test_a_row_that_vanishes_is_told(
-    cluster: Cluster, started: list[subprocess.Popen[str]]
-) -> None:
+def test_a_lost_row_is_reported(cluster: Cluster, started: list[subprocess.Popen[str]]) -> None:
     drill = start(cluster, started, "dcs")
 
     def deleted() -> bool:
@@ -133,7 +131,7 @@ def schema(cluster: Cluster) -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("schema")
-def test_a_schema_of_another_making_or_another_drill_is_left_alone(cluster: Cluster) -> None:
+def test_a_foreign_schema_or_another_drill_is_left_alone(cluster: Cluster) -> None:
     done = cluster.cli("drill", "--fault", "postgres")
     assert (done.code, done.out) == (2, "")
     assert "schema pgregent_drill exists and was not created by a drill: rename it" in done.err
@@ -163,10 +161,10 @@ def test_agents_hit_their_own_members_only_if_their_files_allow_that(cluster: Cl
     assert cluster.cli("reload", "--force").code == 0
     entry = conninfo_to_dict(cluster.with_password())
     names = {"host": "PGHOST", "port": "PGPORT", "user": "PGUSER", "password": "PGPASSWORD"}
-    told = {variable: str(entry[name]) for name, variable in names.items()}
+    output = {variable: str(entry[name]) for name, variable in names.items()}
     drilled = subprocess.run(
         [*COMMAND, *command],
-        env=clean_environment(**told, PGDATABASE="app"),
+        env=clean_environment(**output, PGDATABASE="app"),
         cwd=cluster.base,
         capture_output=True,
         text=True,

@@ -67,7 +67,7 @@ def test_etcd_frozen_then_empty_under_a_running_cluster(trials: Trials[EtcdPair]
         pair.etcd.wait_ready()
         pair.events.wait(lambda e: e.name == "dcs_restored", 30.0, trial.mark, "dcs_restored")
         trial.wait_writes(time.monotonic())
-        assert not trial.not_acknowledged(), "who holds the office goes on"
+        assert not trial.not_acknowledged(), "the primary keeps accepting writes"
         assert trial.outage(away).gap < NOISE
         assert pair.wait_healthy() == trial.primary
 
@@ -80,6 +80,6 @@ def test_commands_find_the_members_in_etcd(trials: Trials[EtcdPair]) -> None:
         file = pair.base / "operator.yml"
         file.write_text(text.replace(own, f"127.0.0.1:{free_port()}").replace(name, "operator"))
         for command in ("list", "why"):
-            told = run_cli(command, "-c", str(file))
-            assert told.code == 0, told.message
-            assert all(member in told.out for member in pair.members)
+            output = run_cli(command, "-c", str(file))
+            assert output.code == 0, output.message
+            assert all(member in output.out for member in pair.members)

@@ -190,7 +190,7 @@ def test_a_cluster_leaves_no_process_and_no_directory(bin_dir: Path) -> None:
     assert not belonging_to(base)
 
 
-def test_an_up_that_dies_is_reported_with_its_last_words(bin_dir: Path) -> None:
+def test_an_up_that_dies_is_reported_with_its_last_output(bin_dir: Path) -> None:
     script = "import sys; sys.exit('the port is taken')"
     with (
         pytest.raises(AssertionError, match="the port is taken"),

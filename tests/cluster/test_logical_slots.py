@@ -184,9 +184,9 @@ def subscriber_log(plain: PlainCluster) -> str:
 
 def _slot(cluster: Cluster) -> str:
     """What each member says of the slot."""
-    told: list[str] = []
+    output: list[str] = []
     for name in cluster.members:
         with psycopg.connect(cluster.superuser(name), connect_timeout=5) as conn:
             found = conn.execute("SELECT to_jsonb(s) FROM pg_replication_slots s").fetchall()
-            told.append(f"{name}: {found}")
-    return "\n".join(told)
+            output.append(f"{name}: {found}")
+    return "\n".join(output)

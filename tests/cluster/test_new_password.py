@@ -1,4 +1,4 @@
-"""Another replication password, of which the cluster's key is made, and agents started anew."""
+"""Changing the replication password, from which the cluster's key is derived."""
 
 from pathlib import Path
 

@@ -10,7 +10,7 @@ from tests.cluster.test_standby_cluster import _back_up  # pyright: ignore[repor
 
 
 @pytest.mark.slow
-def test_a_new_member_opens_from_the_archive_and_follows_the_returning_primary(
+def test_a_new_member_starts_from_the_archive_and_follows_the_returning_primary(
     bin_dir: Path,
 ) -> None:
     with Site(bin_dir, ("a1", "a2")) as site:

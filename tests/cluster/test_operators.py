@@ -1,5 +1,5 @@
 """What only an operator can decide, on two nodes: a loss, as docs/operations.md says, and that a
-member is gone for good."""
+member is gone permanently."""
 
 import json
 from collections.abc import Iterator
@@ -32,7 +32,7 @@ def execute(pair: Pair, name: str, statement: str) -> list[tuple[object, ...]]:
         return cursor.fetchall() if cursor.description else []
 
 
-def test_a_member_is_taken_out_for_good_and_comes_back(pair: Pair) -> None:
+def test_a_member_is_removed_and_rejoins(pair: Pair) -> None:
     primary = pair.wait_healthy()
     (gone,) = pair.standbys()
     refused = pair.cli_of(primary, "remove", gone, "--force")
@@ -47,7 +47,7 @@ def test_a_member_is_taken_out_for_good_and_comes_back(pair: Pair) -> None:
         done.append(pair.cli_of(primary, "remove", gone, "--force"))
         return done[-1].code == 0
 
-    wait_for("it is taken out", removed, timeout=ASK_AGAIN, every=1.0)
+    wait_for("the member is removed", removed, timeout=ASK_AGAIN, every=1.0)
     assert f"{gone}: removed after " in done[-1].out
     rows = json.loads(pair.cli_of(primary, "list", "-f", "json").out)
     assert [row["Member"] for row in rows] == [primary]
@@ -57,7 +57,7 @@ def test_a_member_is_taken_out_for_good_and_comes_back(pair: Pair) -> None:
     assert pair.wait_healthy() == primary
 
 
-def test_the_way_out(pair: Pair) -> None:
+def test_failover_with_accepted_loss(pair: Pair) -> None:
     old = pair.wait_healthy()
     (new,) = pair.standbys()
     execute(pair, old, "CREATE TABLE kept (n int)")

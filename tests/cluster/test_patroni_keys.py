@@ -83,11 +83,11 @@ class Patronis:
         assert done.code == 0, done.message
 
     def check(self, *arguments: str) -> Finished:
-        """check_patroni, told of every agent."""
+        """Run check_patroni with the addresses of all agents."""
         urls = (("-e", member.api_url) for member in self.cluster.members.values())
         return _run(_tool("check_patroni"), *(word for url in urls for word in url), *arguments)
 
-    def whole(self) -> tuple[str, str]:
+    def primary_and_standby(self) -> tuple[str, str]:
         """The primary and the standby, once patronictl shows them so."""
         primary = self.cluster.wait_healthy()
         (standby,) = (name for name in self.cluster.members if name != primary)
@@ -135,7 +135,7 @@ def setting(pair: Pair, name: str, parameter: str) -> str:
 
 
 def test_patronictl_shows_the_cluster(patronis: Patronis) -> None:
-    primary, standby = patronis.whole()
+    primary, standby = patronis.primary_and_standby()
     members = patronis.cluster.members
     rows = {row["Member"]: row for row in patronis.rows("list")}
     assert {name: row["Host"] for name, row in rows.items()} == {
@@ -156,7 +156,7 @@ def test_patronictl_shows_the_cluster(patronis: Patronis) -> None:
 
 
 def test_patronictl_edits_the_configuration(patronis: Patronis) -> None:
-    patronis.whole()
+    patronis.primary_and_standby()
     pair = patronis.cluster
     change = ("-s", "maximum_lag_on_failover=77", "-p", "work_mem=7MB")
     assert "Configuration changed" in patronis.ctl("edit-config", *change, "--force")
@@ -169,28 +169,28 @@ def test_patronictl_edits_the_configuration(patronis: Patronis) -> None:
         )
 
 
-def test_patronictl_restarts_pauses_and_makes_anew(patronis: Patronis) -> None:
-    primary, standby = patronis.whole()
+def test_patronictl_restarts_pauses_and_reinitializes(patronis: Patronis) -> None:
+    primary, standby = patronis.primary_and_standby()
     mark = patronis.cluster.events.mark()
     assert f"Success: restart on member {primary}" in patronis.ctl("restart", primary, "--force")
     assert f"Success: restart on member {standby}" in patronis.ctl("restart", standby, "--force")
-    told = patronis.ctl("restart", "--pending", "--force")
-    assert "restart" not in told, "nothing waits for one"
+    output = patronis.ctl("restart", "--pending", "--force")
+    assert "restart" not in output, "nothing waits for one"
     assert "management is paused" in patronis.ctl("pause", "--wait")
     assert "Maintenance mode: on" in patronis.ctl("list")
     assert "management is resumed" in patronis.ctl("resume", "--wait")
     assert "Maintenance mode" not in patronis.ctl("list")
-    told = patronis.ctl("reinit", standby, "--force", "--wait")
-    assert f"Success: reinitialize for member {standby}" in told
-    assert f"Reinitialize is completed on: {standby}" in told
-    assert patronis.whole() == (primary, standby)
+    output = patronis.ctl("reinit", standby, "--force", "--wait")
+    assert f"Success: reinitialize for member {standby}" in output
+    assert f"Reinitialize is completed on: {standby}" in output
+    assert patronis.primary_and_standby() == (primary, standby)
     names = {event.name for event in patronis.cluster.events.since(mark)}
     assert {"restart", "reinitialize", "rejoin"} <= names
     assert not {"election", "suspect"} & names
 
 
-def test_check_patroni_is_content(patronis: Patronis) -> None:
-    patronis.whole()
+def test_check_patroni_reports_ok(patronis: Patronis) -> None:
+    patronis.primary_and_standby()
     for arguments, word in (
         (("cluster_has_leader",), "has_leader=1"),
         (("cluster_has_replica", "--warning", "1:", "--critical", "1:"), "healthy_replica=1"),
@@ -225,16 +225,16 @@ def wait_address(found: dict[str, VipManager], owner: str) -> None:
 
 @pytest.mark.needs("namespaces", "vip-manager")
 def test_patronictl_switches_over_and_the_address_follows(patronis: Patronis) -> None:
-    primary, standby = patronis.whole()
+    primary, standby = patronis.primary_and_standby()
     with vips(patronis) as found:
         wait_address(found, primary)
-        told = patronis.ctl("switchover", "--candidate", standby, "--force")
-        assert f'Successfully switched over to "{standby}"' in told
+        output = patronis.ctl("switchover", "--candidate", standby, "--force")
+        assert f'Successfully switched over to "{standby}"' in output
         assert patronis.cluster.primary() == standby
         wait_address(found, standby)
-    assert patronis.whole() == (standby, primary)
+    assert patronis.primary_and_standby() == (standby, primary)
     wait_for(
-        "the history tells",
+        "the history shows the switchover",
         lambda: [row["New Leader"] for row in patronis.rows("history")][-1:] == [standby],
         timeout=SOON_S,
         every=0.5,
@@ -249,37 +249,37 @@ def started_at(pair: Pair, name: str) -> datetime:
 
 
 def test_patronictl_schedules_and_flushes(patronis: Patronis) -> None:
-    primary, standby = patronis.whole()
+    primary, standby = patronis.primary_and_standby()
     far = "2130-01-01T00:00:00+00:00"
-    told = patronis.ctl("restart", standby, "--scheduled", far, "--force")
-    assert f"Success: restart scheduled on member {standby}" in told
+    output = patronis.ctl("restart", standby, "--scheduled", far, "--force")
+    assert f"Success: restart scheduled on member {standby}" in output
     (row,) = [row for row in patronis.rows("list") if row["Member"] == standby]
     assert row["Scheduled restart"] == far
-    told = patronis.ctl("flush", "restart", "--force")
-    assert f"Success: flush scheduled restart for member {standby}" in told
-    assert f"No scheduled restart for member {primary}" in told
-    told = patronis.ctl("switchover", "--scheduled", far, "--force")
-    assert "Switchover scheduled\n" in told
+    output = patronis.ctl("flush", "restart", "--force")
+    assert f"Success: flush scheduled restart for member {standby}" in output
+    assert f"No scheduled restart for member {primary}" in output
+    output = patronis.ctl("switchover", "--scheduled", far, "--force")
+    assert "Switchover scheduled\n" in output
     assert f" Switchover scheduled at: {far}\n" in patronis.ctl("list")
     assert "Success: scheduled switchover deleted" in patronis.ctl("flush", "switchover", "--force")
     assert "No pending scheduled switchover" in patronis.ctl("flush", "switchover", "--force")
-    told = patronis.ctl("switchover", "--scheduled", "2020-01-01T00:00Z", "--force")
-    assert "Switchover failed, details: 422, Cannot schedule switchover in the past" in told
-    assert patronis.whole() == (primary, standby)
+    output = patronis.ctl("switchover", "--scheduled", "2020-01-01T00:00Z", "--force")
+    assert "Switchover failed, details: 422, Cannot schedule switchover in the past" in output
+    assert patronis.primary_and_standby() == (primary, standby)
 
 
 def test_what_patronictl_schedules_is_done_at_its_time(patronis: Patronis) -> None:
-    primary, standby = patronis.whole()
+    primary, standby = patronis.primary_and_standby()
     pair = patronis.cluster
     at = datetime.now(UTC) + timedelta(seconds=8)
     patronis.ctl("restart", standby, "--scheduled", at.isoformat(), "--force")
     wait_for("it restarts", lambda: _started_since(pair, standby, at), timeout=SOON_S, every=0.2)
-    assert patronis.whole() == (primary, standby)
+    assert patronis.primary_and_standby() == (primary, standby)
     at = datetime.now(UTC) + timedelta(seconds=8)
     patronis.ctl("switchover", "--scheduled", at.isoformat(), "--force")
     wait_for("it is done", lambda: pair.writable(pair.members) == [standby], timeout=SOON_S)
     assert datetime.now(UTC) >= at
-    assert patronis.whole() == (standby, primary)
+    assert patronis.primary_and_standby() == (standby, primary)
 
 
 def _started_since(pair: Pair, name: str, at: datetime) -> bool:
@@ -292,14 +292,14 @@ def _started_since(pair: Pair, name: str, at: datetime) -> bool:
 @pytest.mark.needs("namespaces", "vip-manager")
 def test_the_address_follows_when_the_primary_is_killed(patronis: Patronis) -> None:
     pair = patronis.cluster
-    primary, standby = patronis.whole()
+    primary, standby = patronis.primary_and_standby()
     with vips(patronis) as found:
         wait_address(found, primary)
         kill_node(pair, primary)
         wait_address(found, standby)
         assert pair.primary() == standby
         pair.start_stopped()
-        assert patronis.whole() == (standby, primary)
+        assert patronis.primary_and_standby() == (standby, primary)
         wait_address(found, standby)
 
 
@@ -307,7 +307,7 @@ def test_the_address_follows_when_the_primary_is_killed(patronis: Patronis) -> N
 def test_without_a_primary_there_is_no_address(patronis: Patronis) -> None:
     """Its only possible successor is stopped: who leaves takes `leader` along."""
     pair = patronis.cluster
-    primary, standby = patronis.whole()
+    primary, standby = patronis.primary_and_standby()
     with vips(patronis) as found:
         wait_address(found, primary)
         pair.stop_agents([standby])
@@ -316,12 +316,12 @@ def test_without_a_primary_there_is_no_address(patronis: Patronis) -> None:
         assert patronis.value(f"members/{primary}") is None
         wait_address(found, "nobody")
         pair.start_stopped()
-        wait_address(found, patronis.whole()[0])
+        wait_address(found, patronis.primary_and_standby()[0])
 
 
 def test_a_request_in_the_dcs(patronis: Patronis) -> None:
     pair = patronis.cluster
-    primary, standby = patronis.whole()
+    primary, standby = patronis.primary_and_standby()
     mark = pair.events.mark()
     patronis.request(standby, primary)
     refused = pair.events.wait(lambda e: e.name == "refused", SOON_S, mark, "refused")
@@ -330,7 +330,7 @@ def test_a_request_in_the_dcs(patronis: Patronis) -> None:
     assert pair.primary() == primary
     patronis.request(primary, standby)
     wait_for("it is carried out", lambda: pair.writable(pair.members) == [standby], timeout=SOON_S)
-    assert patronis.whole() == (standby, primary)
+    assert patronis.primary_and_standby() == (standby, primary)
     assert patronis.value("failover") == "{}"
 
 

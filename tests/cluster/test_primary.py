@@ -1,4 +1,4 @@
-"""The primary fails: killed, frozen, beheaded, asked to leave, killed together with its heir."""
+"""The primary fails: killed, frozen, without its agent, shut down, or killed with the next one."""
 
 import time
 
@@ -27,7 +27,7 @@ SLACK = 10.0
 
 
 def assert_moved(trial: Trial, fault: float) -> None:
-    """Another member is primary, and writes were out for a moment only."""
+    """Another member is primary, and the write downtime was short."""
     assert trial.cluster.primary() != trial.primary
     assert 0 < trial.outage(fault).gap < SLACK
 
@@ -113,7 +113,7 @@ def test_d_the_whole_node_frozen(trials: Trials) -> None:
         assert trial.rejoined(trial.primary)[-1:] in (["follow"], ["rewind"])
 
 
-def test_e_its_agent_asked_to_leave(trials: Trials) -> None:
+def test_e_its_agent_shut_down(trials: Trials) -> None:
     with trials.trial() as trial:
         cluster = trial.cluster
         agent = some(cluster.node(trial.primary).agent, "agent")
@@ -146,13 +146,15 @@ def test_k_killed_twice_within_two_seconds(trials: Trials) -> None:
         cluster = trial.cluster
         pids = {name: cluster.all_processes_of(name) for name in cluster.members}
         fault = kill_at_once(sorted(pids[trial.primary]))
-        heir = wait_for(
+        new_primary = wait_for(
             "a successor within the two seconds",
             lambda: cluster.writable(trial.standbys),
             timeout=1.8,
             every=0.01,
         )
-        second = kill_at_once(sorted(pids[heir[0]] | cluster.postgres_processes(heir[0])))
+        second = kill_at_once(
+            sorted(pids[new_primary[0]] | cluster.postgres_processes(new_primary[0]))
+        )
         assert second - fault < 2.0
         trial.wait_writes(second, timeout=90)
         cluster.wait_healthy(timeout=90)

@@ -162,7 +162,7 @@ class Described:
             )
             raise AssertionError("\n".join([str(error), *logs])) from None
 
-    def has_heir(self) -> bool:
+    def has_candidate(self) -> bool:
         """Whether the standby would take over if the primary died now."""
         url = f"http://{HOST}:{self._rest[MEMBERS[0]]}/pgregent/status"
         try:
@@ -203,7 +203,7 @@ def test_its_users_log_in_before_and_after_a_failover(
 ) -> None:
     with Described(name, dcs, bin_dir) as cluster:
         cluster.says("CREATE TABLE IF NOT EXISTS kept AS SELECT 7 AS number")
-        wait_for("a standby that can take over", cluster.has_heir, timeout=WITHIN_S)
+        wait_for("a standby that can take over", cluster.has_candidate, timeout=WITHIN_S)
         before = cluster.kill_primary()
         assert cluster.says("SELECT number FROM kept") == [(7,)]
         assert cluster.says("SHOW data_directory") != [(str(before),)]

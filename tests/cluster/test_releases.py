@@ -53,9 +53,9 @@ def fail_over(trial: Trial[Mixed], then: Path) -> str:
     trial.wait_writes(fault)
     assert trial.outage(fault).gap < SLACK
     cluster.replace_agent(dead, then)
-    heir = cluster.wait_healthy()
-    assert heir != dead
-    return heir
+    new_primary = cluster.wait_healthy()
+    assert new_primary != dead
+    return new_primary
 
 
 def test_an_upgrade_and_the_way_back_are_not_noticed(trials: Trials[Mixed], old: Path) -> None:
@@ -100,6 +100,6 @@ def test_failovers_on_the_way_there_and_back(trials: Trials[Mixed], old: Path) -
                 done = cluster.cli("switchover", "--candidate", last, "--force", timeout=60)
                 assert done.code == 0, done.message
                 assert cluster.wait_healthy() == last
-            # Its heir is one of the other release.
+            # The new primary runs the other release.
             fail_over(trial, after)
             assert all(cluster.runs(name, after) for name in cluster.members)

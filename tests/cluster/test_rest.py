@@ -144,7 +144,7 @@ class Secured:
         serving = [name for name in NAMES if self.curl(name, "/primary")[0] == 200]
         return serving[0] if len(serving) == 1 else ""
 
-    def whole(self) -> str:
+    def healthy_primary(self) -> str:
         """Who serves, once two standbys stream and everybody hears everybody."""
         members = self.document("n1", "/cluster").get("members", [])
         states = sorted(m["state"] for m in members)
@@ -182,7 +182,7 @@ def secured(bin_dir: Path) -> Iterator[Secured]:
         made.make()
         for name in NAMES:
             made.start(name)
-        until("the cluster is whole", made.whole)
+        until("the cluster is healthy", made.healthy_primary)
         yield made
     finally:
         made.stop()
@@ -210,7 +210,7 @@ def test_the_command_line_asks_with_the_files_certificate(secured: Secured) -> N
 
 
 def test_a_switchover_by_a_standby(secured: Secured) -> None:
-    before = until("the cluster is whole", secured.whole)
+    before = until("the cluster is healthy", secured.healthy_primary)
     standby = next(name for name in NAMES if name != before)
     candidate = next(
         m["name"]
@@ -221,16 +221,16 @@ def test_a_switchover_by_a_standby(secured: Secured) -> None:
     body = {"leader": before, "candidate": candidate}
     code, text = secured.change(standby, "POST", "/switchover", body)
     assert (code, text) == (200, f'Successfully switched over to "{candidate}"')
-    assert until("the cluster is whole", secured.whole) == candidate
+    assert until("the cluster is healthy", secured.healthy_primary) == candidate
     until("it could take over", lambda: _role(secured, candidate, before) == "quorum_standby")
     code, text = secured.change(candidate, "POST", "/failover", {"candidate": before})
     assert (code, text) == (200, f'Successfully failed over to "{before}"')
-    assert until("the cluster is whole", secured.whole) == before
+    assert until("the cluster is healthy", secured.healthy_primary) == before
 
 
 def test_a_changed_configuration_is_used_by_all(secured: Secured) -> None:
-    """What PostgreSQL takes at once; what waits for its start is told, with both values."""
-    primary = until("the cluster is whole", secured.whole)
+    """Reloadable parameters apply at once; a pending restart is reported with both values."""
+    primary = until("the cluster is healthy", secured.healthy_primary)
     old = secured.show(primary, "max_connections")
     parameters = {"work_mem": "7MB", "max_connections": int(old) + 20}
     reasons = {"max_connections": {"old_value": old, "new_value": str(int(old) + 20)}}
@@ -247,7 +247,7 @@ def test_a_changed_configuration_is_used_by_all(secured: Secured) -> None:
         assert shown == reasons
         assert 'patroni_pending_restart{scope="secured"' in secured.curl(name, "/metrics")[1]
         assert secured.document(name, "/config")["maximum_lag_on_failover"] == 77
-    until("n1 tells of all", lambda: _pending(secured, "n1") == [reasons] * len(NAMES))
+    until("n1 reports all members", lambda: _pending(secured, "n1") == [reasons] * len(NAMES))
     back = {"postgresql": {"parameters": {"max_connections": None}}}
     assert secured.change(primary, "PATCH", "/config", back)[0] == 200
     for name in NAMES:
@@ -278,27 +278,32 @@ def test_what_postgresql_would_not_start_with_is_refused(
 
 def test_a_reload_takes_the_file(secured: Secured) -> None:
     """By /reload and by SIGHUP. What only an agent's start takes is said."""
-    until("the cluster is whole", secured.whole)
+    until("the cluster is healthy", secured.healthy_primary)
     secured.write("n2", tags={"zone": "b", "nosync": True}, log={"level": "error"})
     assert secured.change("n2", "POST", "/reload", {}) == (202, "reload scheduled")
     until(
         "the tags are used",
         lambda: secured.document("n2", "/patroni").get("tags") == {"zone": "b", "nosync": True},
     )
-    until("n1 hears of it", lambda: _tags(secured, "n1", "n2") == {"zone": "b", "nosync": True})
+    until(
+        "n1 reports the tags", lambda: _tags(secured, "n1", "n2") == {"zone": "b", "nosync": True}
+    )
     secured.write("n2", namespace="/elsewhere")
     os.kill(secured.agents["n2"].pid, signal.SIGHUP)
     until("the tags are gone", lambda: "tags" not in secured.document("n2", "/patroni"))
-    until("it is said", lambda: "reloaded the configuration" in secured.log("n2"))
+    until("the reload is logged", lambda: "reloaded the configuration" in secured.log("n2"))
     assert secured.log("n2").count("reloaded the configuration") == 1, (
         "the first reload logs only errors"
     )
     assert "namespace has changed; restart the agent to apply it" in secured.log("n2")
     (secured.base / "n2.yml").write_text("scope: [")
     assert secured.change("n2", "POST", "/reload", {})[0] == 202
-    until("it is refused", lambda: "configuration, keeping the previous one" in secured.log("n2"))
+    until(
+        "the file is rejected",
+        lambda: "configuration, keeping the previous one" in secured.log("n2"),
+    )
     secured.write("n2")
-    until("the cluster is whole", secured.whole)
+    until("the cluster is healthy", secured.healthy_primary)
 
 
 def _pending(secured: Secured, at: str) -> list[Any]:
@@ -320,8 +325,8 @@ def _member(secured: Secured, at: str, name: str) -> dict[str, Any]:
     return next((m for m in members if m["name"] == name), {})
 
 
-def test_a_restart_and_a_new_copy(secured: Secured) -> None:
-    primary = until("the cluster is whole", secured.whole)
+def test_restart_and_reinitialize(secured: Secured) -> None:
+    primary = until("the cluster is healthy", secured.healthy_primary)
     standby = next(name for name in NAMES if name != primary)
     answer = secured.change(primary, "POST", "/restart", {"role": "primary"})
     assert answer == (200, "restarted successfully")
@@ -329,4 +334,4 @@ def test_a_restart_and_a_new_copy(secured: Secured) -> None:
     assert secured.change(primary, "POST", "/reinitialize", {})[0] == 503
     answer = secured.change(standby, "POST", "/reinitialize", {"force": True})
     assert answer == (200, "reinitialize started")
-    assert until("the cluster is whole", secured.whole) == primary
+    assert until("the cluster is healthy", secured.healthy_primary) == primary

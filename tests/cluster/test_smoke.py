@@ -19,7 +19,7 @@ def trials(bin_dir: Path) -> Iterator[Trials]:
         yield Trials(cluster)
 
 
-def test_killed_rewound_and_asked_to_leave(trials: Trials) -> None:
+def test_killed_rewound_and_shut_down(trials: Trials) -> None:
     cluster = trials.cluster
     with trials.trial() as trial:
         trial.wait_writes(kill_postgres(cluster, trial.primary))

@@ -63,4 +63,4 @@ def test_i_the_primary_killed_while_a_standby_is_away(trials: Trials) -> None:
             trial.wait_writes(fault, timeout=60)
             assert trial.outage(fault).gap < SLACK
         cluster.wait_healthy()
-        assert trial.events("rule"), "the rule was shrunk before the standby went"
+        assert trial.events("rule"), "the standby was removed from the synchronous standbys"

@@ -136,7 +136,7 @@ def test_a_site_that_went_on_alone_gives_way(sites: tuple[Site, Site]) -> None:
 
 
 @pytest.mark.parametrize("archives", [False, True])
-def test_a_member_without_the_wal_that_it_needs_to_open(bin_dir: Path, archives: bool) -> None:
+def test_a_member_without_the_wal_that_it_needs_to_start(bin_dir: Path, archives: bool) -> None:
     """Its leader has removed that WAL, so it reads the archive, or else is cloned."""
     small = {"postgresql": {"parameters": {"wal_keep_size": 0, "min_wal_size": "32MB"}}}
     with Site(bin_dir, ("a1",), small) as first, Site(bin_dir, ("b1", "b2"), small) as second:
@@ -155,7 +155,7 @@ def test_a_member_without_the_wal_that_it_needs_to_open(bin_dir: Path, archives:
         first.sql("a1", "CHECKPOINT")
         _replay_all(first, second, "b1", "b2")
         second.sql("b2", "CHECKPOINT")
-        # To replay a DROP flushes WAL: until the server has that much again, it lets nobody in.
+        # Replaying a DROP flushes WAL: the server accepts no connections until it has that again.
         _write_segments(first)
         _replay_all(first, second, "b1", "b2")
         second.kill("b2")

@@ -1,4 +1,4 @@
-"""Two nodes: the one standby is needed, so writes wait until it has left the rule."""
+"""Two nodes: commits wait for the only standby until it is no longer synchronous."""
 
 import time
 
@@ -34,14 +34,14 @@ def test_f_the_standby_frozen(trials: Trials) -> None:
         assert trial.events("rule")
 
 
-def test_f_the_standby_asked_to_leave(trials: Trials) -> None:
+def test_f_the_standby_shut_down(trials: Trials) -> None:
     with trials.trial() as trial:
         agent = some(trial.cluster.node(trial.standbys[0]).agent, "agent")
         fault = time.monotonic()
         send([agent], TERM)
         trial.cluster.wait_gone({agent})
         trial.wait_writes(time.monotonic())
-        assert trial.outage(fault).gap < 1.0, "it leaves the rule before it goes"
+        assert trial.outage(fault).gap < 1.0, "it stops being synchronous before it shuts down"
         assert trial.cluster.wait_healthy() == trial.primary
 
 

@@ -18,7 +18,7 @@ from tests.cluster.processes import send, titled
 from tests.cluster.workloads import WORKLOADS, Connect, Workload
 from tests.cluster.workloads.client import Client
 from tests.cluster.workloads.inserts import Inserts
-from tests.cluster.workloads.session import Patience, Session
+from tests.cluster.workloads.session import Session, Timeouts
 
 PLANTED = {
     "inserts": ("DELETE FROM {0.table} WHERE key % 10000000 = 5", "acknowledged and lost"),
@@ -172,7 +172,7 @@ async def test_clients_can_be_cancelled_while_the_server_is_frozen(server: Plain
 async def transact(
     server: PlainServer, body: Callable[[Session], Awaitable[None]], answer_s: float = 5.0
 ) -> str:
-    async with Client(to(server), Patience(5.0, answer_s), asyncio.Event()) as client:
+    async with Client(to(server), Timeouts(5.0, answer_s), asyncio.Event()) as client:
         done = await client.transact("SERIALIZABLE", body)
     return f"{done.outcome}: {done.facts['detail']}"
 
@@ -223,7 +223,7 @@ async def test_a_commit_that_was_cancelled_is_in_doubt(server: PlainServer) -> N
             conn.execute("SELECT pg_reload_conf()")
 
 
-async def test_two_that_disagree_are_told_apart(server: PlainServer) -> None:
+async def test_two_servers_that_disagree_are_detected(server: PlainServer) -> None:
     """The second to commit of a write skew fails for sure, in its COMMIT or before."""
     with server.connect() as conn:
         conn.execute("CREATE TABLE skew (key int PRIMARY KEY, x int)")
@@ -239,9 +239,9 @@ async def test_two_that_disagree_are_told_apart(server: PlainServer) -> None:
 
         return run
 
-    told = await asyncio.gather(transact(server, body(1)), transact(server, body(2)))
-    assert sorted(text.split(":")[0] for text in told) == ["fail", "ok"]
-    assert any("could not serialize access" in text for text in told)
+    output = await asyncio.gather(transact(server, body(1)), transact(server, body(2)))
+    assert sorted(text.split(":")[0] for text in output) == ["fail", "ok"]
+    assert any("could not serialize access" in text for text in output)
 
 
 async def test_all_of_them_over_a_failover(bin_dir: Path) -> None:

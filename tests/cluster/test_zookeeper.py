@@ -45,7 +45,7 @@ def trials(keeper: Keeper[Pair]) -> Trials[Pair]:
 
 @contextmanager
 def same_cluster(trial: Trial[Pair]) -> Generator[None]:
-    """Nothing is initialised anew, cloned or set aside meanwhile."""
+    """Nothing is reinitialized, cloned or set aside meanwhile."""
     pair = trial.cluster
 
     def system_ids() -> dict[str, str]:
@@ -76,7 +76,7 @@ def wait_event(trial: Trial[Pair], name: str, timeout: float = 30.0) -> None:
 
 
 def fail_over(trial: Trial[Pair]) -> None:
-    """The primary's whole node is killed, and comes back after its successor serves."""
+    """The primary's whole node is killed, and comes back after the failover."""
     pair = trial.cluster
     primary = pair.wait_healthy()
     fault = kill_node(pair, primary)
@@ -134,7 +134,7 @@ def test_zookeeper_stopped_while_clients_write(trials: Trials[Pair]) -> None:
             pair.zookeeper.kill(signal.SIGTERM)
             stopped = time.monotonic()
             for name in pair.members:
-                # Its file names no other member, and nobody tells it of any: it asks one agent.
+                # Neither its file nor the DCS names another member: the command asks one agent.
                 listed = pair.cli_of(name, "list", "-f", "json")
                 assert listed.code == 0, listed.message
                 rows = {row["Member"]: row["State"] for row in json.loads(listed.out)}
@@ -182,7 +182,7 @@ def test_zookeeper_comes_back_empty_under_a_running_cluster(trials: Trials[Pair]
             empty_zookeeper(pair)
             wait_event(trial, "dcs_restored")
             trial.wait_writes(time.monotonic())
-            assert not trial.not_acknowledged(), "who holds the office goes on"
+            assert not trial.not_acknowledged(), "the primary keeps accepting writes"
             assert trial.outage(emptied).gap < NOISE
             assert pair.wait_healthy() == trial.primary
             assert not trial.events("primary")
@@ -245,14 +245,14 @@ def frozen_node(trial: Trial[Pair]) -> float:
     return moment
 
 
-def asked_to_leave(trial: Trial[Pair]) -> float:
+def shut_down(trial: Trial[Pair]) -> float:
     agent = some(trial.cluster.node(trial.primary).agent, "agent")
     moment = time.monotonic()
     send([agent], TERM)
     return moment
 
 
-@pytest.mark.parametrize("strike", [killed, frozen_node, asked_to_leave])
+@pytest.mark.parametrize("strike", [killed, frozen_node, shut_down])
 def test_the_primary_fails(trials: Trials[Pair], strike: Callable[[Trial[Pair]], float]) -> None:
     with trials.trial() as trial:
         pair, (standby,) = trial.cluster, trial.standbys
@@ -262,12 +262,12 @@ def test_the_primary_fails(trials: Trials[Pair], strike: Callable[[Trial[Pair]],
         finally:
             send(pair.all_processes_of(trial.primary), CONT)
         assert 0 < trial.outage(fault).gap < SLACK
-        if strike is asked_to_leave:
+        if strike is shut_down:
             pair.wait_gone(pair.all_processes_of(trial.primary))
         pair.start_stopped()
         assert pair.wait_healthy() == standby
         assert trial.rejoined(trial.primary)[-1:] in (["follow"], ["rewind"])
-        if strike is asked_to_leave:
+        if strike is shut_down:
             assert trial.rejoined(trial.primary) == ["follow"], "it handed over"
 
 

@@ -47,9 +47,9 @@ class Trial(Generic[C]):
     def rejoined(self, member: str) -> list[str]:
         """Return how the member came back, in order: follow, rewind, clone. The event that tells of
         it is waited for: it may be read a moment later than the member is seen to stream."""
-        told = lambda e: e.has(member=member) and "how" in e.body  # noqa: E731
-        self.cluster.events.wait(told, 10.0, self.mark, f"how {member} came back")
-        return [str(e.body["how"]) for e in filter(told, self.cluster.events.since(self.mark))]
+        matches = lambda e: e.has(member=member) and "how" in e.body  # noqa: E731
+        self.cluster.events.wait(matches, 10.0, self.mark, f"how {member} came back")
+        return [str(e.body["how"]) for e in filter(matches, self.cluster.events.since(self.mark))]
 
     def wait_rejoined(self, member: str, how: str, timeout: float = 30.0) -> Event:
         """Wait for the event that says the member came back in this way."""
@@ -87,7 +87,7 @@ class Trials(Generic[C]):
     """The trials of one cluster.
 
     Strict: later ones see what earlier ones lost, and a violation is an AssertionError. Else (for
-    benchmarks, which go on and on): each starts anew, and leaves its `violations` to be read.
+    benchmarks, which go on and on): each starts afresh, and leaves its `violations` to be read.
     """
 
     def __init__(self, cluster: C, strict: bool = True) -> None:
@@ -96,7 +96,7 @@ class Trials(Generic[C]):
         self._history: list[Attempt] = []
         self._next_number = 0
         self.ended_well = False
-        """The cluster was whole when the last trial ended, and nobody has had it since."""
+        """The cluster was healthy when the last trial ended, and nobody has had it since."""
 
     @contextmanager
     def trial(self) -> Generator[Trial[C]]:
@@ -183,7 +183,7 @@ class Keeper(Generic[C]):
         self._trials: Trials[C] | None = None
 
     def trials(self) -> Trials[C]:
-        """Return the trials of a cluster that is whole."""
+        """Return the trials of a cluster that is healthy."""
         if self._trials and self._broken(self._trials):
             self.close()
         if not self._trials:

@@ -14,7 +14,7 @@ def images() -> None:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Print how long writes were out."""
+    """Print the write downtime."""
     if figures.noted:
         terminalreporter.section("writes out through the entry point")
     for fault, milliseconds in figures.noted:

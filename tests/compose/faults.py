@@ -46,6 +46,6 @@ def fail_over(nodes: tuple[str, ...], first_number: int, fault: Callable[[str], 
             running.resumes()
         finally:
             undo()
-        until("the cluster is whole", lambda: healthy(nodes), 90.0)
+        until("the cluster is healthy", lambda: healthy(nodes), 90.0)
     figures.note(f"docker {fault.__name__} of the primary, {len(nodes)} nodes", running)
     assert primary_of(nodes) != primary

@@ -6,5 +6,5 @@ noted: list[tuple[str, float]] = []
 
 
 def note(fault: str, running: Load) -> None:
-    """Keep how long writes were out around the fault."""
+    """Keep the write downtime around the fault."""
     noted.append((fault, outage_ms(running)))

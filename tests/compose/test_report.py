@@ -62,12 +62,12 @@ def report(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
     write_report(directory)
     with Project("pgregentreport", directory) as project:
         project.up()
-        until("the cluster is whole", healthy)
+        until("the cluster is healthy", healthy)
         if primary_of() == "pg-slave":
             # On a busy machine the report's master can start too late to create the cluster.
             asked = "pgregent switchover -c /postgres0.yml --candidate postgresql0 --force"
             run("docker", "exec", "pg-master", *asked.split())
-            until("the cluster is whole", healthy)
+            until("the cluster is healthy", healthy)
         yield project
 
 
@@ -107,7 +107,7 @@ def test_down_and_up_keeps_everything(report: Project) -> None:
     identifier = query(MASTER, "SELECT system_identifier FROM pg_control_system()")
     report("down")
     report.up()
-    until("the cluster is whole", healthy, 90.0)
+    until("the cluster is healthy", healthy, 90.0)
     assert query(MASTER, "SELECT * FROM users ORDER BY id") == before
     assert query(MASTER, "SELECT system_identifier FROM pg_control_system()") == identifier
     until("and so is the standby", lambda: query(SLAVE, "SELECT count(*) FROM users"))

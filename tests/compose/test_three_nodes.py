@@ -19,7 +19,7 @@ FILES = (
 def test_three_nodes() -> None:
     with Project("pgregentthree", DEPLOY, *FILES) as project:
         project.up()
-        until("the cluster is whole", lambda: healthy(THREE), 90.0)
+        until("the cluster is healthy", lambda: healthy(THREE), 90.0)
         fail_over(THREE, 1000, kill)
         until("the archive has a segment", _archived)
 

@@ -45,7 +45,7 @@ def two(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
     override = mounts_of_the_seed(tmp_path_factory.mktemp("override"))
     with Project("pgregenttwo", DEPLOY, *COMPOSE, override) as project:
         project.up()
-        until("the cluster is whole", healthy)
+        until("the cluster is healthy", healthy)
         yield project
 
 
@@ -80,7 +80,7 @@ def test_switchover_from_a_third_container(two: Project) -> None:
         assert f"Successfully switched over to '{standby}'" in said
         running.resumes()
     figures.note("pgregent switchover, two nodes", running)
-    until("the cluster is whole", healthy)
+    until("the cluster is healthy", healthy)
 
 
 def test_a_refused_switchover_says_why(two: Project) -> None:
@@ -95,7 +95,7 @@ def test_the_primary_fails(two: Project, number: int, fault: Callable[[str], Und
     fail_over(NODES, number * 100, fault)
 
 
-def test_who_had_diverged_was_rewound(two: Project) -> None:
+def test_the_diverged_member_was_rewound(two: Project) -> None:
     """Not cloned: with the seed's socket in the data directory, pg_rewind would have failed."""
     lines = two("logs", "--no-color", "pg-master", "pg-slave").splitlines()
     assert any("rejoin" in line and "rewind from" in line for line in lines)

@@ -182,7 +182,7 @@ class PatroniPair(Pair):
         return Finished(done.returncode, done.stdout, done.stderr)
 
     def follow_events(self) -> None:
-        """Read what the agents tell from now on."""
+        """Read the agents' events from now on."""
         follow = ["tail", "-n", "+1", "-q", "-F", *map(self._events_file, self.members)]
         self._spawn("tail", follow, stdout=subprocess.PIPE)
         stream = self._processes["tail"].stdout

@@ -272,7 +272,7 @@ class Story:
     # --- noting --------------------------------------------------------------------------------
 
     def _look(self, step: str, primary: str) -> None:
-        self._until(f"the cluster is whole after the {step}", lambda: self._is_whole(primary))
+        self._until(f"the cluster is healthy after the {step}", lambda: self._is_whole(primary))
         for name in MEMBERS:
             at, host = f"{step}, {name}", self._base / name
             for parameter, value in self._sql(name, "SELECT name, setting FROM pg_settings"):

@@ -1,4 +1,4 @@
-"""A cluster of Patroni's comes over, fails over, goes back, and nothing is made anew."""
+"""A Patroni cluster is adopted, fails over, and is released, without recloning."""
 
 import http.client
 import threading
@@ -37,7 +37,7 @@ def etcd_pair(bin_dir: Path) -> Iterator[PatroniPair]:
         yield made
 
 
-class Told:
+class Reporter:
     """What the writers' silence was, printed."""
 
     def __init__(self, writers: Writers) -> None:
@@ -58,7 +58,7 @@ class Told:
 
 
 def directories(pair: PatroniPair) -> dict[str, int]:
-    """What would be other if a data directory had been made anew."""
+    """What would be other if a data directory had been recreated."""
     return {name: member.data_dir.stat().st_ino for name, member in pair.members.items()}
 
 
@@ -87,7 +87,7 @@ def take_over(pair: PatroniPair, primary: str, standby: str) -> None:
 def start_agents(pair: PatroniPair, primary: str, standby: str) -> None:
     pair.start_agent(primary)
     wait_for(
-        f"{primary}'s agent is in office",
+        f"{primary}'s agent is the primary",
         lambda: pair.value("leader") == primary,
         timeout=SOON_S,
     )
@@ -97,7 +97,7 @@ def start_agents(pair: PatroniPair, primary: str, standby: str) -> None:
     assert pair.wait_healthy() == primary
 
 
-def give_back(pair: PatroniPair, primary: str, standby: str) -> None:
+def release_all(pair: PatroniPair, primary: str, standby: str) -> None:
     pair.stop_agents([standby])
     pair.stop_agents([primary])
     done(pair, "release", primary)
@@ -144,7 +144,7 @@ def is_primary(url: str) -> bool:
 
 
 @pytest.mark.needs("zookeeper")
-def test_over_and_back(pair: PatroniPair) -> None:
+def test_adopt_and_release(pair: PatroniPair) -> None:
     primary, standby = pair.members
     with psycopg.connect(pair.dsn, autocommit=True) as conn:
         conn.execute(CREATE)
@@ -154,35 +154,35 @@ def test_over_and_back(pair: PatroniPair) -> None:
     copied = copied_at(pair)
     assert slots == [(standby,)]
     with Writers(pair.dsn, through_entry=1, pace=Pace(query_timeout=10.0)) as writers:
-        told = Told(writers)
+        output = Reporter(writers)
         take_over(pair, primary, standby)
         pair.follow_events()
-        told.during("adopted", lambda: start_agents(pair, primary, standby))
+        output.during("adopted", lambda: start_agents(pair, primary, standby))
         assert (directories(pair), copied_at(pair)) == (before, copied)
         assert pair.query(primary, SYSTEM_ID) == identity
         assert (pair.query(primary, SLOTS), pair.query(primary, ROLES)) == (slots, roles)
         assert "pause" not in pair.patronictl("show-config", pair.scope())
-        told.during(f"{primary} killed", lambda: kill_node(pair, primary))
+        output.during(f"{primary} killed", lambda: kill_node(pair, primary))
         pair.start_stopped()
         assert pair.wait_healthy() == standby
-        told.during("given back", lambda: give_back(pair, standby, primary))
-    assert directories(pair) == before, "a data directory was made anew"
+        output.during("released", lambda: release_all(pair, standby, primary))
+    assert directories(pair) == before, "a data directory was recreated"
     assert not pair.events.named("rejoin", how="clone")
     rows = pair.query(standby, f"SELECT key FROM {TABLE}")
     assert not lost_or_repeated(writers.history, [row[0] for row in rows])
     assert (pair.query(standby, SYSTEM_ID), pair.query(standby, ROLES)) == (identity, roles)
-    # Once more, without a pause: Patroni stops PostgreSQL, and its files tell where its log ends.
+    # Once more, without a pause: Patroni stops PostgreSQL, and its files show the end of WAL.
     pair.end_patroni([primary])
     pair.stop_patroni()
     done(pair, "adopt", standby)
     done(pair, "adopt", primary)
     start_agents(pair, standby, primary)
-    assert directories(pair) == before, "a data directory was made anew"
+    assert directories(pair) == before, "a data directory was recreated"
     assert sorted(pair.query(standby, f"SELECT key FROM {TABLE}")) == sorted(rows)
 
 
 @pytest.mark.needs("etcd")
-def test_over_on_etcd(etcd_pair: PatroniPair) -> None:
+def test_adopt_on_etcd(etcd_pair: PatroniPair) -> None:
     """One host after the other, the primary's first. Patroni's keys are still there."""
     pair = etcd_pair
     primary, standby = pair.members
@@ -197,7 +197,7 @@ def test_over_on_etcd(etcd_pair: PatroniPair) -> None:
         pair.end_patroni([standby])
         pair.end_patroni([primary])
         done(pair, "adopt", primary)
-        Told(writers).during("adopted", lambda: pair.start_agent(primary))
+        Reporter(writers).during("adopted", lambda: pair.start_agent(primary))
         done(pair, "adopt", standby)
         pair.start_agent(standby)
         assert pair.wait_healthy() == primary

@@ -1,4 +1,4 @@
-"""An asynchronous cluster of Patroni's, which is its default, comes over and goes back."""
+"""An asynchronous Patroni cluster (Patroni's default) is adopted and released."""
 
 import os
 import signal
@@ -51,7 +51,9 @@ def beside_a_patroni(site: Site, etcd: EtcdServer, primary: str) -> str:
     site.start_patroni(left)
     site.wait_sql(left, "SELECT status FROM pg_stat_wal_receiver", [("streaming",)])
     wait_for(
-        "it is told", lambda: f"running in this scope as {left}; stop it" in site.tail(), timeout=30
+        "the warning",
+        lambda: f"running in this scope as {left}; stop it" in site.tail(),
+        timeout=30,
     )
     site.kill(primary)
     site.wait_for("/primary", other)
@@ -63,7 +65,7 @@ def beside_a_patroni(site: Site, etcd: EtcdServer, primary: str) -> str:
     return other
 
 
-def test_over_and_back(bin_dir: Path, tmp_path: Path) -> None:
+def test_adopt_and_release(bin_dir: Path, tmp_path: Path) -> None:
     etcd = EtcdServer(tmp_path / "etcd")
     with Site(bin_dir, HOSTS, {"ttl": 20, "loop_wait": 1}) as site:
         etcd.start()

@@ -1,4 +1,4 @@
-"""Five members with tags and slots come over from Patroni behind HAProxy, fail over, and go back.
+"""Five members with tags and slots are adopted behind HAProxy, fail over, and are released.
 Tools that read the agents' documents find what they found under Patroni."""
 
 import shutil
@@ -146,7 +146,7 @@ def _directories(site: Site) -> list[int]:
     return [(site.base / name / "data").stat().st_ino for name in NAMES]
 
 
-def test_over_and_back(site: Site, entry: str) -> None:
+def test_adopt_and_release(site: Site, entry: str) -> None:
     before = _directories(site)
     with Writers(entry, through_entry=1, pace=Pace(rate=20.0, query_timeout=10.0)) as writers:
         _wait_for_writes(writers)

@@ -1,4 +1,4 @@
-"""A standby cluster of Patroni's comes over, and goes back, with its data."""
+"""A Patroni standby cluster is adopted and released, with its data."""
 
 import json
 from base64 import b64decode
@@ -90,8 +90,8 @@ def test_over_and_back(bin_dir: Path, tmp_path: Path) -> None:
 
             for name in second.names:
                 second.stop(name)
-            told = done(second, "adopt", "b2")
-            assert "b2 is adopted as the standby cluster's leader" in told
+            output = done(second, "adopt", "b2")
+            assert "b2 is adopted as the standby cluster's leader" in output
             second.start("b2").wait_for("/standby-leader", "b2")
             assert "b1 is adopted as a standby" in done(second, "adopt", "b1")
             second.start("b1").wait_for("/replica", "b1")

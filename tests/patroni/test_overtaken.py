@@ -19,7 +19,7 @@ def pair(bin_dir: Path) -> Iterator[PatroniPair]:
         yield made
 
 
-def test_what_patroni_acknowledged_is_not_given_up(pair: PatroniPair) -> None:
+def test_commits_acknowledged_under_patroni_are_kept(pair: PatroniPair) -> None:
     """Its service was left enabled, and the hosts were started again."""
     first, second = pair.members
     take_over(pair, first, second)
@@ -34,7 +34,7 @@ def test_what_patroni_acknowledged_is_not_given_up(pair: PatroniPair) -> None:
     pair.until_leader(second)
     with psycopg.connect(pair.direct(second), autocommit=True) as conn:
         conn.execute("CREATE TABLE said AS SELECT 1 AS n")
-    wait_for("Patroni tells of it", lambda: pair.value("history") != "[]", timeout=SOON_S)
+    wait_for("Patroni's history", lambda: pair.value("history") != "[]", timeout=SOON_S)
     pair.stop_patroni()
     for name in (first, second):
         refused = pair.ours("agent", name)

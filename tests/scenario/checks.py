@@ -143,7 +143,7 @@ class Checks:
             self._excuses.setdefault(consumer.slot, set()).update(found)
 
     def _history(self) -> None:
-        """The primary has what the writers were told, and they can write."""
+        """The primary has all acknowledged rows, and the writers can write."""
         began = time.monotonic()
         self._until("a write is acknowledged", lambda: self._writers.acknowledged_since(began))
         history = self._writers.history

@@ -60,7 +60,7 @@ class Clients:
         return progress(self._workload.acked_times, healed_at, within)
 
     async def finish(self) -> list[str]:
-        """Return the violations, once the cluster is whole."""
+        """Return the violations, once the cluster is healthy."""
         return await self._workload.finish(self._to_primary) if self._workload else []
 
     async def _to_primary(self) -> AsyncConnection[Any]:

@@ -200,7 +200,7 @@ class ChaosCluster(Nodes):
         return run_cli(*arguments, "-c", str(self._file(self.names[0])), timeout=timeout)
 
     def logs(self) -> Iterable[Path]:
-        """Return the files that tell what happened."""
+        """Return the log files."""
         return [*sorted(self.base.glob("*.log")), *sorted(self.base.glob("nodes/*/log/*"))]
 
     def dcs_leaders(self) -> list[str]:
@@ -225,16 +225,16 @@ class ChaosCluster(Nodes):
         if why := why_not_redundant(found):
             return why
         best: Any = found.best
-        rule = best["register"]["rules"][-1]
+        sync_set = best["register"]["rules"][-1]
         k = self.settings.count if self.settings.synchronous else 0
-        if (rule["k"], len(best["members"])) != (k, len(self.names)):
-            return f"not the rule that was asked for: {rule}"
+        if (sync_set["k"], len(best["members"])) != (k, len(self.names)):
+            return f"unexpected synchronous standby set: {sync_set}"
         sentence = str(best["if_dies"][best["primary"]])
         # The comma excludes "no standby would take over from ...".
         return "" if "would take over," in sentence else sentence
 
     async def wait_redundant(self, timeout: float) -> str:
-        """Wait until the cluster is whole, restarting what ends; return the primary."""
+        """Wait until the cluster is healthy, restarting what ends; return the primary."""
         deadline = time.monotonic() + timeout
         why = ""
         while time.monotonic() < deadline:
@@ -245,7 +245,7 @@ class ChaosCluster(Nodes):
                 assert best
                 return str(best["primary"])
             await asyncio.sleep(0.2)
-        raise AssertionError(f"not whole within {timeout:g} s: {why}")
+        raise AssertionError(f"not healthy within {timeout:g} s: {why}")
 
 
 _NAT = """\

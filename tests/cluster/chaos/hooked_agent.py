@@ -61,7 +61,7 @@ def watch_effects() -> None:
     post = Agent.post
     written: dict[int, str] = {}
     voted: set[int] = set()
-    told: set[int] = set()
+    sent: set[int] = set()
 
     async def hooked_perform(self: Agent, effect: effects.Effect) -> None:
         what = _EFFECTS.get(type(effect), "")
@@ -79,9 +79,9 @@ def watch_effects() -> None:
             voted.add(effect.record.vote.round)
 
     def hooked_post(self: Agent, event: Event) -> None:
-        if voted - told:
+        if voted - sent:
             # By the next event it is on its way.
-            told.update(voted)
+            sent.update(voted)
             reach("after vote")
         if isinstance(event, CasAnswer):
             reach(f"after {written.get(event.effect.register.seq, '')}")

@@ -18,7 +18,7 @@ class Partition(Nemesis):
         self.undo.callback(cluster.net.mend)
 
     def split(self, one: list[str], other: list[str]) -> None:
-        self.told = f"{self.name}: {', '.join(one)} from {', '.join(other)}"
+        self.description = f"{self.name}: {', '.join(one)} from {', '.join(other)}"
         self.cluster.net.split(one, other)
 
 
@@ -59,7 +59,7 @@ class Ring(Partition):
     def strike(self) -> None:
         hosts = [*self.cluster.names, *self.cluster.dcs_servers]
         self.rng.shuffle(hosts)
-        self.told = f"{self.name}: {' '.join(hosts)}"
+        self.description = f"{self.name}: {' '.join(hosts)}"
         count = len(hosts)
         for place, host in enumerate(hosts):
             near = {hosts[place - 1], host, hosts[(place + 1) % count]}
@@ -74,7 +74,9 @@ class OneWay(Partition):
     def strike(self) -> None:
         others = [*self.standbys(), *self.cluster.dcs_servers]
         deaf = self.rng.random() < 0.5
-        self.told = f"{self.name}: {self.primary} {'hears' if deaf else 'is heard by'} nobody"
+        self.description = (
+            f"{self.name}: {self.primary} {'hears' if deaf else 'is heard by'} nobody"
+        )
         for other in others:
             sender, receiver = (other, self.primary) if deaf else (self.primary, other)
             self.cluster.net.cut(sender, receiver)
@@ -105,7 +107,7 @@ class PacketLoss(Partition):
 
     def strike(self) -> None:
         victim = self.victim()
-        self.told = f"{self.name}: {LOSS_PERCENT} % of {victim}'s"
+        self.description = f"{self.name}: {LOSS_PERCENT} % of {victim}'s"
         self.cluster.net.lose(victim, LOSS_PERCENT)
 
 
@@ -116,7 +118,7 @@ class Latency(Nemesis):
 
     def strike(self) -> None:
         victim = self.victim()
-        self.told = f"{self.name}: {2 * LATENCY_S * 1000:.0f} ms there and back to {victim}"
+        self.description = f"{self.name}: {2 * LATENCY_S * 1000:.0f} ms there and back to {victim}"
         self.undo.enter_context(self.cluster.net.delayed(victim, LATENCY_S))
 
 

@@ -25,7 +25,7 @@ class DiskFull(Nemesis):
 
     def strike(self) -> None:
         disk = self.cluster.disks[self.victim()]
-        self.told = f"{self.name} of {disk.place.name}"
+        self.description = f"{self.name} of {disk.place.name}"
         self.undo.callback(disk.empty)
         disk.fill()
         assert disk.free_bytes() < 1 << 20, f"{disk.free_bytes()} bytes are free"
@@ -38,7 +38,7 @@ class DiskFrozen(Nemesis):
 
     def strike(self) -> None:
         disk = self.cluster.disks[self.victim()]
-        self.told = f"{self.name} of {disk.place.name}"
+        self.description = f"{self.name} of {disk.place.name}"
         disk.freeze()
         self.undo.callback(disk.thaw)
 
@@ -52,13 +52,13 @@ class ClockJump(Nemesis):
 
     def strike(self) -> None:
         victim, error = self.victim(), self.rng.choice(_CLOCK_ERRORS_S)
-        self.told = f"{self.name} of {victim}: {error:+.0f} s"
+        self.description = f"{self.name} of {victim}: {error:+.0f} s"
         file = self.cluster.base / f"clock-{victim}"
         file.write_text(str(error))
         self.undo.callback(file.unlink)
         agent = self.cluster.node(victim).agent
         if agent is not None and self.rng.random() < 0.5:
-            self.told += ", its agent killed"
+            self.description += ", its agent killed"
             kill_at_once([agent])
 
 
@@ -69,7 +69,7 @@ class _Dcs(Nemesis):
         servers = self.cluster.dcs_servers
         # Under another fault there may be none.
         leader = (self.cluster.dcs_leaders() or [self.rng.choice(servers)])[0]
-        self.told = f"{self.name}: {leader} of {len(servers)}"
+        self.description = f"{self.name}: {leader} of {len(servers)}"
         return leader
 
 
@@ -95,7 +95,7 @@ class DcsLeaderFrozen(_Dcs):
     def strike(self) -> None:
         pids = self.cluster.net.processes(self.leader())
         self.undo.enter_context(frozen(pids))
-        wait_for(f"{self.told}: stopped", lambda: all(map(is_stopped, pids)), timeout=5)
+        wait_for(f"{self.description}: stopped", lambda: all(map(is_stopped, pids)), timeout=5)
 
 
 class DcsRefusesWrites(_Dcs):
@@ -121,7 +121,7 @@ class AlterSystem(Nemesis):
 
     def strike(self) -> None:
         victim = self.victim()
-        self.told = f"{self.name} on {victim}"
+        self.description = f"{self.name} on {victim}"
         with psycopg.connect(self.cluster.direct(victim), autocommit=True) as conn:
             for name in ("synchronous_commit", "fsync"):
                 conn.execute(f"ALTER SYSTEM SET {name} = off".encode())
@@ -138,7 +138,7 @@ class AlterSystem(Nemesis):
 
 
 class AgentKilledAt(Nemesis):
-    """The first agent that gets to a point of the election, or of the rule change after it, that
+    """The first agent that gets to a point of the election, or of the next sync set change, that
     the death of the primary's PostgreSQL causes, is killed there."""
 
     name = "agent-killed-at"
@@ -151,7 +151,7 @@ class AgentKilledAt(Nemesis):
         new = self.cluster.base / "point.new"
         new.write_text(self.point)
         new.rename(file)
-        self.told = f"{self.name}: {self.point}"
+        self.description = f"{self.name}: {self.point}"
         pids = self.cluster.postgres_processes(self.primary)
         kill_at_once(sorted(pids))
         wait_for(f"{self.primary}'s server is gone", lambda: are_gone(pids), timeout=5)
@@ -202,7 +202,7 @@ class Switchover(Operator):
 
     def wants(self) -> list[str]:
         to = self.rng.choice(["", *self.standbys()])
-        self.told = f"{self.name} from {self.primary}" + (f" to {to}" if to else "")
+        self.description = f"{self.name} from {self.primary}" + (f" to {to}" if to else "")
         return ["--candidate", to]
 
 
@@ -213,7 +213,7 @@ class Restart(Operator):
 
     def wants(self) -> list[str]:
         victim = self.victim()
-        self.told = f"{self.name} of {victim}"
+        self.description = f"{self.name} of {victim}"
         return ["--timeout", "60", victim]
 
 
@@ -224,7 +224,7 @@ class Reinit(Operator):
 
     def wants(self) -> list[str]:
         victim = self.rng.choice(self.standbys())
-        self.told = f"{self.name} of {victim}"
+        self.description = f"{self.name} of {victim}"
         return ["--wait", victim]
 
 

@@ -33,7 +33,7 @@ class Nemesis(ABC):
         self.cluster = cluster
         self.rng = rng
         self.primary = primary
-        self.told = self.name
+        self.description = self.name
         """What it did, in a few words."""
         self.undo = ExitStack()
         """What strike() leaves to be undone."""
@@ -94,7 +94,7 @@ class _Signal(Nemesis):
         others = self.rng.sample(self.cluster.names, len(self.cluster.names))
         for victim in (self.victim(), *others):
             if pids := PROCESSES[self.what](self.cluster, victim):
-                self.told = f"{self.name} of {victim}: {len(pids)} processes"
+                self.description = f"{self.name} of {victim}: {len(pids)} processes"
                 return victim, pids
         raise AssertionError(f"{self.name}: no member has any")
 
@@ -111,7 +111,7 @@ class Kill(_Signal):
             self.cluster.services.down.add(victim)
             self.undo.callback(self.cluster.services.down.discard, victim)
         kill_at_once(pids)
-        wait_for(f"{self.told}: gone", lambda: are_gone(pids), timeout=5)
+        wait_for(f"{self.description}: gone", lambda: are_gone(pids), timeout=5)
 
 
 class Freeze(_Signal):
@@ -120,7 +120,7 @@ class Freeze(_Signal):
     def strike(self) -> None:
         _, pids = self.choose()
         self.undo.enter_context(frozen(pids))
-        wait_for(f"{self.told}: stopped", lambda: all(map(is_stopped, pids)), timeout=5)
+        wait_for(f"{self.description}: stopped", lambda: all(map(is_stopped, pids)), timeout=5)
 
 
 def _state(pid: int) -> str:

@@ -139,7 +139,7 @@ class Net:
         self._apply([name, *others])
 
     def mend(self) -> None:
-        """Every link is whole again."""
+        """Restore every link."""
         for host in self.hosts.values():
             host.deaf_to.clear()
             host.loss.clear()

@@ -42,7 +42,7 @@ class Round:
     nemeses: list[str]
     workload: str
     dcs: str
-    told: str = ""
+    description: str = ""
     point: str = ""
     outages: dict[str, float] = field(default_factory=dict[str, float])
     resumed_s: float = 0.0
@@ -124,11 +124,11 @@ class Player:
             await self._pass(self.rng.uniform(1, 7))
             await self._wait_for_points(nemeses)
         finally:
-            found.told = "; ".join(nemesis.told for nemesis in nemeses)
+            found.description = "; ".join(nemesis.description for nemesis in nemeses)
             for nemesis in reversed(nemeses):
                 await self._in_thread(nemesis.heal)
         healed = time.monotonic()
-        whole = asyncio.create_task(self._wait_whole())
+        healthy = asyncio.create_task(self._wait_healthy())
         allowed = HEALED_WITHIN_S + _allowance(kinds)
         allowed += 0.0 if self.cluster.settings.synchronous else _LEASE_S
         await self._written(writers, healed, 1, _GIVE_UP_S)
@@ -145,17 +145,17 @@ class Player:
         for entry in (ENTRY, *self.cluster.other_entries()):
             found.outages[entry] = longest_silence(writers.history, entry, struck_at)
         await self._in_thread(lambda: _end(nemeses, found))
-        found.redundant_s = await whole - healed
+        found.redundant_s = await healthy - healed
 
     async def _wait_for_points(self, nemeses: list[Nemesis]) -> None:
-        """A rule changes only when the old primary is back, which may take a while."""
+        """The sync set changes only when the old primary is back, which may take a while."""
         deadline = time.monotonic() + _POINT_WITHIN_S
         for nemesis in nemeses:
             if isinstance(nemesis, AgentKilledAt):
                 while nemesis.is_due() and time.monotonic() < deadline:
                     await self._pass(_LOOK_EVERY_S)
 
-    async def _wait_whole(self) -> float:
+    async def _wait_healthy(self) -> float:
         await self.cluster.wait_redundant(REDUNDANT_WITHIN_S)
         return time.monotonic()
 
@@ -223,10 +223,10 @@ def _end(nemeses: list[Nemesis], found: Round) -> None:
     """Wait for what goes on after healing, and note what became of it."""
     for nemesis in nemeses:
         if isinstance(nemesis, Operator):
-            found.told += f" ({nemesis.finish()})"
+            found.description += f" ({nemesis.finish()})"
         if isinstance(nemesis, AgentKilledAt) and (who := nemesis.died()):
             found.point = nemesis.point
-            found.told += f" ({who})"
+            found.description += f" ({who})"
 
 
 def longest_silence(history: list[Attempt], path: str, since: float) -> float:

@@ -111,8 +111,8 @@ class Run:
             self.record(found)
             outages = ", ".join(f"{name} {gap:.2f}" for name, gap in found.outages.items())
             say(
-                f"{number}/{self.rounds} {found.told or found.nemeses} [{workload}]: outage "
-                f"{outages} s, after healing {found.resumed_s:.2f} s, whole after "
+                f"{number}/{self.rounds} {found.description or found.nemeses} [{workload}]: outage "
+                f"{outages} s, after healing {found.resumed_s:.2f} s, healthy after "
                 f"{found.redundant_s:.1f} s; {found.acknowledged} acknowledged, {found.unknown} in"
                 f" doubt, {len(found.violations)} violations ({time.monotonic() - began:.0f} s)"
                 + (f" point: {found.point}" if found.point else "")
@@ -124,7 +124,7 @@ class Run:
                 return
 
     def _keep(self, player: Player, found: Round) -> None:
-        """Copy everything that tells what happened, and say where."""
+        """Copy the logs and the history, and print where they are."""
         cluster = player.cluster
         to = self.evidence / f"round-{len(self.played)}"
         to.mkdir(parents=True)
@@ -135,7 +135,7 @@ class Run:
                 if (disk.place / folder).is_dir():
                     shutil.copytree(disk.place / folder, to / name / folder, ignore=_sockets)
         (to / "history").write_text("\n".join(map(str, player.history)))
-        (to / "violations").write_text("\n".join([found.told, *found.violations]))
+        (to / "violations").write_text("\n".join([found.description, *found.violations]))
         for violation in found.violations[:10]:
             say(f"  {violation}")
         say(f"  seed {self.seed}, round {len(self.played)}; everything about it: {to}")

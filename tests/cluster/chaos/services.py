@@ -79,7 +79,7 @@ class Services:
                 service.start()
 
     def reap(self) -> None:
-        """Collect those that were killed for good."""
+        """Collect those that were killed permanently."""
         for service in self.by_name.values():
             if service.process is not None:
                 service.process.wait(10)

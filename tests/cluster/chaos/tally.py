@@ -31,7 +31,7 @@ def add(played: Round, core: str, path: Path = TALLY) -> bool:
     line["outages"] = {entry: round(gap, 3) for entry, gap in played.outages.items()}
     line["resumed_s"] = round(played.resumed_s, 3)
     line["redundant_s"] = round(played.redundant_s, 3)
-    del line["told"], line["lost"]
+    del line["description"], line["lost"]
     rounds = [*read(core, path)["rounds"], line]
     path.parent.mkdir(exist_ok=True)
     lines = ",\n".join(json.dumps(line) for line in rounds)

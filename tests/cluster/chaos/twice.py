@@ -31,7 +31,7 @@ class DoubleStrike(Nemesis):
             if turning:
                 self._kill(second)
         what = f"and {second} while {turning} turned" if turning else "and nobody turned to another"
-        self.told = f"{self.name}: PostgreSQL of {self.primary}, {what}"
+        self.description = f"{self.name}: PostgreSQL of {self.primary}, {what}"
 
     def _hold(self, before: dict[str, int], held: ExitStack) -> str:
         """Hold the walreceiver of the standby that begins a newer timeline first, and return its

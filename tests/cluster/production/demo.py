@@ -251,7 +251,7 @@ class Applications:
     def violations(self) -> list[str]:
         """Return what is wrong with any member's rows, by the history. Nobody writes any more."""
         found = late_acknowledgements(self.history)
-        found += [f"never told: {a}" for a in self.history if a.detail.startswith("no answer")]
+        found += [f"no response: {a}" for a in self.history if a.detail.startswith("no answer")]
         for name, keys in self._rows().items():
             found += [f"{name}: {text}" for text in lost_or_repeated(self.history, keys)]
         return found

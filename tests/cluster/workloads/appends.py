@@ -7,7 +7,7 @@ from random import Random
 from tests.cluster.checkers import Append, ReadList, Transaction, not_serializable
 from tests.cluster.workloads.client import Client
 from tests.cluster.workloads.session import Connect, Session
-from tests.cluster.workloads.workload import DIRECT, PATIENCE, Turn, Work, Workload
+from tests.cluster.workloads.workload import DIRECT, TIMEOUTS, Turn, Work, Workload
 
 _APPENDS_PER_KEY = 24
 _KEYS_AT_ONCE = 4
@@ -47,8 +47,8 @@ class Appends(Workload):
 
     def clients(self, stop: asyncio.Event) -> Sequence[Work]:
         found = [
-            self.repeat(self.connect_rw, patience, stop, self._turn(number))
-            for number, patience in enumerate((*PATIENCE, PATIENCE[0]))
+            self.repeat(self.connect_rw, timeouts, stop, self._turn(number))
+            for number, timeouts in enumerate((*TIMEOUTS, TIMEOUTS[0]))
         ]
         look = self._look(len(found))
         return [*found, self.repeat(self.connect_ro, DIRECT, stop, look, standby=True)]

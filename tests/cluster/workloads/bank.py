@@ -7,7 +7,7 @@ from random import Random
 from tests.cluster.checkers import Balances, Entry, Transfer, wrong_sums
 from tests.cluster.workloads.client import Client
 from tests.cluster.workloads.session import Connect, Session
-from tests.cluster.workloads.workload import DIRECT, PATIENCE, Turn, Work, Workload
+from tests.cluster.workloads.workload import DIRECT, TIMEOUTS, Turn, Work, Workload
 
 _OPENING = dict.fromkeys(range(8), 100)
 _ISOLATION = ("REPEATABLE READ", "SERIALIZABLE")
@@ -59,10 +59,10 @@ class Bank(Workload):
 
     def clients(self, stop: asyncio.Event) -> Sequence[Work]:
         found = [
-            self.repeat(self.connect_rw, patience, stop, self._turn(number))
-            for number, patience in enumerate(PATIENCE)
+            self.repeat(self.connect_rw, timeouts, stop, self._turn(number))
+            for number, timeouts in enumerate(TIMEOUTS)
         ]
-        look = self._look(len(PATIENCE), standby=True)
+        look = self._look(len(TIMEOUTS), standby=True)
         return [*found, self.repeat(self.connect_ro, DIRECT, stop, look, standby=True)]
 
     def _turn(self, number: int) -> Turn:

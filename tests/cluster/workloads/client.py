@@ -1,4 +1,4 @@
-"""A client: transactions one after another, on a session that is made anew when it breaks."""
+"""A client: transactions one after another, on a session that is reopened when it breaks."""
 
 import asyncio
 import time
@@ -13,9 +13,9 @@ from pgregent.drill.session import DefiniteError, InDoubtError
 from tests.cluster.workloads.session import (
     FAILURES,
     Connect,
-    Patience,
     Row,
     Session,
+    Timeouts,
     describe,
     open_session,
 )
@@ -25,7 +25,7 @@ _REPAIRABLE = (TransactionStatus.IDLE, TransactionStatus.INERROR, TransactionSta
 
 
 class Facts(TypedDict):
-    """What each record of a history tells about how it went."""
+    """The outcome fields of each record in a history."""
 
     start: float
     end: float
@@ -56,10 +56,10 @@ class Client:
     """
 
     def __init__(
-        self, connect: Connect, patience: Patience, stop: asyncio.Event, standby: bool = False
+        self, connect: Connect, timeouts: Timeouts, stop: asyncio.Event, standby: bool = False
     ) -> None:
         self._connect = connect
-        self._patience = patience
+        self._timeouts = timeouts
         self._stop = stop
         self._standby = standby
         self._session: Session | None = None
@@ -104,7 +104,7 @@ class Client:
 
     async def _ready(self) -> Session:
         if self._session is None:
-            self._session = await open_session(self._connect, self._patience, self._stop)
+            self._session = await open_session(self._connect, self._timeouts, self._stop)
             if self._session.timeline is None and not self._standby:
                 raise DefiniteError(f"{self._session.node} is a standby")
         return self._session

@@ -10,7 +10,7 @@ from pgregent.drill.verdict import lost_or_repeated
 from tests.cluster.checkers import seen_and_gone
 from tests.cluster.workloads.client import Client
 from tests.cluster.workloads.session import Connect, Session
-from tests.cluster.workloads.workload import DIRECT, PATIENCE, Turn, Work, Workload
+from tests.cluster.workloads.workload import DIRECT, TIMEOUTS, Turn, Work, Workload
 
 ENTRY = "entry"
 _PER_CLIENT = 10_000_000
@@ -53,12 +53,12 @@ class Inserts(Workload):
 
     def clients(self, stop: asyncio.Event) -> Sequence[Work]:
         found = [
-            self.repeat(self.connect_rw, patience, stop, self._insert(number, ENTRY))
-            for number, patience in enumerate(PATIENCE)
+            self.repeat(self.connect_rw, timeouts, stop, self._insert(number, ENTRY))
+            for number, timeouts in enumerate(TIMEOUTS)
         ]
         found += [
             self.repeat(connect, DIRECT, stop, self._insert(number, name))
-            for number, (name, connect) in enumerate(self.direct.items(), len(PATIENCE))
+            for number, (name, connect) in enumerate(self.direct.items(), len(TIMEOUTS))
         ]
         return [*found, self.repeat(self.connect_ro, DIRECT, stop, self._look, standby=True)]
 

@@ -9,7 +9,7 @@ from tests.cluster.workloads.client import Client
 from tests.cluster.workloads.session import Connect, Session
 from tests.cluster.workloads.workload import (
     LEASE_ALLOWED_S,
-    PATIENCE,
+    TIMEOUTS,
     Turn,
     Work,
     Workload,
@@ -24,7 +24,7 @@ _FINAL = -1
 class Registers(Workload):
     """Each key is linearizable; a cut-off primary may show old values for as long as its lease.
 
-    Reads that only the lease makes lawful are told in `stale`.
+    Reads that only the lease makes lawful are reported in `stale`.
     """
 
     def __init__(
@@ -58,8 +58,8 @@ class Registers(Workload):
 
     def clients(self, stop: asyncio.Event) -> Sequence[Work]:
         return [
-            self.repeat(self.connect_rw, patience, stop, self._turn(number))
-            for number, patience in enumerate((*PATIENCE, PATIENCE[0]))
+            self.repeat(self.connect_rw, timeouts, stop, self._turn(number))
+            for number, timeouts in enumerate((*TIMEOUTS, TIMEOUTS[0]))
         ]
 
     def _turn(self, number: int) -> Turn:

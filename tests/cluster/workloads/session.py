@@ -1,4 +1,4 @@
-"""One session of a client: every call bounded, every end told apart into ok, fail and unknown.
+"""One session of a client: every call bounded, every outcome classified as ok, fail or unknown.
 
 Past its bound a call is abandoned and never cancelled: psycopg's cancellation waits for a server
 that may be frozen, and cancelling a commit would make it visible without its standbys.
@@ -36,7 +36,7 @@ _HANG_UP_S = 0.5
 
 
 @dataclass(frozen=True, slots=True)
-class Patience:
+class Timeouts:
     """Seconds to wait for a session, for an answer, and at most before trying again."""
 
     connect_s: float
@@ -63,7 +63,7 @@ class Session:
             self._warnings.append(diagnostic.message_primary or "a warning")
 
     def renew(self) -> None:
-        """Let the time for answers begin anew."""
+        """Restart the response timeout."""
         self._deadline = time.monotonic() + self._answer_s
 
     async def greet(self) -> None:
@@ -126,21 +126,21 @@ class Session:
         return task.result()
 
 
-async def open_session(connect: Connect, patience: Patience, stop: asyncio.Event) -> Session:
+async def open_session(connect: Connect, timeouts: Timeouts, stop: asyncio.Event) -> Session:
     """Return a session that has greeted. Raises one of FAILURES; `stop` ends the waiting."""
     attempt = asyncio.ensure_future(connect())
     stopped = asyncio.ensure_future(stop.wait())
     both: set[asyncio.Future[Any]] = {attempt, stopped}
     try:
-        await asyncio.wait(both, timeout=patience.connect_s, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait(both, timeout=timeouts.connect_s, return_when=asyncio.FIRST_COMPLETED)
     finally:
         stopped.cancel()
         if not attempt.done():
             attempt.add_done_callback(_discard)
             attempt.cancel()
     if not attempt.done():
-        raise TimeoutError(f"no connection within {patience.connect_s:g} s, or stopped")
-    session = Session(attempt.result(), patience.answer_s)
+        raise TimeoutError(f"no connection within {timeouts.connect_s:g} s, or stopped")
+    session = Session(attempt.result(), timeouts.answer_s)
     try:
         await session.greet()
     except BaseException:

@@ -11,25 +11,25 @@ from typing import Any, TypeVar, cast
 
 from tests.cluster.checkers import Answered, terms
 from tests.cluster.workloads.client import Client, Done, Facts
-from tests.cluster.workloads.session import Connect, Patience, Session
+from tests.cluster.workloads.session import Connect, Session, Timeouts
 
 T = TypeVar("T")
 Turn = Callable[[Client], Awaitable[bool]]
 Work = Coroutine[Any, Any, None]
 # The impatient ones notice soon that a fault has healed: a packet that was lost with the old path
 # is sent again only after seconds. The patient one is held by the entry point as long as it likes.
-PATIENCE = (
-    Patience(connect_s=1.0, answer_s=1.0),
-    Patience(connect_s=1.3, answer_s=1.3),
-    Patience(connect_s=2.0, answer_s=5.0),
-    Patience(connect_s=20.0, answer_s=5.0),
+TIMEOUTS = (
+    Timeouts(connect_s=1.0, answer_s=1.0),
+    Timeouts(connect_s=1.3, answer_s=1.3),
+    Timeouts(connect_s=2.0, answer_s=5.0),
+    Timeouts(connect_s=20.0, answer_s=5.0),
 )
 # A standby refuses each insert: ask it seldom. One that was primary keeps its session.
-DIRECT = Patience(connect_s=1.0, answer_s=2.0, pause_s=0.5)
+DIRECT = Timeouts(connect_s=1.0, answer_s=2.0, pause_s=0.5)
 LEASE_S = 5.0
 # The guard of a cut-off primary needs a moment to stop it, on a busy machine too.
 LEASE_ALLOWED_S = LEASE_S + 1.0
-_PATIENT = Patience(connect_s=5.0, answer_s=10.0)
+_LONG_TIMEOUTS = Timeouts(connect_s=5.0, answer_s=10.0)
 _PREPARE_S = 30.0
 _PAUSE_S = 0.02
 
@@ -108,16 +108,16 @@ class Workload(ABC):
     async def repeat(
         self,
         connect: Connect,
-        patience: Patience,
+        timeouts: Timeouts,
         stop: asyncio.Event,
         turn: Turn,
         standby: bool = False,
     ) -> None:
         """One client: take turns until `stop`; `turn` says whether it was served."""
-        async with Client(connect, patience, stop, standby) as client:
+        async with Client(connect, timeouts, stop, standby) as client:
             while not stop.is_set():
                 served = await turn(client)
-                longest = _PAUSE_S if served else patience.pause_s
+                longest = _PAUSE_S if served else timeouts.pause_s
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(self.random.uniform(0, longest)):
                         await stop.wait()
@@ -127,14 +127,14 @@ class Workload(ABC):
     ) -> T:
         deadline = time.monotonic() + _PREPARE_S
         never = asyncio.Event()
-        async with Client(connect, _PATIENT, never) as client:
+        async with Client(connect, _LONG_TIMEOUTS, never) as client:
             while True:
                 done: Done[T] = await client.transact("REPEATABLE READ", body)
                 if done.outcome == "ok":
                     return cast(T, done.value)
                 if time.monotonic() > deadline:
                     raise AssertionError(f"{what}: not within {_PREPARE_S:g} s ({done.facts})")
-                await asyncio.sleep(_PATIENT.pause_s)
+                await asyncio.sleep(_LONG_TIMEOUTS.pause_s)
 
 
 def final_moment(session: Session) -> Facts:
