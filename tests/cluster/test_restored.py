@@ -88,7 +88,7 @@ def test_a_restored_standby_learns_from_its_own_key_what_it_lacks(cluster: Clust
     with log.open("wb") as out:
         command = [*COMMAND, "agent", str(file)]
         agent = subprocess.Popen(command, env=clean_environment(), stdout=out, stderr=out)
-    outcomes = ("so it can no longer be the primary", "was elected, with all acknowledged commits")
+    outcomes = ("this member has lost WAL", "was elected, with all acknowledged commits")
     wait_for("its election", lambda: any(o in log.read_text() for o in outcomes), timeout=90.0)
     kill_all_of(cluster.base)
     agent.wait(10)

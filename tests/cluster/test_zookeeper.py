@@ -147,7 +147,7 @@ def test_zookeeper_stopped_while_clients_write(trials: Trials[Pair]) -> None:
             time.sleep(max(0.0, stopped + ZOOKEEPER_OUTAGE - time.monotonic()))
             pair.zookeeper.start()
             pair.zookeeper.wait_ready()
-            again = "DCS: answers"
+            again = "DCS: reachable"
             wait_for("the DCS answers", lambda: again in explained(pair), timeout=30, every=0.5)
             trial.wait_writes(time.monotonic())
             assert session.intact()
