@@ -1,13 +1,13 @@
-"""A DCS that forgets, as a definition that can be run; the nodes otherwise: amnesia_nodes.py.
+"""The model of DCS data loss; the nodes' other steps are in dcs_restore_nodes.py.
 
-Every method yields the steps that can be taken now, each with what the cluster is after it.
+Every method yields the steps that are possible now, each with the resulting state.
 """
 
 from collections.abc import Iterator
 from itertools import combinations
 
-from amnesia_nodes import Mistake, Nodes, Step
-from amnesia_state import (
+from dcs_restore_nodes import Bug, Nodes, Step
+from dcs_restore_state import (
     ELSEWHERE,
     Node,
     Register,
@@ -22,8 +22,8 @@ from amnesia_state import (
 )
 
 
-class Amnesia(Nodes):
-    """Everything that anybody can do."""
+class DcsRestore(Nodes):
+    """Everything that any member can do."""
 
     def actions(self, s: State) -> Iterator[Step]:
         for label, after in self._actions(s):
@@ -45,7 +45,7 @@ class Amnesia(Nodes):
     # -- an election -------------------------------------------------------------------------
 
     def begins(self, s: State, i: int, n: Node) -> Iterator[Step]:
-        """By anybody, at any time. What makes sense of it (suspicion) is no matter of safety."""
+        """Any member may begin an election at any time: suspicion does not affect safety."""
         r = n.seen
         if r is None or r.electing or not 0 < r.term < self.terms or n.names:
             return
@@ -57,7 +57,7 @@ class Amnesia(Nodes):
                 yield label, after
 
     def appoints(self, s: State) -> Iterator[Step]:
-        """Whoever holds the election's register and sees enough votes of its round."""
+        """Any member that has the election's register and enough votes of its round may end it."""
         for i, n in enumerate(s.nodes):
             r = n.seen
             if r is None or not r.electing or s.dcs[n.where] != r:
@@ -84,7 +84,7 @@ class Amnesia(Nodes):
         new = self.next_term(r, w.incarnation, Rule(w.incarnation, int(bool(others)), others))
         if any(v.life != r.life for v in cast):
             s = s._replace(flaw="S3: a vote of a lost election counts")
-        label = f"appoints {name(w.incarnation)} by {'+'.join(sorted(map(name, ids)))}"
+        label = f"elects {name(w.incarnation)} by {'+'.join(sorted(map(name, ids)))}"
         for done, after in self.cas(label, s, i, new):
             if s.nodes[i].incarnation == w.incarnation or after.slot != s.slot:
                 yield f"{name(s.nodes[i].incarnation)} {done}", after
@@ -96,7 +96,8 @@ class Amnesia(Nodes):
     # -- what becomes of the DCS -------------------------------------------------------------
 
     def forgets(self, s: State) -> Iterator[Step]:
-        """Emptied, and where the bounds have it, set back to a backup; writes under way die."""
+        """The DCS is emptied or, if the bounds allow, restored from a backup; pending writes
+        fail."""
         register = s.dcs[0]
         if self.backups and not s.backup and register:
             yield "a backup of the DCS is made", s._replace(backup=register)
@@ -108,30 +109,30 @@ class Amnesia(Nodes):
             yield "the DCS is set back to its backup", lost._replace(dcs=(s.backup, s.dcs[1]))
 
     def backup_is_harmless(self, s: State, backup: Register) -> bool:
-        """Nobody can tell a backup from the truth who knows nothing newer."""
-        if self.mistake is Mistake.BACKUP_OF_ANY_AGE:
+        """A member that knows no newer register cannot recognise a backup."""
+        if self.bug is Bug.BACKUP_OF_ANY_AGE:
             return True
         return all(seq_of(n.seen) > backup.seq for n in s.nodes)
 
     # -- who writes the register again -------------------------------------------------------
 
     def restores(self, s: State, i: int, n: Node) -> Iterator[Step]:
-        """The primary of its own copy, once those who do not say that they hold the very same
-        copy, and see the loss, cannot have appointed anybody."""
+        """The primary of a copy restores it, once the members that do not report the same copy and
+        the loss are too few to have elected another primary."""
         r, shown = n.seen, s.dcs[n.where]
-        if self.mistake is Mistake.WORD_OF_BEFORE and self.is_lost(s, n) and n.said != r:
+        if self.bug is Bug.WORD_OF_BEFORE and self.is_lost(s, n) and n.said != r:
             yield "says what it holds", put(s, i, said=r)
         if r is None or not self.is_lost(s, n) or not self.may_restore(s, n, r):
             return
         others = shown is not None and shown.cluster not in (0, r.cluster)
-        if others and self.mistake is not Mistake.ANOTHER_CLUSTER_OVERWRITTEN:
+        if others and self.bug is not Bug.ANOTHER_CLUSTER_OVERWRITTEN:
             return
         fresh = 1 + max(seq_of(r) for r in (*s.dcs, *(m.seen for m in s.nodes)))
         rounds = [r.round, *(v.round for v in s.votes), *(m.seen.round for m in s.nodes if m.seen)]
         new = r._replace(seq=fresh, round=1 + max(rounds), electing=False, life=self.life(s, n))
-        if self.mistake is Mistake.SAME_SEQ:
+        if self.bug is Bug.SAME_SEQ:
             new = new._replace(seq=r.seq)
-        if self.mistake is Mistake.SAME_ROUND:
+        if self.bug is Bug.SAME_ROUND:
             new = new._replace(round=r.round)
         yield from self.cas("writes the register again", s, i, new, anew=True)
 
@@ -142,42 +143,42 @@ class Amnesia(Nodes):
     def may_restore(self, s: State, n: Node, r: Register) -> bool:
         if r.term == 0:
             return r.primary == n.incarnation
-        if r.electing and self.mistake is not Mistake.ELECTION_OVERWRITTEN:
+        if r.electing and self.bug is not Bug.ELECTION_OVERWRITTEN:
             return False
-        if r.primary != n.incarnation and self.mistake is not Mistake.BY_ANYBODY:
+        if r.primary != n.incarnation and self.bug is not Bug.BY_ANYBODY:
             return False
         if n.heir >= 0:
             # Also if the heir holds the same copy: it has not sealed, and others may tell it.
-            agrees = self.mistake is Mistake.HEIR_AGREES and n.heir in self.agreeing(s, n, r)
-            if not agrees and self.mistake is not Mistake.HANDOVER_FORGOTTEN:
+            agrees = self.bug is Bug.HEIR_AGREES and n.heir in self.agreeing(s, n, r)
+            if not agrees and self.bug is not Bug.HANDOVER_FORGOTTEN:
                 return False
-        if self.mistake is Mistake.ABSENT_NOT_COUNTED:
+        if self.bug is Bug.ABSENT_NOT_COUNTED:
             return True
         named = {r.primary, *(m for rule in r.rules for m in (rule.writer, *rule.members))}
         absent = frozenset(named) - self.agreeing(s, n, r)
-        if self.mistake is Mistake.LOST_DROP_FORGOTTEN:
+        if self.bug is Bug.LOST_DROP_FORGOTTEN:
             return not all(rule.satisfied(absent) for rule in r.rules)
         # The last rule only: that the older ones were dropped may have been stored unheard.
         return not r.rules[-1].satisfied(absent)
 
     def agreeing(self, s: State, n: Node, r: Register) -> frozenset[int]:
         def agrees(m: Node) -> bool:
-            if self.mistake is Mistake.ANY_COPY_AGREES:
+            if self.bug is Bug.ANY_COPY_AGREES:
                 return m.seen is not None
-            if self.mistake is Mistake.WORD_OF_BEFORE:
+            if self.bug is Bug.WORD_OF_BEFORE:
                 return m.said == r
             same = m.seen == r
-            if self.mistake is Mistake.SAME_SEQ_AGREES:
+            if self.bug is Bug.SAME_SEQ_AGREES:
                 same = seq_of(m.seen) == r.seq
-            return same and (self.is_lost(s, m) or self.mistake is Mistake.LOSS_SEEN_BY_ONE)
+            return same and (self.is_lost(s, m) or self.bug is Bug.LOSS_SEEN_BY_ONE)
 
         return frozenset({n.incarnation, *(m.incarnation for m in s.nodes if agrees(m))})
 
     # -- a new cluster -----------------------------------------------------------------------
 
     def creates(self, s: State, i: int, n: Node) -> Iterator[Step]:
-        """A member without data claims an empty DCS, initdb, term 1. It does not go on while it
-        hears of data; but who has some may be away."""
+        """A member without data claims an empty DCS, runs initdb, and begins term 1. It stops if a
+        peer reports data, but such a peer may be down."""
         if n.log:
             return
         if n.seen is None and s.dcs[n.where] is None:
@@ -194,8 +195,8 @@ class Amnesia(Nodes):
     # -- a handover --------------------------------------------------------------------------
 
     def hands_over(self, s: State, i: int, n: Node) -> Iterator[Step]:
-        """The primary has stopped, and a member of its rule has all of its WAL. That it tries is
-        on its disk before the CAS."""
+        """The primary has stopped, and a member of its sync set has all of its WAL. The attempt is
+        saved to disk before the CAS."""
         r = n.seen
         if not self.handovers or r is None or n.names or r.electing or not is_in_office(n):
             return
@@ -207,7 +208,7 @@ class Amnesia(Nodes):
                 continue
             others = tuple(m for m in r.rules[-1].members if m != w)
             new = self.next_term(r, w, Rule(w, int(bool(others)), others))
-            label = f"hands over to {name(w)}"
+            label = f"switches over to {name(w)}"
             yield from self.cas(label, put(s, i, heir=w), i, new)
             if others:
                 alone = self.next_term(r, w, Rule(w, 0))

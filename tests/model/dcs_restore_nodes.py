@@ -1,10 +1,10 @@
-"""What each node does while the DCS knows as much as it does, as steps that can be taken now."""
+"""The steps of each node while the DCS has lost nothing that the node knows."""
 
 from collections.abc import Iterator
 from enum import Enum, auto
 from typing import Any
 
-from amnesia_state import (
+from dcs_restore_state import (
     ELSEWHERE,
     Node,
     Register,
@@ -26,8 +26,8 @@ from amnesia_state import (
 Step = tuple[str, State]
 
 
-class Mistake(Enum):
-    """Each is planted at the line it would be made at; the model must notice."""
+class Bug(Enum):
+    """Bugs that are injected into the model, which must find each."""
 
     NONE = auto()
     BY_ANYBODY = auto()
@@ -47,13 +47,13 @@ class Mistake(Enum):
 
 
 class Nodes:
-    """The protocol within bounds. `alone`: the first rule is k = 0; `blank`: so many members more
-    have no data; `elsewhere`: node a may be pointed at another, empty DCS; `backups`: the DCS may
-    be set back to one."""
+    """The protocol within bounds. `alone`: the first sync set is k = 0; `blank`: so many members
+    more have no data; `elsewhere`: node a may be pointed at another, empty DCS; `backups`: the DCS
+    may be set back to one."""
 
     def __init__(
         self,
-        mistake: Mistake = Mistake.NONE,
+        bug: Bug = Bug.NONE,
         *,
         nodes: int = 3,
         blank: int = 0,
@@ -68,7 +68,7 @@ class Nodes:
         backups: bool = False,
         gap: int = 1,
     ) -> None:
-        self.mistake = mistake
+        self.bug = bug
         self.terms = terms
         self.lost_replies = lost_replies
         self.handovers = handovers
@@ -94,7 +94,7 @@ class Nodes:
         or its reply is lost: then it lands later or never, and i does not know."""
         n = s.nodes[i]
         expected = s.dcs[n.where]
-        if self.mistake is Mistake.SAME_SEQ:
+        if self.bug is Bug.SAME_SEQ:
             anew = anew or seq_of(expected) == seq_of(n.seen)
         if not anew and expected != n.seen:
             return
@@ -142,7 +142,7 @@ class Nodes:
             yield from self.turns(s, i, n, n.seen)
 
     def turns(self, s: State, i: int, n: Node, r: Register) -> Iterator[Step]:
-        """Seal and vote; or follow; or hold the office."""
+        """Seal and vote; or follow; or act as the primary."""
         names = n.names if r.primary == n.incarnation and r.term == timeline(n.log) else None
         if r.electing:
             after = put(s, i, seen=r, heir=-1, names=None, barrier=0)
@@ -183,20 +183,20 @@ class Nodes:
     # -- a primary ---------------------------------------------------------------------------
 
     def reigns(self, s: State, i: int, n: Node) -> Iterator[Step]:
-        """Cancel an election; change the rule: CAS, names, barrier, CAS."""
+        """Cancel an election; change the sync set: CAS, names, barrier, CAS."""
         r = n.seen
         if not n.names or r is None or not is_in_office(n):
             return
         following = r._replace(seq=r.seq + 1, electing=False, life=self.life(s, n))
         if r.electing:
-            yield from self.cas("takes its office back", s, i, following)
+            yield from self.cas("cancels an election", s, i, following)
             return
         if n.names != r.rules[-1]:
             after = put(s, i, names=r.rules[-1], barrier=len(n.log))
             yield "applies its names", self.moved(after, i)
         elif len(r.rules) > 1 and not n.barrier:
             new = following._replace(rules=r.rules[-1:])
-            yield from self.cas("drops the older rules", s, i, new)
+            yield from self.cas("drops the older sync sets", s, i, new)
         if s.changes and len(r.rules) == 1:
             streaming = tuple(sorted(m.incarnation for m in followers(s, i)))
             sets = (streaming, *((m,) for m in streaming if len(streaming) > 1))
@@ -208,7 +208,7 @@ class Nodes:
                     yield from self.cas(label, spent, i, new)
 
     def starts(self, s: State, i: int, n: Node) -> Iterator[Step]:
-        """The office-holder comes back: a CAS of its own first."""
+        """The primary restarts, and first makes its own CAS."""
         r = n.seen
         if r is None or n.names or r.electing or not is_in_office(n):
             return

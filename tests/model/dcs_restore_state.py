@@ -1,6 +1,7 @@
-"""Nodes whose DCS may forget, and what must always hold of them: the state of the amnesia model.
+"""Nodes whose DCS may forget, and what must always hold of them: the state of the DCS restore
+model.
 
-What the model leaves out, and why that loses nothing:
+What the model leaves out, and why that is safe:
 
 * `seq` and `round` are only compared; `normal` keeps their order, and the gaps up to a limit. So
   elections, cancellations, restarts and crashes are not bounded in number.
@@ -46,7 +47,7 @@ class Register(NamedTuple):
 
 
 class Vote(NamedTuple):
-    """Remembered by others, possibly longer than it is meant."""
+    """What other members remember, possibly after it has expired."""
 
     incarnation: int
     round: int
@@ -74,12 +75,12 @@ class Node(NamedTuple):
     names: Rule | None = None  # of a running primary
     barrier: int = 0  # the LSN that `names` must have let through before older rules go; 0: done
     where: int = 0  # the DCS that it is pointed at
-    said: Register | None = None  # what it held when it last told of a loss (a mistake)
+    said: Register | None = None  # what it held when it last told of a loss (a bug)
 
 
 class State(NamedTuple):
     """`dcs`: the DCS, and an empty one that a member may be pointed at by mistake. `losses`,
-    `writes` and `changes` (of the rule) are what may still happen."""
+    `writes` and `changes` (of the sync set) are what may still happen."""
 
     dcs: tuple[Register | None, Register | None]
     slot: Slot | None
@@ -107,7 +108,7 @@ def seq_of(register: Register | None) -> int:
 
 
 def start(nodes: int, blank: int, alone: bool) -> State:
-    """Node a is primary in term 1, the others stream from it (`alone`: not yet in the rule)."""
+    """Node a is primary in term 1, the others stream from it (`alone`: not yet in the sync set)."""
     others = tuple(range(1, nodes))
     rule = Rule(0, 0) if alone else Rule(0, 1, others)
     register = Register(1, 0, 1, 0, (rule,))
@@ -131,13 +132,14 @@ def put_dcs(s: State, where: int, register: Register | None) -> State:
 
 
 def is_in_office(n: Node) -> bool:
-    """By its own copy, and it was promoted."""
+    """Whether the node is the primary of its own copy, and was promoted."""
     r = n.seen
     return r is not None and r.primary == n.incarnation and timeline(n.log) == r.term > 0
 
 
 def followers(s: State, j: int) -> list[Node]:
-    """Who streams from the running primary j: by its copy, and with a log that is a prefix."""
+    """Return the nodes that stream from primary j: their copy names it, and their WAL is a
+    prefix."""
     p = s.nodes[j]
     return [
         n
@@ -149,7 +151,7 @@ def followers(s: State, j: int) -> list[Node]:
 
 
 def acknowledge(s: State, j: int) -> State:
-    """What primary j wrote on its own timeline and its names let through by now."""
+    """Acknowledge the commits on primary j's timeline that its standby names release by now."""
     p = s.nodes[j]
     assert p.names
     lsns = [len(n.log) for n in followers(s, j) if n.incarnation in p.names.members]
@@ -163,7 +165,7 @@ def acknowledge(s: State, j: int) -> State:
 
 
 def broken(s: State) -> str | None:
-    """The invariants, within each cluster that anybody made."""
+    """The invariants, within each cluster that any member made."""
     if s.flaw:
         return s.flaw
     acking = list[int]()
@@ -174,7 +176,7 @@ def broken(s: State) -> str | None:
         for e in s.acked.difference(n.log) if appointed or n.names else ():
             later = appointed or e % 100 // 10 < timeline(n.log)
             if later and e // 100 == (r.cluster if appointed and r else cluster):
-                return f"S1: {name(n.incarnation)} is in office without {e}"
+                return f"S1: {name(n.incarnation)} is primary without {e}"
         if n.names:
             members = [m for m in followers(s, j) if m.incarnation in n.names.members]
             acking += [cluster] * (len(members) >= n.names.k)

@@ -1,4 +1,4 @@
-"""What each node does by itself, as steps that can be taken now: follow, promote, reign, fail."""
+"""The steps of a single node: follow, promote, act as the primary, fail."""
 
 from collections.abc import Iterator
 from enum import Enum, auto
@@ -21,8 +21,8 @@ from election_state import (
 Step = tuple[str, State]
 
 
-class Mistake(Enum):
-    """Each is planted at the line it would be made at; the model must notice."""
+class Bug(Enum):
+    """Bugs that are injected into the model, which must find each."""
 
     NONE = auto()
     SEAL_NOT_FSYNCED = auto()
@@ -43,15 +43,15 @@ class Mistake(Enum):
 
 
 class Nodes:
-    """The protocol within bounds. `ineligible` are names (0, 1, 2) that are never appointed.
+    """The protocol within bounds. `ineligible` are names (0, 1, 2) that are never elected.
 
-    Who is appointed in the last term is not followed further: that nothing is missing there is
+    Who is elected in the last term is not followed further: that nothing is missing there is
     checked at once.
     """
 
     def __init__(
         self,
-        mistake: Mistake = Mistake.NONE,
+        bug: Bug = Bug.NONE,
         *,
         terms: int = 3,
         writes: int = 1,
@@ -61,7 +61,7 @@ class Nodes:
         handovers: bool = False,
         ineligible: tuple[int, ...] = (),
     ) -> None:
-        self.mistake = mistake
+        self.bug = bug
         self.terms = terms
         self.lost_replies = lost_replies
         self.handovers = handovers
@@ -82,7 +82,7 @@ class Nodes:
         told = n.role == STANDBY or (n.role == PRIMARY and n.names != r.rules[-1])
         if told and not n.current and not r.electing and r.term < self.terms:
             yield "sees the register", put(s, i, seen=r, current=True, lost=None)
-        if self.mistake is Mistake.SEAL_LIFTED_ON_A_TIMEOUT and n.vote and n.seen.electing:
+        if self.bug is Bug.SEAL_LIFTED_ON_A_TIMEOUT and n.vote and n.seen.electing:
             yield "lifts its seal", put(s, i, seen=n.seen._replace(electing=False))
 
     def streams(self, s: State, i: int, n: Node) -> Iterator[Step]:
@@ -102,7 +102,8 @@ class Nodes:
                 yield f"connects to {name(p.incarnation)}", after
 
     def promotes(self, s: State, i: int, n: Node) -> Iterator[Step]:
-        """Asking cannot be recalled: it is done any time later, or never if PostgreSQL stops."""
+        """A promotion request cannot be canceled: it completes later, or never if PostgreSQL
+        stops."""
         due = timeline(n.log) < n.seen.term < self.terms and not n.seen.electing
         if n.role == STANDBY and due and self.is_in_office(n, n.seen):
             asked = put(s, i, role=n.seen.term, names=n.seen.rules[-1], source=-1)
@@ -115,12 +116,12 @@ class Nodes:
     # -- a primary ---------------------------------------------------------------------------
 
     def is_in_office(self, n: Node, r: Register) -> bool:
-        if self.mistake is Mistake.OFFICE_BY_NAME:
+        if self.bug is Bug.OFFICE_BY_NAME:
             return n.incarnation % 10 == r.primary % 10
         return n.incarnation == r.primary
 
     def reigns(self, s: State, i: int, n: Node) -> Iterator[Step]:
-        """Cancel an election; change the rule: CAS, names, barrier, CAS."""
+        """Cancel an election; change the sync set: CAS, names, barrier, CAS."""
         r = s.register
         if n.role != PRIMARY:
             return
@@ -128,20 +129,20 @@ class Nodes:
             after = put(s, i, names=n.seen.rules[-1], barrier=len(n.log))
             yield "applies its names", acknowledge(after, i)
         if not self.is_in_office(n, r):
-            if self.mistake is Mistake.CHANGE_WITHOUT_VERSION and self.is_in_office(n, n.seen):
+            if self.bug is Bug.CHANGE_WITHOUT_VERSION and self.is_in_office(n, n.seen):
                 yield "writes what it has seen", cas(s, n.seen, i)
             return
         if r.electing:
             new = r._replace(electing=False)
             landed = cas(s, new, i)
-            if self.mistake is Mistake.VOTES_OF_A_CANCELLED_ELECTION:
+            if self.bug is Bug.VOTES_OF_A_CANCELLED_ELECTION:
                 kept = zip(landed.nodes, s.nodes, strict=True)
                 landed = landed._replace(nodes=tuple(m._replace(vote=o.vote) for m, o in kept))
-            yield from self.both("takes its office back", s, new, landed)
-        through = not n.barrier or self.mistake is Mistake.NO_BARRIER
+            yield from self.both("cancels an election", s, new, landed)
+        through = not n.barrier or self.bug is Bug.NO_BARRIER
         if len(r.rules) > 1 and n.names == r.rules[-1] and through:
             new = r._replace(rules=r.rules[-1:])
-            yield from self.both("drops the older rules", s, new, cas(s, new, i))
+            yield from self.both("drops the older sync sets", s, new, cas(s, new, i))
         streaming = tuple(m.incarnation for m in s.nodes if m.source == i)
         rule = Rule(n.incarnation, 1, streaming)
         if s.changes and len(r.rules) == 1 and streaming and rule != r.rules[0]:
@@ -151,7 +152,7 @@ class Nodes:
             yield from self.both(label, spent, new, cas(spent, new, i))
 
     def starts(self, s: State, i: int, n: Node) -> Iterator[Step]:
-        """The office-holder comes back: a CAS of its own first, names from what it wrote."""
+        """The primary restarts: it makes its own CAS, and applies the names that it wrote."""
         r = s.register
         if n.role != STANDBY:
             return
@@ -161,7 +162,7 @@ class Nodes:
             landed = cas(s, new, i, names=r.rules[-1], **reign)
             yield from self.both("starts as primary after its CAS", s, new, landed)
         known = self.is_in_office(n, n.seen) and timeline(n.log) == n.seen.term
-        if self.mistake is Mistake.START_WITHOUT_CAS and known and not n.seen.electing:
+        if self.bug is Bug.START_WITHOUT_CAS and known and not n.seen.electing:
             yield "starts as primary", put(s, i, names=n.seen.rules[-1], **reign)
 
     def writes(self, s: State, i: int, n: Node) -> Iterator[Step]:
@@ -188,5 +189,5 @@ class Nodes:
                     s, i, incarnation=n.incarnation + 10, log=p.log, seen=s.register,
                     current=True, lost=None, role=STANDBY, names=None, barrier=0, source=-1,
                 )  # fmt: skip
-                label = f"is made anew from {name(p.incarnation)}"
+                label = f"is recreated from {name(p.incarnation)}"
                 yield label, after._replace(recreations=s.recreations - 1)

@@ -1,6 +1,6 @@
 """Three nodes, their register and what must always hold of them: the state of the election model.
 
-What the model leaves out, and why that loses nothing:
+What the model leaves out, and why that is safe:
 
 * `seq` and `round` are only ever compared. Of `seq` the model keeps whether what a node has seen is
   the newest register (`current`), of `round` whether a vote is for the running election (a new
@@ -28,7 +28,7 @@ class Rule(NamedTuple):
 
 
 class Register(NamedTuple):
-    """The last rule is the one being applied, the older ones may still cover something."""
+    """The last sync set is the one being applied, the older ones may still cover something."""
 
     term: int
     primary: int
@@ -49,13 +49,13 @@ SEALED = Register(0, -1, (), True)
 
 
 class Node(NamedTuple):
-    """Durable: incarnation, log, seen (but for `lost`). The vote is in the DCS."""
+    """Durable: incarnation, WAL, seen (but for `lost`). The vote is in the DCS."""
 
     incarnation: int  # name + 10 * how often it was made anew
     log: tuple[int, ...]  # 10 * timeline + n; n = 0: the promotion and its barrier
     seen: Register  # the newest register seen; an electing one is the seal
     current: bool  # no newer register exists
-    lost: Register | None  # what a crash goes back to when `seen` was not fsynced (a mistake)
+    lost: Register | None  # what a crash goes back to when `seen` was not fsynced (a bug)
     role: int
     names: Rule | None  # synchronous_standby_names of a primary, or of one to be
     barrier: int  # the LSN that `names` must have let through before older rules go; 0: it has
@@ -64,7 +64,7 @@ class Node(NamedTuple):
 
 
 class State(NamedTuple):
-    """`writes`, `recreations` and `changes` (of the rule) are what may still happen."""
+    """`writes`, `recreations` and `changes` (of the sync set) are what may still happen."""
 
     register: Register
     slot: Register | None
@@ -93,7 +93,7 @@ def start(writes: int, recreations: int, changes: int) -> State:
 
 
 def put(s: State, i: int, **changes: Any) -> State:
-    """Change one node. A primary that stops cuts off whoever streamed from it."""
+    """Change one node. A primary that stops disconnects its standbys."""
     node = s.nodes[i]._replace(**changes)
     nodes = list(s.nodes)
     nodes[i] = node
@@ -103,7 +103,7 @@ def put(s: State, i: int, **changes: Any) -> State:
 
 
 def cas(s: State, new: Register, author: int = -1, **changes: Any) -> State:
-    """`new` lands: only its author has seen it, and no CAS under way can land any more."""
+    """Store `new`: only its author has seen it, and no pending CAS can succeed any more."""
     nodes = [_outdated(n, new.electing) for n in s.nodes]
     if author >= 0:
         nodes[author] = nodes[author]._replace(seen=new, current=True, lost=None, **changes)
@@ -111,7 +111,8 @@ def cas(s: State, new: Register, author: int = -1, **changes: Any) -> State:
 
 
 def _outdated(n: Node, electing: bool) -> Node:
-    """Of an old register keep what can still be acted on; of votes nothing once nobody elects."""
+    """Keep only the parts of an old register that still matter, and votes only during an
+    election."""
     vote = n.vote if electing else None
     if n.current:
         old = SEALED if n.seen.electing else n.seen._replace(rules=n.seen.rules[-1:])
@@ -120,7 +121,7 @@ def _outdated(n: Node, electing: bool) -> Node:
 
 
 def acknowledge(s: State, j: int) -> State:
-    """What primary j wrote on its own timeline and its names let through by now."""
+    """Acknowledge the commits on primary j's timeline that its standby names release by now."""
     p = s.nodes[j]
     flushed = _flushed(s, j)
     assert p.names
@@ -150,7 +151,7 @@ def broken(s: State) -> str | None:
         if n.incarnation == s.register.primary and timeline(n.log) < s.register.term:
             for e in s.acked.difference(n.log):
                 if e // 10 < s.register.term:
-                    return f"S4: {name(n.incarnation)} was appointed without {e}"
+                    return f"S4: {name(n.incarnation)} was elected without {e}"
         if n.role != PRIMARY:
             continue
         for e in s.acked.difference(n.log):

@@ -1,20 +1,20 @@
-"""Until when a primary may serve, as a definition that can be run, in discrete time.
+"""The model of the lease, in discrete time: until when a primary may serve.
 
-Node a is the primary of term 1. Where its commits wait for standbys, the seals see to them, and
-this is about how long it goes on answering reads when a successor has opened that it knows nothing
-of. Where its commits wait for nobody, this is about them, too: whoever is appointed without a's log
-has to be sure that a acknowledges nothing any more.
+Node a is the primary of term 1. With synchronous replication the seals protect its commits, and the
+model checks how long it answers reads after a new primary, unknown to it, has begun to serve. With
+asynchronous replication the model checks commits too: a member that is elected without a's WAL must
+be sure that a acknowledges nothing more.
 
-What the model leaves out, and why that loses nothing:
+What the model leaves out, and why that is safe:
 
-* Times are ages in ticks, and everything beyond the lease is equally old. A step takes no time, and
-  any number of them fits between two ticks.
-* An agent that is frozen, or cut off, is one that takes no step; so is every peer. The guard runs
-  whenever the machine does.
-* An answer is given in the moment of the question, and may come late: given later, a grant would
-  say more. One that is lost is one that the next takes the place of; one without a grant is none.
-* A successor opens as soon as it is appointed: later would be kinder. There is one.
-* Rules are dropped without a barrier: that loses commits (rule_change.py), not authority.
+* Times are ages in ticks, and all ages beyond the lease are equal. A step takes no time, and any
+  number of steps fits between two ticks.
+* A frozen or cut-off agent or peer takes no step. The guard runs whenever the machine does.
+* A reply is made at the moment of the request, and may arrive late: a grant made later would allow
+  more. A lost reply is replaced by the next one; a reply without a grant is ignored.
+* There is one new primary, and it serves as soon as it is elected, which is the worst case.
+* Sync sets are dropped without a barrier: that loses commits (sync_set_change.py), but does not
+  affect the lease.
 """
 
 from collections.abc import Iterator
@@ -22,8 +22,8 @@ from enum import Enum, auto
 from typing import Any, NamedTuple
 
 
-class Mistake(Enum):
-    """Each is planted at the line it would be made at; the model must notice."""
+class Bug(Enum):
+    """Bugs that are injected into the model, which must find each."""
 
     NONE = auto()
     COUNTED_FROM_THE_REPLY = auto()
@@ -45,7 +45,7 @@ class Mistake(Enum):
 
 class Rule(NamedTuple):
     """`ANY k (members)` of writer a; k = 0: a alone. With a lease, k is 0, and each of the members
-    may be appointed without a's log once a's authority is surely over (asynchronous)."""
+    may be elected without a's WAL once a's lease is surely over (asynchronous)."""
 
     k: int
     members: tuple[int, ...] = ()
@@ -76,19 +76,19 @@ class State(NamedTuple):
     opened: int = -1  # the age of the successor's opening
     changes: int = 0
     sealed_for: tuple[int, ...] = ()  # ticks since each member sealed
-    lossy: bool = False  # the successor was appointed without a's log
+    lossy: bool = False  # the successor was elected without a's log
 
 
 Step = tuple[str, State]
 
 
-class Authority:
-    """The protocol within bounds: rules out of `rules`, the first one to begin with; `dcs`: it
+class Lease:
+    """The protocol within bounds: sync sets out of `rules`, the first one to begin with; `dcs`: it
     answers when it is read; `suspends`: the machine of a may be."""
 
     def __init__(
         self,
-        mistake: Mistake = Mistake.NONE,
+        bug: Bug = Bug.NONE,
         *,
         rules: tuple[Rule, ...],
         changes: int = 0,
@@ -96,7 +96,7 @@ class Authority:
         suspends: bool = False,
         dcs: bool = True,
     ) -> None:
-        self.mistake = mistake
+        self.bug = bug
         self.rules = rules
         self.lease = lease
         self.suspends = suspends
@@ -118,9 +118,9 @@ class Authority:
 
     def broken(self, s: State) -> str | None:
         if s.up and not s.asleep and s.lossy:
-            return "acknowledges commits that its successor lacks"
+            return "acknowledges commits that the new primary lacks"
         if s.up and not s.asleep and s.opened >= self.lease:
-            return f"serves reads {s.opened} ticks after its successor opened"
+            return f"serves reads {s.opened} ticks after a new primary serves"
         return None
 
     def actions(self, s: State) -> Iterator[Step]:
@@ -141,7 +141,7 @@ class Authority:
     def later(self, s: State) -> State:
         if s.opened >= 0:
             s = s._replace(opened=min(s.opened + 1, self.old))
-        if s.asleep and self.mistake is Mistake.CLOCK_STOPS_IN_SUSPEND:
+        if s.asleep and self.bug is Bug.CLOCK_STOPS_IN_SUSPEND:
             return s
         asked = tuple(min(age + 1, self.old) if age >= 0 else -1 for age in s.asked)
         proved = tuple(min(age + 1, self.old) for age in s.proved)
@@ -156,7 +156,7 @@ class Authority:
     def guarded(self, s: State) -> State:
         """The guard stops PostgreSQL when the deadline has passed. (Without one, the agent does,
         when it is not frozen.)"""
-        if s.left or not s.up or self.mistake is Mistake.DEADLINE_NOT_TOLD:
+        if s.left or not s.up or self.bug is Bug.DEADLINE_NOT_TOLD:
             return s
         return self.stopped(s)
 
@@ -167,14 +167,14 @@ class Authority:
 
     def awakes(self, s: State) -> State:
         s = s._replace(asleep=False)
-        if self.mistake is Mistake.COUNTED_FROM_WAKING_UP and s.left != FOREVER:
+        if self.bug is Bug.COUNTED_FROM_WAKING_UP and s.left != FOREVER:
             return s._replace(left=self.lease)
         return self.guarded(s)
 
     # -- the others --------------------------------------------------------------------------
 
     def elects(self, s: State) -> Iterator[Step]:
-        """Seal, and appoint once the sealed members satisfy every listed rule without a."""
+        """Seal, and elect once the sealed members satisfy every listed sync set without a."""
         r = s.register
         if not r.electing and r.term == 1:
             yield "an election begins", s._replace(register=r._replace(electing=True))
@@ -192,30 +192,31 @@ class Authority:
         if r.electing and all(x.lease for x in lacking) and self.is_over(s, lacking):
             after = r._replace(term=2, electing=False)
             yield (
-                "a successor is appointed and opens",
+                "a new primary is elected and serves",
                 s._replace(register=after, opened=0, lossy=bool(lacking)),
             )
 
     def is_over(self, s: State, lacking: list[Rule]) -> bool:
-        """Whether a member of each of these rules sealed so long ago that a's authority is over."""
+        """Whether a member of each of these sync sets sealed so long ago that a's lease is over."""
         lease = max((rule.lease for rule in lacking), default=0)
-        if self.mistake is Mistake.APPOINTED_BEFORE_THE_LEASE_ENDS:
+        if self.bug is Bug.APPOINTED_BEFORE_THE_LEASE_ENDS:
             lease -= 1
         sealed = {m for m, age in enumerate(s.sealed_for) if s.sees[m] == SEALED and age >= lease}
-        if self.mistake is Mistake.APPOINTED_BY_OTHERS_THAN_THE_MEMBERS:
+        if self.bug is Bug.APPOINTED_BY_OTHERS_THAN_THE_MEMBERS:
             return bool(sealed)
         return all(sealed & {*rule.members} for rule in lacking)
 
     # -- authority ---------------------------------------------------------------------------
 
     def proves(self, s: State) -> Iterator[Step]:
-        """Ask, be answered, count that from when it was asked, tell the guard."""
+        """Request, get the reply, count the lease from the request, and send the deadline to the
+        guard."""
         for m, asked in enumerate(s.asked):
             who = "the DCS" if m == len(s.sees) else name(m)
             if asked != 0 and self.answers(s, m):
                 yield f"a asks {who}", s._replace(asked=put(s.asked, m, 0))
             if asked >= 0:
-                age = 0 if self.mistake is Mistake.COUNTED_FROM_THE_REPLY else asked
+                age = 0 if self.bug is Bug.COUNTED_FROM_THE_REPLY else asked
                 proved = put(s.proved, m, min(s.proved[m], age))
                 yield f"a hears {who}", s._replace(proved=proved, asked=put(s.asked, m, -1))
         if (left := self.authority(s)) != s.left and (left > s.left or s.left == FOREVER):
@@ -228,50 +229,51 @@ class Authority:
             else:
                 after = s.register._replace(electing=False)
                 sees = tuple(SEALED_EARLIER if m == SEALED else m for m in s.sees)
-                yield "a takes its office back", s._replace(register=after, copy=after, sees=sees)
+                yield "a cancels an election", s._replace(register=after, copy=after, sees=sees)
 
     def answers(self, s: State, m: int) -> bool:
         """Whether a counts an answer that is given now."""
         if m == len(s.sees):
             shown = s.register
-            if self.mistake is Mistake.READ_OF_AN_ELECTION:
+            if self.bug is Bug.READ_OF_AN_ELECTION:
                 shown = shown._replace(electing=False)
-            linearizable = self.mistake is not Mistake.READ_OF_A_FOLLOWER
+            linearizable = self.bug is not Bug.READ_OF_A_FOLLOWER
             return self.dcs and (shown == s.copy or not linearizable)
         if s.sees[m] in (SEALED, SEALED_EARLIER):
-            return self.mistake is Mistake.GRANT_BY_A_SEALED_MEMBER
-        return s.sees[m] == 1 or self.mistake is Mistake.GRANT_OF_ANY_TERM
+            return self.bug is Bug.GRANT_BY_A_SEALED_MEMBER
+        return s.sees[m] == 1 or self.bug is Bug.GRANT_OF_ANY_TERM
 
     def authority(self, s: State) -> int:
-        """Ticks that are left: of a read, or of grants of k members of the rule in force (the
+        """Ticks that are left: of a read, or of grants of k members of the sync set in force (the
         older ones may be listed no more: the reply may have been lost)."""
         rules = s.copy.rules[-1:]
         if rules[0].k == 0 and not rules[0].lease:
             return FOREVER
-        if self.mistake is Mistake.GRANTS_UNDER_ANY_LISTED_RULE:
+        if self.bug is Bug.GRANTS_UNDER_ANY_LISTED_RULE:
             rules = s.copy.rules
         ages = [s.proved[-1], *(self.granted(s, rule) for rule in rules if rule.members)]
         return max(0, self.lasts(s) - min(ages))
 
     def lasts(self, s: State) -> int:
-        """Ticks that an answer counts: as all listed rules say, since one may be listed no more."""
+        """Return the ticks for which a reply counts. All listed sync sets apply, since any may be
+        gone."""
         leases = [rule.lease for rule in s.copy.rules if rule.lease]
-        if self.mistake is Mistake.LONGER_LEASE_THAN_ALL_KNOW_OF:
+        if self.bug is Bug.LONGER_LEASE_THAN_ALL_KNOW_OF:
             return max([self.lease, *(rule.lease for rule in self.rules)])
         return min(leases, default=self.lease)
 
     def granted(self, s: State, rule: Rule) -> int:
-        """The age of the newest grants that suffice: of k members, or of all that may be appointed
+        """The age of the newest grants that suffice: of k members, or of all that may be elected
         alone."""
         ages = sorted(s.proved[m] for m in rule.members)
         if rule.lease:
-            return ages[0 if self.mistake is Mistake.GRANT_OF_ONE_CANDIDATE else -1]
-        return ages[0 if self.mistake is Mistake.NEWEST_OF_K_GRANTS else rule.k - 1]
+            return ages[0 if self.bug is Bug.GRANT_OF_ONE_CANDIDATE else -1]
+        return ages[0 if self.bug is Bug.NEWEST_OF_K_GRANTS else rule.k - 1]
 
     # -- rules -------------------------------------------------------------------------------
 
     def changes_rule(self, s: State) -> Iterator[Step]:
-        """Append, drop the older ones; a may not hear that it was done."""
+        """Append a sync set, or drop the older ones; a may get no reply."""
         r = s.copy
         if s.register != r or r.electing:
             return
@@ -283,9 +285,9 @@ class Authority:
                     steps.append((f"appends {show(rule)}", Register((*r.rules, rule)), spent))
         last = r.rules[-1]
         limit = last.lease or (FOREVER - 1 if last.k else FOREVER)
-        told = s.left <= limit or self.mistake is Mistake.DROP_BEFORE_THE_GUARD_IS_TOLD
+        told = s.left <= limit or self.bug is Bug.DROP_BEFORE_THE_GUARD_IS_TOLD
         if len(r.rules) > 1 and told:
-            steps.append(("drops the older rules", Register(r.rules[-1:]), s))
+            steps.append(("drops the older sync sets", Register(r.rules[-1:]), s))
         for label, new, after in steps:
             yield label, after._replace(register=new, copy=new)
             yield f"{label} (no reply)", after._replace(register=new)

@@ -1,6 +1,6 @@
-"""Elections and joint rule changes with `ANY 2` among up to five nodes; state: quorum_state.py.
+"""Elections and joint sync set changes with `ANY 2` among up to five nodes; state: quorum_state.py.
 
-Every method yields the steps that can be taken now, each with what the cluster is after it.
+Every method yields the steps that are possible now, each with the resulting state.
 """
 
 from collections.abc import Iterator
@@ -25,8 +25,8 @@ from quorum_state import (
 Step = tuple[str, State]
 
 
-class Mistake(Enum):
-    """Each is planted at the line it would be made at; the model must notice."""
+class Bug(Enum):
+    """Bugs that are injected into the model, which must find each."""
 
     NONE = auto()
     ONE_SEAL_TOO_FEW = auto()
@@ -43,11 +43,11 @@ class Mistake(Enum):
 
 class Quorum:
     """The protocol within bounds. `k` is wanted, less where there are fewer members; `members` of
-    the nodes are in the first rule, the others stream too."""
+    the nodes are in the first sync set, the others stream too."""
 
     def __init__(
         self,
-        mistake: Mistake = Mistake.NONE,
+        bug: Bug = Bug.NONE,
         *,
         nodes: int = 5,
         k: int = 2,
@@ -56,7 +56,7 @@ class Quorum:
         writes: int = 1,
         changes: int = 1,
     ) -> None:
-        self.mistake = mistake
+        self.bug = bug
         self.k = k
         self.terms = terms
         self.initial = start(nodes, k, members, writes, changes)
@@ -75,8 +75,8 @@ class Quorum:
     # -- an election -------------------------------------------------------------------------
 
     def elects(self, s: State) -> Iterator[Step]:
-        """Any voters that satisfy every listed rule seal; the furthest of them is appointed. The
-        new rule is appended: its members are those that follow without a rewind, k at most."""
+        """Any voters that satisfy every listed sync set seal; the furthest of them is elected. The
+        new sync set is appended: its members are those that follow without a rewind, k at most."""
         everybody = range(len(s.nodes))
         for size in range(1, len(s.nodes) + 1):
             for voters in combinations(everybody, size):
@@ -89,32 +89,32 @@ class Quorum:
                 )
                 rule = Rule(w, min(self.k, len(followers)), followers)
                 rules = (*(r for r in s.rules if r != rule), rule)
-                if self.mistake is Mistake.RULES_REPLACED_AT_APPOINTMENT:
+                if self.bug is Bug.RULES_REPLACED_AT_APPOINTMENT:
                     rules = (rule,)
                 sealed = tuple(
                     n._replace(follows=0, names=None, barrier=0, closed=False) if i in voters else n
                     for i, n in enumerate(s.nodes)
                 )
-                label = f"{show(s, *voters)} vote, {show(s, w)} is appointed"
+                label = f"{show(s, *voters)} vote, {show(s, w)} is elected"
                 yield label, cas(s, term=s.term + 1, primary=w, rules=rules, nodes=sealed)
 
     def rank(self, n: Node) -> tuple[int, int]:
-        term = 0 if self.mistake is Mistake.TERM_BLIND else timeline(n.log)
+        term = 0 if self.bug is Bug.TERM_BLIND else timeline(n.log)
         return term, len(n.log)
 
     def satisfied(self, rules: Rules, voters: tuple[int, ...]) -> bool:
-        if self.mistake is Mistake.ONLY_THE_LAST_RULE_SATISFIED:
+        if self.bug is Bug.ONLY_THE_LAST_RULE_SATISFIED:
             rules = rules[-1:]
-        if self.mistake is Mistake.RULES_TOGETHER_SATISFIED and len({r.writer for r in rules}) == 1:
+        if self.bug is Bug.RULES_TOGETHER_SATISFIED and len({r.writer for r in rules}) == 1:
             members = frozenset[int]().union(*(r.members for r in rules))
             rules = (Rule(rules[0].writer, max(r.k for r in rules), members),)
-        k = rules[-1].k if self.mistake is Mistake.SEALS_AS_IF_K_WERE_THE_LAST else 0
+        k = rules[-1].k if self.bug is Bug.SEALS_AS_IF_K_WERE_THE_LAST else 0
         return all(self.satisfies(rule, voters, k or rule.k) for rule in rules)
 
     def satisfies(self, rule: Rule, voters: tuple[int, ...], k: int) -> bool:
         """The voters hold everything that may have been acknowledged under `rule`."""
         needed = len(rule.members) - k + 1
-        if self.mistake is Mistake.ONE_SEAL_TOO_FEW:
+        if self.bug is Bug.ONE_SEAL_TOO_FEW:
             needed -= 1
         return rule.writer in voters or sum(m in voters for m in rule.members) >= needed
 
@@ -150,14 +150,14 @@ class Quorum:
             yield f"{show(s, i)} starts again", self.through(after, i)
 
     def reigns(self, s: State, i: int, n: Node) -> Iterator[Step]:
-        """Change the rule: CAS, names, barrier, CAS. Anybody who is running may stop."""
+        """Change the sync set: CAS, names, barrier, CAS. Any member that is running may stop."""
         if not n.names:
             return
         yield f"{show(s, i)} stops", put(s, i, names=None, barrier=0)
         if s.writes:
             after = put(s, i, log=(*n.log, n.log[-1] + 1))._replace(writes=s.writes - 1)
             yield f"{show(s, i)} writes {n.log[-1] + 1}", self.through(after, i)
-        if self.mistake is Mistake.K_LOWERED_WITHOUT_CAS and n.names.k > 1:
+        if self.bug is Bug.K_LOWERED_WITHOUT_CAS and n.names.k > 1:
             lower = n.names._replace(k=1)
             yield "lowers k without a CAS", self.through(put(s, i, names=lower), i)
         if i != s.primary or timeline(n.log) != s.term:
@@ -166,8 +166,8 @@ class Quorum:
         if n.names != rule:
             after = put(s, i, names=rule, barrier=len(n.log))
             yield f"applies ANY {rule.k} of {len(rule.members)}", self.through(after, i)
-        elif len(s.rules) > 1 and (not n.barrier or self.mistake is Mistake.DROP_BEFORE_BARRIER):
-            yield "drops the older rules", cas(s, rules=(rule,))
+        elif len(s.rules) > 1 and (not n.barrier or self.bug is Bug.DROP_BEFORE_BARRIER):
+            yield "drops the older sync sets", cas(s, rules=(rule,))
         if s.changes and n.names == rule:
             yield from self.changes(s, i, rule)
 
@@ -179,7 +179,7 @@ class Quorum:
         for label, members in sets:
             wanted = Rule(i, min(self.k, len(members)), members)
             rules = (*(r for r in s.rules if r != wanted), wanted)
-            if self.mistake is Mistake.RULES_REPLACED:
+            if self.bug is Bug.RULES_REPLACED:
                 rules = (wanted,)
             yield f"appends: {label}", cas(s, rules=rules, changes=s.changes - 1)
 
@@ -187,4 +187,4 @@ class Quorum:
         """Whatever primary i has changed may let commits through."""
         if not s.nodes[i].names:
             return s
-        return acknowledge(s, i, self.mistake is Mistake.DROP_AFTER_ONE_OF_K)
+        return acknowledge(s, i, self.bug is Bug.DROP_AFTER_ONE_OF_K)

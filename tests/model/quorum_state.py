@@ -1,15 +1,15 @@
 """Up to five nodes under `ANY 2`, and what must always hold of them: the state of the quorum model.
 
-What the model leaves out beyond election_state.py, and why that loses nothing:
+What the model leaves out beyond election_state.py, and why that is safe:
 
-* An election is one step: who votes seals at the moment of the appointment. One that seals earlier
+* An election is one step: who votes seals at the moment of the election. One that seals earlier
   gets no more WAL from then on, like one that is slow.
 * A CAS whose reply is lost is one that its sender has not seen yet; one that lands late is made
-  late. A primary that has not seen a rule goes on under the names that it has.
-* To see a rule, to apply its names and to begin a barrier is one step: each may be late.
+  late. A primary that has not seen a sync set goes on under the names that it has.
+* To see a sync set, to apply its names and to begin a barrier is one step: each may be late.
 * Which node is which does not matter: `normal` sorts them, so that a state stands for all those
   that differ in names only.
-* The mixture of names that PostgreSQL goes through is in rule_change.py.
+* The mix of names that PostgreSQL goes through is in sync_set_change.py.
 """
 
 from typing import Any, NamedTuple
@@ -27,7 +27,7 @@ Rules = tuple[Rule, ...]
 
 
 class Node(NamedTuple):
-    """Durable: log and follows."""
+    """Durable: WAL and follows."""
 
     log: tuple[int, ...]  # 10 * timeline + n; n = 0: the promotion
     follows: int  # the term whose primary it takes WAL from; 0: sealed
@@ -74,7 +74,7 @@ def put(s: State, i: int, **changes: Any) -> State:
 
 
 def streaming(s: State, j: int) -> list[int]:
-    """Who takes WAL from the running primary j: an unsealed one whose log is a prefix of its."""
+    """Return the nodes that stream from primary j: they are unsealed, and their WAL is a prefix."""
     log = s.nodes[j].log
     return [
         i
@@ -85,7 +85,7 @@ def streaming(s: State, j: int) -> list[int]:
 
 
 def acknowledge(s: State, j: int, barrier_by_one: bool = False) -> State:
-    """What primary j wrote on its own timeline and its names let through by now."""
+    """Acknowledge the commits on primary j's timeline that its standby names release by now."""
     p = s.nodes[j]
     assert p.names
     lsns = sorted(len(s.nodes[i].log) for i in streaming(s, j) if i in p.names.members)
@@ -106,7 +106,7 @@ def broken(s: State) -> str | None:
         appointed = i == s.primary and timeline(n.log) < s.term
         for e in s.acked.difference(n.log) if appointed or n.names else ():
             if appointed or e // 10 < timeline(n.log):
-                return f"S1: {show(s, i)} is in office without {e}"
+                return f"S1: {show(s, i)} is primary without {e}"
         if n.names:
             members = [m for m in streaming(s, i) if m in n.names.members]
             acking += len(members) >= n.names.k

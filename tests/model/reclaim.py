@@ -1,9 +1,9 @@
-"""A primary that takes its office back, as a definition that can be run.
+"""The model of a primary that cancels an election.
 
-That a cancelled election loses nothing is in election.py. This is about who may cancel: not one
-whose server no longer answers, and not one that nobody acknowledges anything to: it would be alive
-in its own eyes, and cancel every election against it for ever. So each cancellation uses up one
-acknowledged barrier that was asked for after the cancellation before.
+election.py shows that a canceled election loses nothing. This model checks who may cancel: not a
+primary whose server no longer replies, and not one that gets no acknowledgments, which would
+consider itself healthy and cancel every election forever. So each cancellation uses up one
+acknowledged barrier that was requested after the previous cancellation.
 """
 
 from collections.abc import Iterator
@@ -11,8 +11,8 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 
-class Mistake(Enum):
-    """Each is planted at the line it would be made at; the model must notice."""
+class Bug(Enum):
+    """Bugs that are injected into the model, which must find each."""
 
     NONE = auto()
     WITHOUT_A_BARRIER = auto()
@@ -52,8 +52,8 @@ def broken(s: State) -> str | None:
 class Reclaim:
     """No bounds: there is nothing to count."""
 
-    def __init__(self, mistake: Mistake = Mistake.NONE) -> None:
-        self.mistake = mistake
+    def __init__(self, bug: Bug = Bug.NONE) -> None:
+        self.bug = bug
         self.initial = State()
 
     def actions(self, s: State) -> Iterator[Step]:
@@ -67,9 +67,9 @@ class Reclaim:
     def others(self, s: State) -> Iterator[Step]:
         """Elect, at any time and for no reason; seal and come back; a server that gets stuck."""
         again = s._replace(electing=True, slot=False, hopeless=s.stuck, streams=False)
-        if self.mistake is not Mistake.ROUND_NOT_COMPARED:
+        if self.bug is not Bug.ROUND_NOT_COMPARED:
             again = again._replace(mine=False)
-        if self.mistake is not Mistake.ANSWER_OF_BEFORE_THE_ELECTION:
+        if self.bug is not Bug.ANSWER_OF_BEFORE_THE_ELECTION:
             again = again._replace(answered=False)
         yield "an election begins", again
         if not s.electing and not s.streams:
@@ -81,7 +81,7 @@ class Reclaim:
 
     def barriers(self, s: State) -> Iterator[Step]:
         if not s.electing and s.barriered and s.barrier == NONE:
-            yield "the rule changes", s._replace(barriered=False)
+            yield "the sync set changes", s._replace(barriered=False)
         if not s.electing and not s.barriered and s.barrier == NONE:
             yield "commits a barrier", s._replace(barrier=WAITS, older=False)
         if s.barrier == WAITS and s.streams and not s.stuck:
@@ -96,9 +96,9 @@ class Reclaim:
             yield "the server answers a fresh connection", s._replace(answered=True)
         if not s.answered or not (s.armed or s.mine):
             return
-        armed = self.mistake is Mistake.WITHOUT_A_BARRIER
+        armed = self.bug is Bug.WITHOUT_A_BARRIER
         s = s._replace(armed=armed, mine=True, barriered=False)
-        if self.mistake is not Mistake.BARRIER_IN_HAND_COUNTED:
+        if self.bug is not Bug.BARRIER_IN_HAND_COUNTED:
             s = s._replace(barrier=NONE, older=False)
         yield "cancels the election", self.cancelled(s)
         yield "cancels the election (no reply)", s._replace(slot=True)
@@ -106,10 +106,10 @@ class Reclaim:
     def cancelled(self, s: State) -> State:
         flaw = ""
         if not s.proved:
-            flaw = "it took its office back twice, and nothing was acknowledged in between"
+            flaw = "the primary canceled two elections, and nothing was acknowledged in between"
         elif s.hopeless:
-            flaw = "it took its office back with a server that answers nobody"
-        armed = s.armed or self.mistake is Mistake.ARMED_BY_ITS_OWN_CANCELLATION
+            flaw = "the primary canceled an election with an unresponsive server"
+        armed = s.armed or self.bug is Bug.ARMED_BY_ITS_OWN_CANCELLATION
         return s._replace(
             electing=False, slot=False, flaw=flaw, armed=armed, proved=False,
             older=s.barrier != NONE,

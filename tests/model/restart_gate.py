@@ -1,12 +1,12 @@
-"""Who may be routed to a primary that started again, as a definition that can be run.
+"""Who may be routed to a primary that started again, as an executable model.
 
-A crash restart, or a promotion, makes visible what was never acknowledged. Whoever reads it at the
-entry point must never see it lost (S3): so nobody is routed before a barrier that was committed
-after the end of recovery is acknowledged.
+A crash restart, or a promotion, makes visible what was never acknowledged. A client that reads it
+at the entry point must never see it lost (S3): so no client is routed before a barrier that was
+committed after the end of recovery is acknowledged.
 
-The election is not played here: whatever set of standbys satisfies the rule may win at any moment,
-so the furthest of each such set must hold all that was read. A node that is promoted is like one
-that starts again with what it has on disk: `term` only tells its servers apart.
+The election is not played here: whatever set of standbys satisfies the sync set may win at any
+moment, so the furthest of each such set must hold all that was read. A node that is promoted is
+like one that starts again with what it has on disk: `term` only tells its servers apart.
 """
 
 from collections.abc import Iterator
@@ -15,8 +15,8 @@ from itertools import combinations
 from typing import Any, NamedTuple
 
 
-class Mistake(Enum):
-    """Each is planted at the line it would be made at; the model must notice."""
+class Bug(Enum):
+    """Bugs that are injected into the model, which must find each."""
 
     NONE = auto()
     OPENED_AT_START = auto()
@@ -47,12 +47,12 @@ Step = tuple[str, State]
 
 
 class RestartGate:
-    """The protocol within bounds: `ANY k` of `n`, `writes` commits; the log ends at `lsns`."""
+    """The protocol within bounds: `ANY k` of `n`, `writes` commits; the WAL ends at `lsns`."""
 
     def __init__(
-        self, mistake: Mistake = Mistake.NONE, *, n: int, k: int, writes: int = 2, lsns: int = 5
+        self, bug: Bug = Bug.NONE, *, n: int, k: int, writes: int = 2, lsns: int = 5
     ) -> None:
-        self.mistake = mistake
+        self.bug = bug
         self.k = k
         self.lsns = lsns
         self.initial = State(True, 1, 1, 1, (1,) * n, 0, 0, 1, True, True, 1, writes)
@@ -76,10 +76,10 @@ class RestartGate:
     # -- PostgreSQL --------------------------------------------------------------------------
 
     def starts(self, s: State) -> Iterator[Step]:
-        """Only once every word about the server before has expired: clients reach this one at the
-        same address, and the entry point may not have heard."""
-        if not s.routed or self.mistake is Mistake.ROUTED_BY_AN_OLDER_WORD:
-            opened = self.mistake is Mistake.OPENED_AT_START
+        """Restart only once every heartbeat about the previous server has expired: clients reach
+        the new one at the same address, and the entry point may not know of the restart."""
+        if not s.routed or self.bug is Bug.ROUTED_BY_AN_OLDER_WORD:
+            opened = self.bug is Bug.OPENED_AT_START
             after = s._replace(up=True, visible=s.lsn, life=3 - s.life, opened=opened)
             yield "recovery ends", after
 
@@ -108,20 +108,20 @@ class RestartGate:
         if not s.opened and not s.barrier and not s.answer and s.lsn < self.lsns:
             yield "commits the barrier", s._replace(lsn=s.lsn + 1, barrier=s.lsn + 1)
         if s.answer:
-            mine = s.answer == s.life or self.mistake is Mistake.ANSWER_OF_AN_OLDER_SERVER
+            mine = s.answer == s.life or self.bug is Bug.ANSWER_OF_AN_OLDER_SERVER
             after = s._replace(answer=0, opened=s.opened or mine)
             yield "hears that the barrier is acknowledged", after
-        if s.barrier and self.mistake is Mistake.CUT_SHORT_TAKEN_AS_DONE:
+        if s.barrier and self.bug is Bug.CUT_SHORT_TAKEN_AS_DONE:
             yield "the barrier's wait is cut short", s._replace(barrier=0, answer=s.life)
-        if not s.opened and self.mistake is Mistake.STANDBY_CONNECTED_IS_ENOUGH:
+        if not s.opened and self.bug is Bug.STANDBY_CONNECTED_IS_ENOUGH:
             yield "opens, since a standby streams", s._replace(opened=True)
-        if self.mistake is Mistake.WAITERS_CANCELLED and s.visible < s.lsn:
+        if self.bug is Bug.WAITERS_CANCELLED and s.visible < s.lsn:
             yield "ends sessions that wait", s._replace(visible=s.lsn)
 
     # -- the entry point ---------------------------------------------------------------------
 
     def entry(self, s: State) -> Iterator[Step]:
-        """It hears of the primary late; its connections end with the server that they lead to."""
+        """The entry point gets heartbeats late; its connections end with their server."""
         word = s.up and s.opened
         if s.routed != word:
             yield "the entry point hears of it", s._replace(routed=word)
@@ -137,5 +137,5 @@ class RestartGate:
         else:
             # Of the one before the last nothing is under way any more.
             yield "the server crashes", s._replace(**gone, answer=0)
-        if self.mistake is Mistake.RESTARTED_BY_THE_POSTMASTER:
+        if self.bug is Bug.RESTARTED_BY_THE_POSTMASTER:
             yield "a backend dies, the postmaster restarts it all", s._replace(visible=s.lsn)

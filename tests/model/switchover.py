@@ -1,8 +1,8 @@
-"""A primary that hands its office over, as a definition that can be run; the rest is quorum.py.
+"""The model of a switchover; all other steps are in quorum.py.
 
-It stops its server, proves that a member of the rule has the shutdown checkpoint, the last record
-of its log, and makes the appointment by CAS, without an election. The reply may be lost: then it
-does not know whether it is still the primary, and only a CAS of its own tells.
+The primary stops its server, proves that a member of the sync set has the shutdown checkpoint (its
+last WAL record), and names the new primary by CAS, without an election. If the reply is lost, only
+another CAS of its own shows whether it is still the primary.
 """
 
 from collections.abc import Iterator
@@ -14,8 +14,8 @@ from quorum import Quorum, Step
 from quorum_state import Node, Rule, State, cas, put, show, timeline
 
 
-class Mistake(Enum):
-    """Each is planted at the line it would be made at; the model must notice."""
+class Bug(Enum):
+    """Bugs that are injected into the model, which must find each."""
 
     NONE = auto()
     HANDED_OVER_UNPROVEN = auto()
@@ -26,18 +26,18 @@ class Mistake(Enum):
     CAS_WITHOUT_VERSION = auto()
 
 
-class Handover(Quorum):
-    """Everything that anybody can do; `stops`: so often a primary stops to hand over."""
+class Switchover(Quorum):
+    """All steps of all nodes; `stops`: how often a primary may stop for a switchover."""
 
-    def __init__(self, wrong: Mistake = Mistake.NONE, *, stops: int = 1, **bounds: Any) -> None:
-        super().__init__(quorum.Mistake.NONE, **bounds)
+    def __init__(self, wrong: Bug = Bug.NONE, *, stops: int = 1, **bounds: Any) -> None:
+        super().__init__(quorum.Bug.NONE, **bounds)
         self.wrong = wrong
         self.initial = self.initial._replace(stops=stops)
 
     def _actions(self, s: State) -> Iterator[Step]:
         yield from super()._actions(s)
         if s.slot and s.term < self.terms:
-            yield "the handover without a reply lands", self.appointed(s, s.slot)
+            yield "the switchover without a reply lands", self.appointed(s, s.slot)
         for i, n in enumerate(s.nodes):
             yield from self.stops(s, i, n)
             if s.term < self.terms and self.may_hand_over(s, i, n):
@@ -57,32 +57,32 @@ class Handover(Quorum):
                 yield f"{show(s, j)} streams the rest", after
 
     def may_hand_over(self, s: State, i: int, n: Node) -> bool:
-        """In office, it was promoted, and it has stopped with a shutdown checkpoint."""
-        if i != s.primary and self.wrong is not Mistake.CAS_WITHOUT_VERSION:
+        """Whether the node is the promoted primary, and has stopped with a shutdown checkpoint."""
+        if i != s.primary and self.wrong is not Bug.CAS_WITHOUT_VERSION:
             return False
-        if timeline(n.log) < s.term and self.wrong is not Mistake.CAS_WITHOUT_VERSION:
+        if timeline(n.log) < s.term and self.wrong is not Bug.CAS_WITHOUT_VERSION:
             return False
         if n.names:
-            return self.wrong is Mistake.CAS_BEFORE_STOP
-        recovery = self.wrong is Mistake.CHECKPOINT_OF_A_SERVER_STOPPED_IN_RECOVERY
+            return self.wrong is Bug.CAS_BEFORE_STOP
+        recovery = self.wrong is Bug.CHECKPOINT_OF_A_SERVER_STOPPED_IN_RECOVERY
         return n.closed or (recovery and timeline(n.log) == s.term)
 
     def hands_over(self, s: State, i: int, n: Node) -> Iterator[Step]:
-        """The old rules stay until the heir's barrier."""
+        """The old sync sets stay until the candidate's barrier."""
         rule = s.rules[-1]
         for w in sorted(rule.members):
             if not self.proven(s.nodes[w], n):
                 continue
             others = rule.members - {w}
             new = Rule(w, min(self.k, len(others)), others)
-            label = f"{show(s, i)} hands over to {show(s, w)}"
+            label = f"{show(s, i)} switches over to {show(s, w)}"
             yield label, self.appointed(s, new)
             if s.slot is None:
                 yield f"{label} (no reply)", s._replace(slot=new)
 
     def proven(self, heir: Node, n: Node) -> bool:
-        """Whether the heir has replayed the last record."""
-        if self.wrong is Mistake.HANDED_OVER_UNPROVEN:
+        """Whether the candidate has replayed the last record."""
+        if self.wrong is Bug.HANDED_OVER_UNPROVEN:
             return True
         if not n.closed and not n.names:
             # The control file shows a checkpoint of some time before.
@@ -91,13 +91,13 @@ class Handover(Quorum):
 
     def appointed(self, s: State, rule: Rule) -> State:
         rules = (*s.rules, rule)
-        if self.wrong is Mistake.RULES_REPLACED_AT_HANDOVER:
+        if self.wrong is Bug.RULES_REPLACED_AT_HANDOVER:
             rules = (rule,)
         return cas(s, term=s.term + 1, primary=rule.writer, rules=rules)
 
     def takes_office(self, s: State, i: int, n: Node) -> Iterator[Step]:
-        """Also a primary that stopped to hand over and gave up: its CAS settles the lost one."""
+        """Also a primary that stopped for a canceled switchover: its CAS settles the lost one."""
         for label, after in super().takes_office(s, i, n):
-            if self.wrong is Mistake.STARTED_WITHOUT_CAS_AFTER_AN_UNKNOWN_ONE:
+            if self.wrong is Bug.STARTED_WITHOUT_CAS_AFTER_AN_UNKNOWN_ONE:
                 after = after._replace(slot=s.slot)
             yield label, after

@@ -1,4 +1,4 @@
-"""Changing the durability rule, as a definition that can be run; its state: rule_change_state.py.
+"""The model of a change of the sync set; its state: sync_set_change_state.py.
 
 Every method yields the steps that can be taken now, or makes the state after one.
 """
@@ -7,13 +7,13 @@ from collections.abc import Iterator
 from enum import Enum, auto
 from typing import Any
 
-from rule_change_state import ANY_1, NEVER, Rule, Rules, State, replaced, show
+from sync_set_change_state import ANY_1, NEVER, Rule, Rules, State, replaced, show
 
 Step = tuple[str, State]
 
 
-class Mistake(Enum):
-    """Each is planted at the line it would be made at; the model must notice."""
+class Bug(Enum):
+    """Bugs that are injected into the model, which must find each."""
 
     NONE = auto()
     NAMES_BEFORE_CAS = auto()
@@ -33,19 +33,19 @@ class Mistake(Enum):
     RESTART_FROM_OWN_COPY = auto()
 
 
-class RuleChange:
+class SyncSetChange:
     """The protocol within bounds: every way from one of `rules` to another, `changes` times."""
 
     def __init__(
         self,
-        mistake: Mistake = Mistake.NONE,
+        bug: Bug = Bug.NONE,
         *,
         rules: Rules = ANY_1,
         writes: int = 1,
         changes: int = 2,
         barriers: int = 3,
     ) -> None:
-        self.mistake = mistake
+        self.bug = bug
         self.rules = rules
         self.max_lsn = 1 + writes + barriers
         n = 1 + max(m for r in rules for m in r.members)
@@ -76,25 +76,25 @@ class RuleChange:
                 yield f"{label} (no reply)", s._replace(slot=new)
 
     def agent_decides(self, s: State) -> Iterator[Step]:
-        """Append; and, once a barrier went through under the last rule, drop the older ones."""
+        """Append; and, once a barrier went through under the last sync set, drop the older ones."""
         if s.seen != s.register:
             yield "sees the register", s._replace(seen=s.register)
         for rule in self.rules:
             if s.changes and rule != s.seen[-1]:
                 new = (*s.seen, *self.mixture(s.seen, rule), rule)
-                if self.mistake is Mistake.RULES_REPLACED:
+                if self.bug is Bug.RULES_REPLACED:
                     new = (rule,)
                 yield from self.cas(f"appends {show(rule)}", s, new, changes=s.changes - 1)
-        through = 0 < s.barrier <= s.acked or self.mistake is Mistake.DROP_BEFORE_BARRIER
+        through = 0 < s.barrier <= s.acked or self.bug is Bug.DROP_BEFORE_BARRIER
         if len(s.seen) > 1 and s.names == s.seen[-1] and through:
-            yield from self.cas("drops the older rules", s, s.seen[-1:])
+            yield from self.cas("drops the older sync sets", s, s.seen[-1:])
 
     def mixture(self, listed: Rules, rule: Rule) -> Rules:
         """What may let commits through while some walsenders have the new names and some not."""
-        if self.mistake is Mistake.MIXTURE_OF_THE_LAST_TWO:
+        if self.bug is Bug.MIXTURE_OF_THE_LAST_TWO:
             listed = listed[-1:]
         real = [r for r in (*listed, rule) if r.k]
-        if max((r.k for r in real), default=0) < 2 or self.mistake is Mistake.MIXTURE_NOT_LISTED:
+        if max((r.k for r in real), default=0) < 2 or self.bug is Bug.MIXTURE_NOT_LISTED:
             return ()
         members = sorted({m for r in real for m in r.members})
         mixed = Rule(min(r.k for r in real), tuple(members))
@@ -114,23 +114,23 @@ class RuleChange:
     def is_ready(self, s: State) -> bool:
         """When the barrier may be committed.
 
-        With k > 1 no walsender may have older names, also of a rule that was dropped: they may
+        With k > 1 no walsender may have older names, also of a sync set that was dropped: they may
         have a smaller k. One that has not reported a flush beyond the reload is terminated.
         """
-        if s.checkpoint_due or not (s.reloaded or self.mistake is Mistake.BARRIER_BEFORE_RELOAD):
+        if s.checkpoint_due or not (s.reloaded or self.bug is Bug.BARRIER_BEFORE_RELOAD):
             return False
-        needed = s.names.k > 1 and self.mistake is not Mistake.STALE_WALSENDER_LEFT
-        if self.mistake is Mistake.STALE_WALSENDER_OF_A_DROPPED_RULE:
+        needed = s.names.k > 1 and self.bug is not Bug.STALE_WALSENDER_LEFT
+        if self.bug is Bug.STALE_WALSENDER_OF_A_DROPPED_RULE:
             needed = any(0 < r.k < s.names.k for r in s.seen)
         return not (needed and any(view != s.names for view in s.views))
 
     def named(self, s: State, rule: Rule) -> State:
         due = s.names.k == 0 or s.checkpoint_due
-        if self.mistake is Mistake.CHECKPOINT_DUE_FORGOTTEN:
+        if self.bug is Bug.CHECKPOINT_DUE_FORGOTTEN:
             due = s.names.k == 0
-        if self.mistake is Mistake.NO_CHECKPOINT:
+        if self.bug is Bug.NO_CHECKPOINT:
             due = False
-        older = s.names if self.mistake is Mistake.OLD_NAMES_AT_RESTART else s.older
+        older = s.names if self.bug is Bug.OLD_NAMES_AT_RESTART else s.older
         return s._replace(
             names=rule, older=older, reloaded=False, barrier=0, checkpoint_due=due and rule.k > 0
         )
@@ -138,11 +138,11 @@ class RuleChange:
     def restarted(self, s: State) -> State:
         """A CAS of its own first: it settles the lost one. The names are those of what it wrote."""
         seen, slot = s.register, None
-        if self.mistake is Mistake.RESTART_WITHOUT_CAS:
+        if self.bug is Bug.RESTART_WITHOUT_CAS:
             slot = s.slot
-        if self.mistake is Mistake.RESTART_FROM_OWN_COPY:
+        if self.bug is Bug.RESTART_FROM_OWN_COPY:
             seen, slot = s.seen, s.slot
-        names = s.older if self.mistake is Mistake.OLD_NAMES_AT_RESTART else seen[-1]
+        names = s.older if self.bug is Bug.OLD_NAMES_AT_RESTART else seen[-1]
         return s._replace(
             up=True, seen=seen, slot=slot, names=names, reloaded=True,
             views=(names,) * len(s.views), due=(NEVER,) * len(s.due), waiting=names.k > 0,
@@ -190,19 +190,19 @@ class RuleChange:
         flushed = sorted((s.standbys[i] for i in candidates), reverse=True)
         return s._replace(acked=max(s.acked, flushed[k - 1]))
 
-    # -- mistakes that are steps of their own ------------------------------------------------
+    # -- bugs that are steps of their own ------------------------------------------------
 
     def wrong(self, s: State) -> Iterator[Step]:
-        match self.mistake:
-            case Mistake.NAMES_BEFORE_CAS:
+        match self.bug:
+            case Bug.NAMES_BEFORE_CAS:
                 for rule in self.rules:
                     if rule != s.names:
                         yield f"writes the names {show(rule)} before the CAS", self.named(s, rule)
-            case Mistake.LOST_CAS_TAKEN_AS_FAILED if s.slot and len(s.seen) > 1:
-                # "The drop has failed, the older rule is still listed: back to its names."
+            case Bug.LOST_CAS_TAKEN_AS_FAILED if s.slot and len(s.seen) > 1:
+                # "The drop has failed, the older sync set is still listed: back to its names."
                 if s.names != s.seen[-2]:
                     yield "goes back without a CAS", self.named(s, s.seen[-2])
-            case Mistake.UNDONE_BY_DROPPING_THE_NEWER if len(s.seen) > 1:
-                yield from self.cas("drops the newer rule", s, s.seen[:-1])
+            case Bug.UNDONE_BY_DROPPING_THE_NEWER if len(s.seen) > 1:
+                yield from self.cas("drops the newer sync set", s, s.seen[:-1])
             case _:
                 return

@@ -1,14 +1,15 @@
-"""A primary with its standbys b, c and d while its durability rule changes, and what must hold.
+"""A primary with its standbys b, c and d while its sync set changes, and what must hold.
 
 The election is not played here (election.py does): whatever set of standbys satisfies every listed
-rule may win at any moment, so the furthest of each such set must hold all that was acknowledged.
-A standby streams and replies in one step; a reply that is handled later lets fewer commits through.
+sync set may win at any moment, so the furthest of each such set must hold all that was
+acknowledged. A standby streams and replies in one step; a reply that is handled later lets fewer
+commits through.
 
 PostgreSQL as it is: there is no one idea of synchronous_standby_names. The walsender that handles a
 reply takes k from its own, and counts every standby whose own walsender thinks that it is a member.
 Each takes new names up late, but before it handles a reply about WAL written after the postmaster
-passed the reload on. So meanwhile a mixture of both rules lets commits through: with k > 1 it can
-be weaker than both, and is listed as a rule of its own. A backend does not wait at all while
+passed the reload on. So meanwhile a mix of both sync sets lets commits through: with k > 1 it can
+be weaker than both, and is listed as a sync set of its own. A backend does not wait at all while
 `waiting`, which only the checkpointer sets, says that the names are empty.
 """
 
@@ -37,7 +38,7 @@ class State(NamedTuple):
     seen: Rules  # the newest register that the primary has seen (durable)
     up: bool
     names: Rule  # in the configuration file
-    older: Rule  # the names before those, for a file that was not fsynced (a mistake)
+    older: Rule  # the names before those, for a file that was not fsynced (a bug)
     reloaded: bool  # a connection opened now shows them
     views: Rules  # the names of the walsenders to b, c and d
     due: tuple[int, ...]  # a reply beyond this LSN makes sure that a walsender read them
@@ -62,7 +63,7 @@ def broken(s: State) -> str | None:
 
 
 def satisfied(rule: Rule, voters: tuple[int, ...]) -> bool:
-    """The writer is dead, so |members| - k + 1 of the members it takes."""
+    """The writer is dead, so an election needs |members| - k + 1 of the members."""
     return sum(m in voters for m in rule.members) >= len(rule.members) - rule.k + 1
 
 

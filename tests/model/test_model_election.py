@@ -1,11 +1,11 @@
-"""The election: nothing is lost within the bounds, and each planted mistake loses something."""
+"""The election: nothing is lost within the bounds, and each injected bug loses something."""
 
 from typing import Any
 
 import pytest
 from bfs import search
 from election import Election
-from election_nodes import Mistake
+from election_nodes import Bug
 from election_state import broken
 
 pytestmark = pytest.mark.slow
@@ -29,23 +29,23 @@ WIDER: list[dict[str, Any]] = [
     {"handovers": True, "ineligible": (1,)},
 ]
 
-MISTAKES: dict[Mistake, dict[str, Any]] = {
-    Mistake.SEAL_NOT_FSYNCED: {},
-    Mistake.VOTE_BEFORE_WALRECEIVER_GONE: {},
-    Mistake.NO_BARRIER: {},
-    Mistake.RULES_REPLACED_AT_APPOINTMENT: {},
-    Mistake.TERM_BLIND: {},
-    Mistake.ONE_SEAL_TOO_FEW: {},
-    Mistake.INELIGIBLE_SKIPPED: {"ineligible": (2,)},
-    Mistake.PROMOTION_NOT_STOPPED: {},
-    Mistake.VOTES_COUNTED_BY_NAME: {"recreations": 1, "writes": 0},
-    Mistake.OFFICE_BY_NAME: {"recreations": 1},
-    Mistake.HANDED_OVER_UNPROVEN: {"handovers": True},
-    Mistake.SEAL_LIFTED_ON_A_TIMEOUT: {},
-    Mistake.VOTES_OF_A_CANCELLED_ELECTION: {},
-    Mistake.CHANGE_WITHOUT_VERSION: {},
+BUGS: dict[Bug, dict[str, Any]] = {
+    Bug.SEAL_NOT_FSYNCED: {},
+    Bug.VOTE_BEFORE_WALRECEIVER_GONE: {},
+    Bug.NO_BARRIER: {},
+    Bug.RULES_REPLACED_AT_APPOINTMENT: {},
+    Bug.TERM_BLIND: {},
+    Bug.ONE_SEAL_TOO_FEW: {},
+    Bug.INELIGIBLE_SKIPPED: {"ineligible": (2,)},
+    Bug.PROMOTION_NOT_STOPPED: {},
+    Bug.VOTES_COUNTED_BY_NAME: {"recreations": 1, "writes": 0},
+    Bug.OFFICE_BY_NAME: {"recreations": 1},
+    Bug.HANDED_OVER_UNPROVEN: {"handovers": True},
+    Bug.SEAL_LIFTED_ON_A_TIMEOUT: {},
+    Bug.VOTES_OF_A_CANCELLED_ELECTION: {},
+    Bug.CHANGE_WITHOUT_VERSION: {},
 }
-HARMLESS = {Mistake.START_WITHOUT_CAS}
+HARMLESS = {Bug.START_WITHOUT_CAS}
 
 
 @pytest.mark.parametrize(
@@ -59,23 +59,23 @@ def test_the_protocol_holds(bounds: dict[str, Any]) -> None:
     assert result.broken is None, result
 
 
-@pytest.mark.parametrize("mistake", MISTAKES, ids=lambda m: m.name)
-def test_a_mistake_is_found(mistake: Mistake) -> None:
-    model = Election(mistake, **MISTAKES[mistake])
+@pytest.mark.parametrize("bug", BUGS, ids=lambda m: m.name)
+def test_an_injected_bug_is_found(bug: Bug) -> None:
+    model = Election(bug, **BUGS[bug])
     result = search([model.initial], model.actions, broken, max_states=300_000)
-    print(mistake.name, result)
+    print(bug.name, result)
     assert result.broken, result
     assert result.path
 
 
 def test_a_start_without_a_cas_of_its_own_loses_nothing_here() -> None:
     """Seals keep a superseded primary from acknowledging; the CAS keeps it from serving at all."""
-    model = Election(Mistake.START_WITHOUT_CAS)
+    model = Election(Bug.START_WITHOUT_CAS)
     result = search([model.initial], model.actions, broken)
     print(result)
     assert result.complete, result
     assert result.broken is None, result
 
 
-def test_no_mistake_is_left_out() -> None:
-    assert MISTAKES.keys() | HARMLESS | {Mistake.NONE} == set(Mistake)
+def test_every_bug_is_tested() -> None:
+    assert BUGS.keys() | HARMLESS | {Bug.NONE} == set(Bug)

@@ -1,16 +1,16 @@
-"""Authority: nobody serves for longer than the lease after its successor opened."""
+"""The lease: no primary serves for longer than the lease after a new one has begun to serve."""
 
 from typing import Any
 
 import pytest
-from authority import Authority, Mistake, Rule
 from bfs import search
+from lease import Bug, Lease, Rule
 
 pytestmark = pytest.mark.slow
 
 ALONE, ONLY_B, ONLY_C = Rule(0), Rule(1, (0,)), Rule(1, (1,))
 FREE, FREE_B, FREE_C = Rule(0, (0, 1), 2), Rule(0, (0,), 2), Rule(0, (1,), 2)
-"""Commits wait for nobody, and each of the members may be appointed without the primary's log."""
+"""Commits wait for no standby, and each member may be elected without the primary's WAL."""
 FREE_B_LONGER = Rule(0, (0,), 4)
 ANY_1, ANY_2, ANY_2_OF_3 = Rule(1, (0, 1)), Rule(2, (0, 1)), Rule(2, (0, 1, 2))
 
@@ -40,22 +40,22 @@ WIDER: list[dict[str, Any]] = [
 ]
 
 SUSPENDS = {"rules": (ONLY_B,), "suspends": True}
-MISTAKES: dict[Mistake, dict[str, Any]] = {
-    Mistake.COUNTED_FROM_THE_REPLY: {},
-    Mistake.GRANT_OF_ANY_TERM: {},
-    Mistake.GRANT_BY_A_SEALED_MEMBER: {},
-    Mistake.NEWEST_OF_K_GRANTS: {"rules": (ANY_2,)},
-    Mistake.GRANTS_UNDER_ANY_LISTED_RULE: {"rules": (ONLY_B, ONLY_C), "changes": 1},
-    Mistake.READ_OF_A_FOLLOWER: {},
-    Mistake.READ_OF_AN_ELECTION: {"rules": (FREE_B,)},
-    Mistake.DEADLINE_NOT_TOLD: {},
-    Mistake.DROP_BEFORE_THE_GUARD_IS_TOLD: {"rules": (ALONE, ONLY_B), "changes": 1},
-    Mistake.CLOCK_STOPS_IN_SUSPEND: SUSPENDS,
-    Mistake.COUNTED_FROM_WAKING_UP: SUSPENDS,
-    Mistake.APPOINTED_BEFORE_THE_LEASE_ENDS: {"rules": (FREE_B,)},
-    Mistake.APPOINTED_BY_OTHERS_THAN_THE_MEMBERS: {"rules": (FREE_B, FREE_C), "changes": 1},
-    Mistake.GRANT_OF_ONE_CANDIDATE: {"rules": (FREE,), "dcs": False},
-    Mistake.LONGER_LEASE_THAN_ALL_KNOW_OF: {"rules": (FREE_B, FREE_B_LONGER), "changes": 1},
+BUGS: dict[Bug, dict[str, Any]] = {
+    Bug.COUNTED_FROM_THE_REPLY: {},
+    Bug.GRANT_OF_ANY_TERM: {},
+    Bug.GRANT_BY_A_SEALED_MEMBER: {},
+    Bug.NEWEST_OF_K_GRANTS: {"rules": (ANY_2,)},
+    Bug.GRANTS_UNDER_ANY_LISTED_RULE: {"rules": (ONLY_B, ONLY_C), "changes": 1},
+    Bug.READ_OF_A_FOLLOWER: {},
+    Bug.READ_OF_AN_ELECTION: {"rules": (FREE_B,)},
+    Bug.DEADLINE_NOT_TOLD: {},
+    Bug.DROP_BEFORE_THE_GUARD_IS_TOLD: {"rules": (ALONE, ONLY_B), "changes": 1},
+    Bug.CLOCK_STOPS_IN_SUSPEND: SUSPENDS,
+    Bug.COUNTED_FROM_WAKING_UP: SUSPENDS,
+    Bug.APPOINTED_BEFORE_THE_LEASE_ENDS: {"rules": (FREE_B,)},
+    Bug.APPOINTED_BY_OTHERS_THAN_THE_MEMBERS: {"rules": (FREE_B, FREE_C), "changes": 1},
+    Bug.GRANT_OF_ONE_CANDIDATE: {"rules": (FREE,), "dcs": False},
+    Bug.LONGER_LEASE_THAN_ALL_KNOW_OF: {"rules": (FREE_B, FREE_B_LONGER), "changes": 1},
 }
 
 
@@ -63,7 +63,7 @@ MISTAKES: dict[Mistake, dict[str, Any]] = {
     "bounds", [*BOUNDS, *(pytest.param(b, marks=pytest.mark.exhaustive) for b in WIDER)], ids=str
 )
 def test_the_protocol_holds(bounds: dict[str, Any]) -> None:
-    model = Authority(**bounds)
+    model = Lease(**bounds)
     result = search([model.initial], model.actions, model.broken, max_states=12_000_000)
     print(bounds, result)
     assert result.complete, result
@@ -71,24 +71,24 @@ def test_the_protocol_holds(bounds: dict[str, Any]) -> None:
 
 
 def test_known_limit_two_primaries_overlap_while_synchronous_mode_is_switched_on() -> None:
-    """A fault of the protocol, which docs/safety.md names. While both rules are listed, one grant
-    renews the primary's lease, but an election counts that lease from the first seal. Once this is
-    fixed, these bounds belong into WIDER."""
-    model = Authority(rules=(FREE, ANY_1, ALONE), changes=2)
+    """A fault of the protocol, which docs/safety.md names. While both sync sets are listed, one
+    grant renews the primary's lease, but an election counts that lease from the first seal. Once
+    this is fixed, these bounds belong into WIDER."""
+    model = Lease(rules=(FREE, ANY_1, ALONE), changes=2)
     result = search([model.initial], model.actions, model.broken)
-    assert result.broken == "acknowledges commits that its successor lacks", result
+    assert result.broken == "acknowledges commits that the new primary lacks", result
     assert result.path[0] == "appends ANY 1 (b, c)", result
 
 
-@pytest.mark.parametrize("mistake", MISTAKES, ids=lambda m: m.name)
-def test_a_mistake_is_found(mistake: Mistake) -> None:
-    bounds: dict[str, Any] = {"rules": (ONLY_B,), **MISTAKES[mistake]}
-    model = Authority(mistake, **bounds)
+@pytest.mark.parametrize("bug", BUGS, ids=lambda m: m.name)
+def test_an_injected_bug_is_found(bug: Bug) -> None:
+    bounds: dict[str, Any] = {"rules": (ONLY_B,), **BUGS[bug]}
+    model = Lease(bug, **bounds)
     result = search([model.initial], model.actions, model.broken, max_states=100_000)
-    print(mistake.name, result)
+    print(bug.name, result)
     assert result.broken, result
     assert result.path
 
 
-def test_no_mistake_is_left_out() -> None:
-    assert MISTAKES.keys() | {Mistake.NONE} == set(Mistake)
+def test_every_bug_is_tested() -> None:
+    assert BUGS.keys() | {Bug.NONE} == set(Bug)

@@ -1,10 +1,10 @@
-"""`ANY 2` among five: nothing is lost within the bounds, and each planted mistake loses some."""
+"""`ANY 2` among five: nothing is lost within the bounds, and each injected bug loses some."""
 
 from typing import Any
 
 import pytest
 from bfs import search
-from quorum import Mistake, Quorum
+from quorum import Bug, Quorum
 from quorum_state import broken
 
 pytestmark = pytest.mark.slow
@@ -27,17 +27,17 @@ WIDER: list[dict[str, Any]] = [
 ]
 
 THREE = {"nodes": 3, "members": 2}
-MISTAKES: dict[Mistake, dict[str, Any]] = {
-    Mistake.ONE_SEAL_TOO_FEW: {},
-    Mistake.SEALS_AS_IF_K_WERE_THE_LAST: {"nodes": 3, "members": 1},
-    Mistake.ONLY_THE_LAST_RULE_SATISFIED: {},
-    Mistake.RULES_TOGETHER_SATISFIED: THREE,
-    Mistake.TERM_BLIND: {**THREE, "terms": 3},
-    Mistake.RULES_REPLACED: {},
-    Mistake.RULES_REPLACED_AT_APPOINTMENT: {"changes": 0, "terms": 3},
-    Mistake.K_LOWERED_WITHOUT_CAS: {},
-    Mistake.DROP_BEFORE_BARRIER: {},
-    Mistake.DROP_AFTER_ONE_OF_K: {},
+BUGS: dict[Bug, dict[str, Any]] = {
+    Bug.ONE_SEAL_TOO_FEW: {},
+    Bug.SEALS_AS_IF_K_WERE_THE_LAST: {"nodes": 3, "members": 1},
+    Bug.ONLY_THE_LAST_RULE_SATISFIED: {},
+    Bug.RULES_TOGETHER_SATISFIED: THREE,
+    Bug.TERM_BLIND: {**THREE, "terms": 3},
+    Bug.RULES_REPLACED: {},
+    Bug.RULES_REPLACED_AT_APPOINTMENT: {"changes": 0, "terms": 3},
+    Bug.K_LOWERED_WITHOUT_CAS: {},
+    Bug.DROP_BEFORE_BARRIER: {},
+    Bug.DROP_AFTER_ONE_OF_K: {},
 }
 
 
@@ -52,14 +52,14 @@ def test_the_protocol_holds(bounds: dict[str, Any]) -> None:
     assert result.broken is None, result
 
 
-@pytest.mark.parametrize("mistake", MISTAKES, ids=lambda m: m.name)
-def test_a_mistake_is_found(mistake: Mistake) -> None:
-    model = Quorum(mistake, **MISTAKES[mistake])
+@pytest.mark.parametrize("bug", BUGS, ids=lambda m: m.name)
+def test_an_injected_bug_is_found(bug: Bug) -> None:
+    model = Quorum(bug, **BUGS[bug])
     result = search([model.initial], model.actions, broken, max_states=100_000)
-    print(mistake.name, result)
+    print(bug.name, result)
     assert result.broken, result
     assert result.path
 
 
-def test_no_mistake_is_left_out() -> None:
-    assert MISTAKES.keys() | {Mistake.NONE} == set(Mistake)
+def test_every_bug_is_tested() -> None:
+    assert BUGS.keys() | {Bug.NONE} == set(Bug)

@@ -1,8 +1,8 @@
-"""Taking the office back: it ends when nothing is acknowledged; planted mistakes go on for ever."""
+"""Canceling elections ends when nothing is acknowledged; with an injected bug it never ends."""
 
 import pytest
 from bfs import search
-from reclaim import Mistake, Reclaim, broken
+from reclaim import Bug, Reclaim, broken
 
 pytestmark = pytest.mark.slow
 
@@ -15,10 +15,10 @@ def test_the_protocol_holds() -> None:
     assert result.broken is None, result
 
 
-@pytest.mark.parametrize("mistake", [m for m in Mistake if m.value > 1], ids=lambda m: m.name)
-def test_a_mistake_is_found(mistake: Mistake) -> None:
-    model = Reclaim(mistake)
+@pytest.mark.parametrize("bug", [m for m in Bug if m.value > 1], ids=lambda m: m.name)
+def test_an_injected_bug_is_found(bug: Bug) -> None:
+    model = Reclaim(bug)
     result = search([model.initial], model.actions, broken)
-    print(mistake.name, result)
+    print(bug.name, result)
     assert result.broken, result
     assert result.path

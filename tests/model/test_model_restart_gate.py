@@ -1,10 +1,10 @@
-"""The restart gate: what was read at the entry point is not lost; planted mistakes lose it."""
+"""The restart gate: what was read at the entry point is not lost; injected bugs lose it."""
 
 from typing import Any
 
 import pytest
 from bfs import search
-from restart_gate import Mistake, RestartGate
+from restart_gate import Bug, RestartGate
 
 pytestmark = pytest.mark.slow
 
@@ -26,10 +26,10 @@ def test_the_protocol_holds(bounds: dict[str, Any]) -> None:
     assert result.broken is None, result
 
 
-@pytest.mark.parametrize("mistake", [m for m in Mistake if m.value > 1], ids=lambda m: m.name)
-def test_a_mistake_is_found(mistake: Mistake) -> None:
-    model = RestartGate(mistake, n=2, k=1)
+@pytest.mark.parametrize("bug", [m for m in Bug if m.value > 1], ids=lambda m: m.name)
+def test_an_injected_bug_is_found(bug: Bug) -> None:
+    model = RestartGate(bug, n=2, k=1)
     result = search([model.initial], model.actions, model.broken, max_states=100_000)
-    print(mistake.name, result)
+    print(bug.name, result)
     assert result.broken, result
     assert result.path

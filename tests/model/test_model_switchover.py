@@ -1,11 +1,11 @@
-"""A handover by the primary: nothing is lost within the bounds; each planted mistake loses some."""
+"""A switchover by the primary: nothing is lost within the bounds; each injected bug loses some."""
 
 from typing import Any
 
 import pytest
 from bfs import search
-from handover import Handover, Mistake
 from quorum_state import broken
+from switchover import Bug, Switchover
 
 pytestmark = pytest.mark.slow
 
@@ -30,17 +30,17 @@ WIDER: list[dict[str, Any]] = [
     "bounds", [*BOUNDS, *(pytest.param(b, marks=pytest.mark.exhaustive) for b in WIDER)], ids=str
 )
 def test_the_protocol_holds(bounds: dict[str, Any]) -> None:
-    model = Handover(**bounds)
+    model = Switchover(**bounds)
     result = search([model.initial], model.actions, broken, max_states=6_000_000)
     print(bounds, result)
     assert result.complete, result
     assert result.broken is None, result
 
 
-@pytest.mark.parametrize("mistake", [m for m in Mistake if m.value > 1], ids=lambda m: m.name)
-def test_a_mistake_is_found(mistake: Mistake) -> None:
-    model = Handover(mistake, **THREE, terms=3)
+@pytest.mark.parametrize("bug", [m for m in Bug if m.value > 1], ids=lambda m: m.name)
+def test_an_injected_bug_is_found(bug: Bug) -> None:
+    model = Switchover(bug, **THREE, terms=3)
     result = search([model.initial], model.actions, broken, max_states=100_000)
-    print(mistake.name, result)
+    print(bug.name, result)
     assert result.broken, result
     assert result.path

@@ -1,11 +1,12 @@
-"""The joint rule change: nothing is lost within the bounds, and each planted mistake loses some."""
+"""The joint sync set change: nothing is lost within the bounds, and each injected bug loses
+some."""
 
 from typing import Any
 
 import pytest
 from bfs import search
-from rule_change import Mistake, RuleChange
-from rule_change_state import ANY_1, ANY_2, THREE, broken, show
+from sync_set_change import Bug, SyncSetChange
+from sync_set_change_state import ANY_1, ANY_2, THREE, broken, show
 
 pytestmark = pytest.mark.slow
 
@@ -25,25 +26,25 @@ WIDER: list[dict[str, Any]] = [
     {"rules": ANY_2, "changes": 2, "writes": 1, "barriers": 2},
 ]
 
-MISTAKES: dict[Mistake, dict[str, Any]] = {
-    Mistake.NAMES_BEFORE_CAS: {},
-    Mistake.RULES_REPLACED: {},
-    Mistake.DROP_BEFORE_BARRIER: {},
-    Mistake.BARRIER_BEFORE_RELOAD: {},
-    Mistake.NO_CHECKPOINT: {},
-    Mistake.CHECKPOINT_DUE_FORGOTTEN: {"changes": 2},
-    Mistake.MIXTURE_NOT_LISTED: {"rules": ANY_2},
-    Mistake.MIXTURE_OF_THE_LAST_TWO: {"rules": THREE, "changes": 2, "barriers": 1},
-    Mistake.STALE_WALSENDER_LEFT: {"rules": ANY_2},
-    Mistake.STALE_WALSENDER_OF_A_DROPPED_RULE: {
+BUGS: dict[Bug, dict[str, Any]] = {
+    Bug.NAMES_BEFORE_CAS: {},
+    Bug.RULES_REPLACED: {},
+    Bug.DROP_BEFORE_BARRIER: {},
+    Bug.BARRIER_BEFORE_RELOAD: {},
+    Bug.NO_CHECKPOINT: {},
+    Bug.CHECKPOINT_DUE_FORGOTTEN: {"changes": 2},
+    Bug.MIXTURE_NOT_LISTED: {"rules": ANY_2},
+    Bug.MIXTURE_OF_THE_LAST_TWO: {"rules": THREE, "changes": 2, "barriers": 1},
+    Bug.STALE_WALSENDER_LEFT: {"rules": ANY_2},
+    Bug.STALE_WALSENDER_OF_A_DROPPED_RULE: {
         "rules": (EMPTY, ONLY_B, ANY_2[-1]),
         "changes": 2,
     },
-    Mistake.OLD_NAMES_AT_RESTART: {},
-    Mistake.LOST_CAS_TAKEN_AS_FAILED: {"rules": (ONLY_B, ONLY_C)},
-    Mistake.UNDONE_BY_DROPPING_THE_NEWER: {},
+    Bug.OLD_NAMES_AT_RESTART: {},
+    Bug.LOST_CAS_TAKEN_AS_FAILED: {"rules": (ONLY_B, ONLY_C)},
+    Bug.UNDONE_BY_DROPPING_THE_NEWER: {},
 }
-HARMLESS = (Mistake.RESTART_WITHOUT_CAS, Mistake.RESTART_FROM_OWN_COPY)
+HARMLESS = (Bug.RESTART_WITHOUT_CAS, Bug.RESTART_FROM_OWN_COPY)
 
 
 def title(bounds: dict[str, Any]) -> str:
@@ -55,36 +56,36 @@ def title(bounds: dict[str, Any]) -> str:
     "bounds", [*BOUNDS, *(pytest.param(b, marks=pytest.mark.exhaustive) for b in WIDER)], ids=title
 )
 def test_the_protocol_holds(bounds: dict[str, Any]) -> None:
-    model = RuleChange(**bounds)
+    model = SyncSetChange(**bounds)
     result = search(model.initial, model.actions, broken, max_states=6_000_000)
     print(title(bounds), result)
     assert result.complete, result
     assert result.broken is None, result
 
 
-@pytest.mark.parametrize("mistake", MISTAKES, ids=lambda m: m.name)
-def test_a_mistake_is_found(mistake: Mistake) -> None:
-    bounds: dict[str, Any] = {"changes": 1, "writes": 1, "barriers": 2, **MISTAKES[mistake]}
-    model = RuleChange(mistake, **bounds)
+@pytest.mark.parametrize("bug", BUGS, ids=lambda m: m.name)
+def test_an_injected_bug_is_found(bug: Bug) -> None:
+    bounds: dict[str, Any] = {"changes": 1, "writes": 1, "barriers": 2, **BUGS[bug]}
+    model = SyncSetChange(bug, **bounds)
     result = search(model.initial, model.actions, broken, max_states=300_000)
-    print(mistake.name, result)
+    print(bug.name, result)
     assert result.broken, result
     assert result.path
 
 
-@pytest.mark.parametrize("mistake", HARMLESS, ids=lambda m: m.name)
-def test_what_loses_nothing_in_this_form(mistake: Mistake) -> None:
-    """Names follow the last rule of a register that was seen: an older one lists no less.
+@pytest.mark.parametrize("bug", HARMLESS, ids=lambda m: m.name)
+def test_harmless_variants_lose_nothing(bug: Bug) -> None:
+    """Names follow the last sync set of a register that was seen: an older one lists no less.
 
     So a restart loses nothing when a CAS lands after its read, or when it reads only its own copy.
     The CAS of its own is for what is not in this model: to be told that it was superseded.
     """
-    model = RuleChange(mistake, changes=1, writes=1, barriers=2)
+    model = SyncSetChange(bug, changes=1, writes=1, barriers=2)
     result = search(model.initial, model.actions, broken)
-    print(mistake.name, result)
+    print(bug.name, result)
     assert result.complete, result
     assert result.broken is None, result
 
 
-def test_no_mistake_is_left_out() -> None:
-    assert MISTAKES.keys() | {*HARMLESS, Mistake.NONE} == set(Mistake)
+def test_every_bug_is_tested() -> None:
+    assert BUGS.keys() | {*HARMLESS, Bug.NONE} == set(Bug)

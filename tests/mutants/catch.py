@@ -20,7 +20,7 @@ HERE = Path(__file__).resolve().parents[2]
 
 
 class Failures:
-    """A pytest plugin: what the failed assertions said, and what went wrong otherwise."""
+    """A pytest plugin that collects the messages of failed assertions, and other errors."""
 
     def __init__(self) -> None:
         self.ran = 0

@@ -1,8 +1,8 @@
-"""python -m tests.mutants.run [--only NAME] [--jobs N]: plant each mistake, and see it caught.
+"""python -m tests.mutants.run [--only NAME] [--jobs N]: inject each bug, and see it caught.
 
 Each mutant of the catalogue goes into a copy of src/ and tests/ of its own, and its catcher has to
 fail there, saying what the catalogue says that it says; before that, every catcher has to pass on
-a copy without a mistake. Exit code 1: a mutant survived, or a catcher is of no use.
+a copy without a bug. Exit code 1: a mutant survived, or a catcher is of no use.
 """
 
 import argparse
@@ -27,16 +27,16 @@ from tests.mutants.catalogue import MUTANTS, Catcher, Mutant, Schedules
 ROOT = Path(__file__).resolve().parents[2]
 LIMIT = 60.0
 """Seconds that a catcher may take."""
-PATIENCE = 10.0
-"""Seconds in which one that was interrupted has to end its servers."""
+STOP_TIMEOUT = 10.0
+"""Seconds for an interrupted catcher to stop its servers."""
 
 SHOWN = 300
-"""Characters of what a catcher said, where it is not what was expected."""
+"""How many characters of an unexpected message are shown."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What a catcher said. `passed` is no answer where there was an error."""
+    """A catcher's assertion messages and errors. An error never counts as passed."""
 
     said: tuple[str, ...]
     errors: tuple[str, ...]
@@ -48,7 +48,7 @@ class Outcome:
 
 
 def plant(mutant: Mutant, source: Path) -> None:
-    """Put the mistake into this copy of src/pgregent. Raises ValueError if it does not apply."""
+    """Put the bug into this copy of src/pgregent. Raises ValueError if it does not apply."""
     path = source / mutant.file
     text = path.read_text()
     if text.count(mutant.old) != 1:
@@ -77,7 +77,7 @@ def _compiled() -> Generator[Path]:
 
 
 def judge(catcher: Catcher, mutant: Mutant | None = None, source: Path = ROOT) -> Outcome:
-    """Run a catcher on a copy of `source` with this mistake, or without any."""
+    """Run a catcher on a copy of `source` with this bug, or without any."""
     with tempfile.TemporaryDirectory(prefix="pgregent-mutant-") as folder:
         copy = Path(folder)
         _copy(source, copy)
@@ -121,7 +121,7 @@ def _end(process: "subprocess.Popen[str]") -> None:
     if process.poll() is None:
         os.killpg(process.pid, signal.SIGINT)
         try:
-            process.communicate(timeout=PATIENCE)
+            process.communicate(timeout=STOP_TIMEOUT)
         except subprocess.TimeoutExpired:
             os.killpg(process.pid, signal.SIGKILL)
             process.communicate()
@@ -132,14 +132,14 @@ def survived(mutant: Mutant, outcome: Outcome) -> str:
     if outcome.errors:
         return f"not an assertion: {outcome.errors[0][:SHOWN]}"
     if not outcome.said:
-        return "nobody noticed"
+        return "no test failed"
     if mutant.says not in outcome.said[0]:
-        return f"expected {mutant.says!r} to be said, found: {outcome.said[0][:SHOWN]}"
+        return f"expected {mutant.says!r} in the message, found: {outcome.said[0][:SHOWN]}"
     return ""
 
 
 def _baseline(catchers: Iterable[Catcher], pool: ThreadPoolExecutor, source: Path) -> int:
-    """How many catchers object to the source as it is."""
+    """Return how many catchers fail on the unchanged source."""
     bad = 0
     each = list(dict.fromkeys(catchers))
     for catcher, outcome in zip(each, pool.map(partial(judge, source=source), each), strict=True):

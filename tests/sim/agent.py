@@ -70,7 +70,7 @@ SILENT_AFTER = 0.25
 
 
 class SimAgent:
-    """One life of an agent."""
+    """One run of an agent."""
 
     def __init__(self, node: "Node") -> None:
         self.node, self.world = node, node.world
@@ -119,7 +119,7 @@ class SimAgent:
         self._go_on(effects, event)
 
     def persist(self) -> None:
-        """What was promised is on disk."""
+        """The durable state is on disk."""
         self.node.store = self.state.durable
 
     def _persist_slowly(self, effects: list[Effect], event: Event) -> None:
@@ -152,7 +152,7 @@ class SimAgent:
             self._look_soon()
 
     def _crashes(self) -> bool:
-        """Between a decision, its being on disk, and what follows from it."""
+        """The delay between a decision, its fsync, and its effects."""
         if self.world.chance(self.world.rates.crash_in_step):
             self.world.hit("an agent crashes between a decision and its disk")
             self.node.kill_agent()

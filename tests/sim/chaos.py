@@ -1,4 +1,4 @@
-"""What goes wrong: the hand that chooses where and for how long, and takes it all back."""
+"""Chooses where faults strike and for how long, and undoes them."""
 
 from collections.abc import Callable, Iterable, Mapping
 from random import Random
@@ -47,7 +47,7 @@ class Chaos:
         return self.random.choice(self.nodes())
 
     def nodes(self) -> list[Node]:
-        """Those that have not left for good."""
+        """The nodes that were not lost permanently."""
         return [n for n in self.cluster.nodes.values() if n.expected]
 
     def standby(self) -> Node:
@@ -81,12 +81,12 @@ class Chaos:
             self.later(lambda: self.world.net.blocked.difference_update(ways))
 
     def strike(self, name: str, fault: "Callable[[Chaos], bool]") -> None:
-        """Do it, and count it if it struck anything."""
+        """Inject the fault, and count it if it hit anything."""
         if fault(self):
             self.world.hit(name)
 
     def whole(self, node: Node) -> bool:
-        """Whether its log is there, as long as anybody knows that it was, and counts."""
+        """Whether the node's WAL exists, is as long as any member knows it was, and counts."""
         disk, me = node.disk, node.store.incarnation
         there = disk.exists and disk.usable and not disk.foreign
         known = (n.agent.state for n in self.nodes() if n.agent is not None)
@@ -152,10 +152,10 @@ class Chaos:
         self.come_back(node, 1.0)
 
     def lose_for_good(self, node: Node) -> None:
-        """It is dead, silent, frozen or out of reach from now on."""
+        """Kill, silence, freeze or cut off the node permanently."""
         node.expected = False
         how = self.random.choice(("dies", "dies silently", "freezes", "is cut off"))
-        node.say(f"{how} for good")
+        node.say(f"{how} permanently")
         self.world.hit(f"a node {how} for good")
         match how:
             case "freezes":
@@ -170,8 +170,9 @@ class Chaos:
                 node.kill(silently=how == "dies silently")
 
     def _operator(self) -> None:
-        """All members are here: whoever holds the newest copy has it written again, and what was
-        promoted by hand, unnoticed by its agent, is cloned (nothing less is promised of that)."""
+        """With all members present, restore the newest copy of the register, and reclone servers
+        that were promoted manually without their agent noticing (pgregent guarantees nothing for
+        those)."""
         for node in self.nodes():
             others = [n for n in self.nodes() if n is not node]
             unnoticed = node.disk.foreign and node.store.stage is Stage.NONE
@@ -185,6 +186,6 @@ class Chaos:
             return
         newest = max(known, key=lambda a: a.state.register.seq if a.state.register else 0)
         if newest.state.register_lost and newest.state.register is not None:
-            newest.node.say("the operator has the register written again")
+            newest.node.say("the operator restores the register")
             newest.post(RestoreDcs(newest.state.register.seq))
             self.world.call(5.0, None, self._operator)

@@ -1,4 +1,4 @@
-"""pgregent-sim: play schedules of the real core, look at them, cut them down."""
+"""pgregent-sim: run, replay and shrink schedules of the real core."""
 
 import re
 import sys
@@ -222,7 +222,7 @@ def nightly(
 
 @main.command("report")
 def report_command() -> None:
-    """Write into docs/benchmarks.md what was played on the core as it is."""
+    """Write the totals for the current core into docs/benchmarks.md."""
     write_report()
 
 

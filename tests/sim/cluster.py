@@ -17,7 +17,7 @@ ARCHIVES_KEPT = 6
 
 
 class Gate:
-    """An entry point with one client: routes by what it heard, writes where that leads."""
+    """An entry point with one client, which writes wherever the received heartbeats route it."""
 
     def __init__(self, cluster: "Cluster", name: str) -> None:
         self.cluster, self.name, self.world = cluster, name, cluster.world
@@ -70,11 +70,11 @@ class Cluster:
         self.remote: Node | None = None
         """The primary of the cluster that this one may follow; see sites.py."""
         self.pace = 1.0
-        """By what the clients' pauses are multiplied."""
+        """The factor for the clients' pauses."""
         self.ambient: dict[str, float] = {}
-        """What goes wrong by itself wherever it can, and with what probability."""
+        """Background faults, and their probabilities."""
         self.archive: list[tuple[list[Wal], int]] = []
-        """The newest logs in the WAL archive, each as a list and how much of it."""
+        """The newest WAL in the archive, each as a list of records and a length."""
         self.archiving = False
         self.k2 = 0.0
         """How likely it is that the operator wants k = 2."""
@@ -102,14 +102,14 @@ class Cluster:
         return True
 
     def archived(self, log: list[Wal]) -> None:
-        """A primary archived its log as far as it is now."""
+        """A primary archived its WAL as far as it is now."""
         self.archive = [*self.archive[1 - ARCHIVES_KEPT :], (log, len(log))]
 
     def __getitem__(self, name: str) -> Node:
         return self.nodes[name]
 
     def host(self, name: str) -> Node:
-        """A member's machine, or the other cluster's."""
+        """A member's machine, or the upstream cluster's."""
         return self.remote if self.remote and name == self.remote.name else self.nodes[name]
 
     def start(self, clients: bool = True) -> None:
@@ -147,7 +147,8 @@ class Cluster:
         return self.world.run(self.world.now + seconds, done)
 
     def settle(self, seconds: float = 60.0, steadily: float = 1.0) -> str:
-        """Run until all is well for a while; empty, or what is not well in time."""
+        """Run until the cluster stays healthy for a while. Return "", or the problem at the
+        timeout."""
         until = self.world.now + seconds
         why = "nothing was tried"
         while self.world.now < until and not self.world.stop:

@@ -18,7 +18,7 @@ TIMEOUT = 1.2
 
 @dataclass
 class FakeDcs:
-    """Linearizable. Away, it answers nobody; cut off, it does not answer that member."""
+    """A linearizable DCS. It can be unavailable to all members, or cut off from one."""
 
     world: World
     checker: "Checker"
@@ -36,7 +36,7 @@ class FakeDcs:
         self.lands_in: float | None = None
         """The next CAS is unknown, and lands in so many seconds."""
         self.past: deque[Register] = deque(maxlen=40)
-        """What it held before."""
+        """Earlier values of the register."""
         self.misled: dict[str, Register] = {}
         """Members that were pointed at the DCS of another cluster, and what that shows."""
         self.lives = 1
@@ -100,7 +100,7 @@ class FakeDcs:
         return stored
 
     def _slowly(self, member: str, write: WriteRegister, there: float, back: float) -> Work:
-        """It is under way for long: what was sent lands, whether or not anybody waits for it."""
+        """A delayed write: it is stored even if its sender no longer waits."""
         landed = self._send(write, there)
         yield min(there + back, TIMEOUT)
         if there + back > TIMEOUT or not self.world.net.open("dcs", "dcs", member):
@@ -109,7 +109,8 @@ class FakeDcs:
         return landed[0] if landed else None
 
     def _send(self, write: WriteRegister, delay: float) -> list[bool]:
-        """Let it land after `delay`, in this life of the DCS; filled then with what came of it."""
+        """Store the write after `delay`, unless the DCS has lost its data by then; report the
+        result."""
         self.in_flight += 1
         landed: list[bool] = []
         self.world.call(delay, None, self._land, write, self.lives, landed)
@@ -139,7 +140,7 @@ class FakeDcs:
         self.tell()
 
     def put(self, member: str, record: Record, if_absent: bool = False) -> Work:
-        """Returns why it failed, or that it may have; empty if it did not."""
+        """Return why the request failed or may have failed, or "" if it succeeded."""
         yield self.world.between(0.0005, 0.01)
         if self.full or not self._reachable(member):
             yield 0.0 if self.full else self.world.between(0.0, TIMEOUT)
@@ -157,7 +158,7 @@ class FakeDcs:
             self.tell()
 
     def tell(self) -> None:
-        """Something has changed: those who watch it hear of that."""
+        """Notify the watchers of a change."""
         for member, wake in self.watchers.items():
             if self._reachable(member):
                 wake()

@@ -16,14 +16,14 @@ from tests.sim.node import Node
 Fault = Callable[[Chaos], bool]
 
 FAULTS: dict[str, Fault] = {}
-"""By name; operators.py adds what people do."""
+"""The faults by name; operators.py adds the operators' actions."""
 
 AMBIENT: dict[str, tuple[float, ...]] = {
     "a message comes twice": (0.02, 0.2),
     "a promotion is slow": (0.1, 0.5),
     "a rewind fails in the middle": (0.1, 0.5),
 }
-"""What strikes by itself wherever it can, and its probabilities to choose from."""
+"""Background faults, and the probabilities to choose from."""
 
 COUNTED = (
     *AMBIENT,
@@ -67,7 +67,7 @@ def kill_agent(chaos: Chaos) -> bool:
 
 @fault("restart agent")
 def restart_agent(chaos: Chaos) -> bool:
-    """It is asked for, and the machine is so busy that the next agent comes late."""
+    """Restart an agent on a machine so busy that the next agent starts late."""
     return chaos.node().restart_agent(after=chaos.random.uniform(0.1, 20.0))
 
 
@@ -78,7 +78,8 @@ def kill_server(chaos: Chaos) -> bool:
 
 @fault("kill guard")
 def kill_guard(chaos: Chaos) -> bool:
-    """Alone, or just before the agent, so that the server has nobody for a while."""
+    """Kill the guard alone, or just before the agent, so that the server is unsupervised for a
+    while."""
     node = chaos.node()
     struck = node.kill_guard()
     if struck and chaos.random.random() < 0.2:
@@ -162,7 +163,7 @@ def hang_server(chaos: Chaos) -> bool:
     server = chaos.node().server
     if server is None:
         return False
-    server.node.say("postgres takes no new connections")
+    server.node.say("postgres accepts no new connections")
     server.hung = True
     chaos.later(lambda: setattr(server, "hung", False))
     return True
@@ -202,7 +203,7 @@ def long_reader(chaos: Chaos) -> bool:
 
 @fault("cancel a commit")
 def cancel_commit(chaos: Chaos) -> bool:
-    """A client cancels the wait for a standby: the commit stands, though nobody was promised it."""
+    """A client cancels the wait for a standby: the commit stands, without any guarantee."""
     server = chaos.node().server
     return server is not None and server.cancel_one()
 
@@ -241,7 +242,7 @@ def fill_disk(chaos: Chaos) -> bool:
 
 @fault("lose the data directory")
 def lose_data(chaos: Chaos) -> bool:
-    """Only where the rules tolerate it: every other log that they name is there."""
+    """Only if the sync sets tolerate it: every other member that they name has its WAL."""
     node, register = chaos.node(), chaos.cluster.checker.forgotten or chaos.register
     if register is None or not register.rules or register.sync_set.k == 0:
         return False
@@ -273,9 +274,8 @@ def restore_snapshot(chaos: Chaos) -> bool:
 
 
 def _restore(chaos: Chaos, node: Node, snapshot: tuple[Disk, Durable]) -> None:
-    """Only where there is a primary that stays, the others have all that was acknowledged, each as
-    long a log as it had, and they and the DCS know that this one's was longer: nothing is promised
-    else."""
+    """Only if the primary stays, the others have all acknowledged commits and all their WAL, and
+    they and the DCS know that this node's WAL was longer. Nothing is guaranteed otherwise."""
     disk, durable = snapshot
     if chaos.register is None or chaos.register.electing:
         return
@@ -327,7 +327,7 @@ def isolate(chaos: Chaos) -> bool:
 
 @fault("mute agent")
 def mute(chaos: Chaos) -> bool:
-    """The others hear nothing of its agent, but it reaches the DCS, and WAL flows."""
+    """The primary's heartbeats reach no peer, but it reaches the DCS, and WAL flows."""
     node = chaos.node().name
     ways = {("peers", node, o) for o in chaos.cluster.nodes if o != node}
     chaos.block(ways)
@@ -381,7 +381,7 @@ def cut_dcs(chaos: Chaos) -> bool:
 
 @fault("DCS away")
 def dcs_away(chaos: Chaos) -> bool:
-    chaos.world.say("*", "the DCS is away")
+    chaos.world.say("*", "the DCS is unavailable")
     chaos.cluster.dcs.away = True
     chaos.later(lambda: setattr(chaos.cluster.dcs, "away", False))
     return True
@@ -389,7 +389,7 @@ def dcs_away(chaos: Chaos) -> bool:
 
 @fault("DCS full")
 def dcs_full(chaos: Chaos) -> bool:
-    chaos.world.say("*", "the DCS refuses writes")
+    chaos.world.say("*", "the DCS rejects writes")
     chaos.cluster.dcs.full = True
     chaos.later(lambda: setattr(chaos.cluster.dcs, "full", False))
     return True
@@ -418,8 +418,8 @@ def dcs_forgets(chaos: Chaos) -> bool:
 
 @fault("DCS set back")
 def dcs_set_back(chaos: Chaos) -> bool:
-    """To what every member that knows the cluster has seen more than: only then nobody can take it
-    for the newest, and nothing more is promised of a backup that was put back."""
+    """Restore a register older than what every member of the cluster has seen. Only then can no
+    member take it for the newest, and nothing more is guaranteed after a DCS restore."""
     dcs = chaos.cluster.dcs
     known = [n.store.register.seq for n in chaos.nodes() if n.store.register is not None]
     old = [r for r in dcs.past if r.term and r.seq < min(known, default=0)]

@@ -1,4 +1,4 @@
-"""What must hold at every moment. The checker sees everything and tells nobody."""
+"""The invariants. The checker sees all state, and does not influence the cluster."""
 
 from typing import TYPE_CHECKING
 
@@ -21,7 +21,7 @@ it, and for clocks that drift."""
 STALE_ROUTE = 3.5
 """Seconds beyond the lease after which the entry point must not route to it any more."""
 THAWS_IN = 0.02
-"""Seconds after a frozen machine goes on, in which its guard looks at the clock."""
+"""Seconds after a frozen machine goes on, in which its guard checks the clock."""
 TOLD_WHY_AFTER = 5.0
 """Seconds after its start from which an agent has to have something better to say than that."""
 
@@ -36,7 +36,7 @@ def _accepts_a_loss(old: Register, new: Register) -> bool:
 
 
 class Checker:
-    """Collects what was acknowledged, who wrote and who was appointed."""
+    """Records acknowledged commits, the writers of timelines, and elected primaries."""
 
     def __init__(self, world: "World") -> None:
         self.world = world
@@ -44,7 +44,7 @@ class Checker:
         self.violations: list[str] = []
         self.acked = 0
         self.newest_acked: dict[int, Wal] = {}
-        """By timeline; a log that has a record has all before it."""
+        """By timeline; WAL that has a record also has all earlier ones."""
         self.read_records: dict[int, Wal] = {}
         """The newest that was read at the entry point, by timeline."""
         self.given_up: list[Wal] = []
@@ -63,7 +63,7 @@ class Checker:
         self.ways: set[str] = set()
         self._now: dict[str, Incarnation] = {}
         self._before: dict[str, Incarnation] = {}
-        """What each node was before its data directory was made anew."""
+        """What each node was before its data directory was recreated."""
         self._open: dict[str, int] = {}
         self._thaws: dict[str, int] = {}
         self._thawed_at: dict[str, float] = {}
@@ -95,12 +95,12 @@ class Checker:
             self.broken(f"S7: the register went from {before} to {new}")
         if forgotten is None and new.term > before[2]:
             if new.term in self.appointed:
-                self.broken(f"S7: term {new.term} was appointed twice")
+                self.broken(f"S7: term {new.term} was assigned twice")
             self.appointed[new.term] = new.primary
         elif new.released:
             pass
         elif forgotten is None and old and old.term and new.primary != old.primary:
-            self.broken(f"S7: term {new.term} changed hands")
+            self.broken(f"S7: term {new.term} got a different primary")
         if old is not None and old.term < new.term and _accepts_a_loss(old, new):
             self.gives_up(self.nodes[new.primary.name])
         elif old is not None and old.electing and old.term < new.term and _may_lack(old):
@@ -124,8 +124,9 @@ class Checker:
             self.forgotten = self.register
 
     def _written_again(self, newest: Register, new: Register) -> None:
-        """Newer than whatever anybody can have seen, and nobody is given an office by it. After an
-        older copy, which says the same, whoever has seen the newest one writes that again, too."""
+        """A restored register must be newer than any that was seen, and must name no new primary.
+        After an older copy with the same content, a member that saw the newest one restores that
+        too."""
         self.forgotten = newest if new.seq < newest.seq else None
         created_again = newest.seq == new.seq == 2  # before its creator had heard of it
         later = min(new.seq - newest.seq, new.round - newest.round)
@@ -134,12 +135,12 @@ class Checker:
         news = (new.term, new.primary, new.rules) != (newest.term, newest.primary, newest.rules)
         alike = new == newest or not (news or newest.electing or abs(later) < 2)
         if later < 2 and not alike and not created_again:
-            self.broken(f"S7: written again as {new}, though {newest} had been seen")
+            self.broken(f"S7: register restored as {new}, though {newest} had been seen")
         if self.appointed.get(new.term) != new.primary:
             self.broken(f"S7: {new.primary} was given term {new.term} by a restored register")
 
     def gives_up(self, node: "Node") -> None:
-        """What this member lacks may be lost from now on, and nothing else."""
+        """From now on, the commits that this member lacks may be lost, and no others."""
         self.given_up += self._forget_lost(node)
 
     def _forget_lost(self, node: "Node") -> list[Wal]:
@@ -172,11 +173,11 @@ class Checker:
         if appointed is not None and appointed != who[1]:
             self.broken(f"S5: timeline {record.timeline} belongs to {appointed}, written by {who}")
         if appointed is None and record.timeline > 1:
-            self.broken(f"S4: {who} writes timeline {record.timeline}, which nobody was given")
+            self.broken(f"S4: {who} writes timeline {record.timeline}, without being elected")
 
     def _of_another_cluster(self, node: "Node") -> bool:
-        """Whether its directory is one that it was creating a cluster with while those who know one
-        were down: a server that starts writes, before anybody is let in."""
+        """Whether the directory is from a bootstrap begun while the existing cluster's members were
+        down. A starting server writes WAL before it accepts connections."""
         register = self.forgotten or self.register
         ours = register.system_id if register is not None else ""
         return (
@@ -187,7 +188,7 @@ class Checker:
         )
 
     def _by_hand(self, node: "Node", record: Wal) -> bool:
-        """Whether somebody promoted its server, and nobody appointed it for this timeline."""
+        """Whether the server was promoted manually, and not elected for this timeline."""
         by_hand = node.server is not None and node.server.by_hand
         return by_hand and self.appointed.get(record.timeline) != node.store.incarnation
 
@@ -197,7 +198,7 @@ class Checker:
             return
         self.acked += 1
         if self._by_hand(node, record):
-            self.broken(f"S2: {node.name}, promoted by hand, acknowledged a commit")
+            self.broken(f"S2: {node.name}, promoted manually, acknowledged a commit")
         before = self.newest_acked.get(record.timeline)
         if before is None or before.lsn < record.lsn:
             self.newest_acked[record.timeline] = record
@@ -211,7 +212,7 @@ class Checker:
                     )
 
     def _is_waived(self, node: "Node", record: Wal) -> bool:
-        """Whether this is an asynchronous primary's last commit before its guard has looked at the
+        """Whether this is an asynchronous primary's last commit before its guard has checked the
         clock: nothing is promised of it."""
         thawed = self.world.now - self._thawed_at.get(node.name, float("-inf")) <= THAWS_IN
         return record.timeline in self._waived and (thawed or node.guard is None)
@@ -229,7 +230,7 @@ class Checker:
             for term, (log, count) in self.opened_logs.items():
                 if term > record.timeline and not holds(log, count, record):
                     self.broken(
-                        f"S3: what was read on timeline {record.timeline} at {server.node.name} is "
+                        f"S3: data read on timeline {record.timeline} at {server.node.name} is "
                         f"not in term {term}, which had begun"
                     )
 
@@ -237,7 +238,7 @@ class Checker:
         """WAL was flushed on a standby: not on one that has voted, until its seal is lifted."""
         receiver = node.server.receiver if node.server is not None else None
         if receiver is None or receiver.label != CATCH_UP:
-            self._sealed(node, "took")
+            self._sealed(node, "received")
 
     def _sealed(self, node: "Node", did: str) -> None:
         state = node.agent.state if node.agent is not None else None
@@ -259,7 +260,7 @@ class Checker:
             return
         lease = max(node.settings.lease for node in self.nodes.values())
         if self.world.now - self.opened_at[newest] > lease + STALE_ROUTE:
-            self.broken(f"S6: routed to term {term} long after term {newest} had opened")
+            self.broken(f"S6: routed to term {term} long after term {newest} began to serve")
 
     def stepped(self, node: "Node", state: State) -> None:
         """After each step of a core."""
@@ -275,7 +276,7 @@ class Checker:
         term = register.term if register is not None and serving(state) else 0
         server = node.server
         if server is None or server.state is not PgState.PRIMARY:
-            # It has not heard yet that its server ended: nobody can be served by that.
+            # The agent does not know yet that its server exited; no client is served.
             term = 0
         if term and self._open.get(node.name) != term:
             self._opens(node, term)
@@ -285,9 +286,9 @@ class Checker:
         self.openings.append((self.world.now, term, node.name))
         if not self._is_stale(term):
             if lost := self._missing(node, self.newest_acked, term):
-                self.broken(f"S1: {node.name} opens term {term} without the acknowledged {lost}")
+                self.broken(f"S1: {node.name} serves term {term} without the acknowledged {lost}")
             if lost := self._missing(node, self.read_records, term):
-                self.broken(f"S3: {node.name} opens term {term} without {lost}, which was read")
+                self.broken(f"S3: {node.name} serves term {term} without {lost}, which was read")
         if term not in self.opened_logs:
             self.opened_logs[term] = (node.disk.log, len(node.disk.log))
             self.opened_at[term] = self.world.now
@@ -296,7 +297,7 @@ class Checker:
 
     @staticmethod
     def _missing(node: "Node", records: dict[int, Wal], term: int) -> str:
-        """Which of these a node's log lacks of the terms up to this one; empty: none."""
+        """Describe the records up to this term that the node's WAL lacks; empty if none."""
         log = node.disk.log
         return ", ".join(
             f"write {r.write} on timeline {t}"
@@ -305,12 +306,12 @@ class Checker:
         )
 
     def thawed(self, node: "Node") -> None:
-        """A frozen node goes on: what it does at once is not its fault."""
+        """A frozen node resumes: its first actions are excused."""
         self._thaws[node.name] = self._thaws.get(node.name, 0) + 1
         self._thawed_at[node.name] = self.world.now
 
     def _deposed(self, term: int, thaws: dict[str, int]) -> None:
-        """A lease after the successor opened, nobody may be a primary of an earlier term."""
+        """One lease after a new primary began to serve, no primary of an earlier term may run."""
         opened = {(began, who) for _, began, who in self.openings}
         for name, node in self.nodes.items():
             server = node.server
@@ -333,7 +334,7 @@ class Checker:
     # --- copies (S8) ---------------------------------------------------------------------------
 
     def destroyed(self, node: "Node", how: str) -> None:
-        """A node is about to throw its log away."""
+        """A node is about to discard its WAL."""
         self.ways.add(how)
         others = [n.disk.log for n in self.nodes.values() if n is not node and n.disk.usable]
         log = node.disk.log
@@ -343,12 +344,12 @@ class Checker:
             if holds(log, len(log), r) and not any(holds(o, len(o), r) for o in others)
         ]
         if how == "rewind" and any(holds(log, len(log), r) for r in self.given_up):
-            self.broken(f"S8: the rewind of {node.name} destroys what the operator gave up")
+            self.broken(f"S8: the rewind of {node.name} destroys commits of an accepted loss")
         before = self._before.get(node.name)
         rules = self.register.rules[:-1] if self.register else ()
         counted = [r for r in rules if before and before in (r.writer, *r.members)]
         if self.register and any(r.writer != self.register.primary for r in counted):
-            self.broken(f"S8: the {how} of {node.name} destroys a log that {counted[0]} counts on")
+            self.broken(f"S8: the {how} of {node.name} destroys WAL that {counted[0]} relies on")
         if mine:
             self.broken(f"S8: the {how} of {node.name} destroys the last copy of the writes {mine}")
 
@@ -371,7 +372,7 @@ class Checker:
             return f"{primary.name} does not serve: {state.why if state else 'no agent'}"
         server = primary.server
         if server is None or server.closed:
-            return f"{primary.name} lets no clients in"
+            return f"{primary.name} does not accept connections"
         expected = [node for node in self.nodes.values() if node.expected]
         for node in expected:
             if node is primary:
@@ -387,12 +388,12 @@ class Checker:
         seen = {link.standby.node.name for link in server.senders}
         wanted = self._settled_rule(primary, [n for n in expected if n.name in seen])
         if (register.sync_set.k, {m.name for m in register.sync_set.members}) != wanted:
-            return f"the rule is {register.sync_set}"
+            return f"the sync set is {register.sync_set}"
         return self._reasons(register, expected)
 
     @staticmethod
     def _settled_rule(primary: "Node", standbys: list["Node"]) -> tuple[int, set[str]]:
-        """The k and the members of the rule while these standbys stream from the primary."""
+        """The k and the members of the sync set while these standbys stream from the primary."""
         if not primary.settings.synchronous:
             return 0, {n.name for n in standbys}
         k, may = (
@@ -405,7 +406,7 @@ class Checker:
 
     @staticmethod
     def _reasons(register: Register, expected: list["Node"]) -> str:
-        """L3: what each says of itself is so, now that all is well."""
+        """L3: each member's reported reason is true, now that the cluster is healthy."""
         name, term = register.primary.name, register.term
         for node in expected:
             why = node.agent.state.why if node.agent else ""
@@ -415,7 +416,7 @@ class Checker:
             if node.name == name:
                 begins = f"primary of term {term}; {register.sync_set.effect}"
             if not why.startswith(begins):
-                return f"L3: {node.name} says {why!r}, not {begins!r}"
+                return f"L3: {node.name} reports {why!r}, not {begins!r}"
         return ""
 
     def at_the_end(self) -> None:

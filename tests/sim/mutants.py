@@ -1,4 +1,4 @@
-"""Planted mistakes: each breaks one rule of the protocol, and some schedule has to show it."""
+"""Injected bugs: each breaks one requirement of the protocol, and some schedule has to show it."""
 
 import dataclasses
 from collections.abc import Callable, Mapping
@@ -39,7 +39,7 @@ NO_BARRIER_SEED = 50
 
 
 def one_seal_too_few(patch: Patch) -> None:
-    """An election is content with one member less than it takes."""
+    """An election accepts one vote too few."""
 
     def satisfied_by(self: SyncSet, holders: frozenset[Incarnation]) -> bool:
         have = sum(m in holders for m in self.members)
@@ -49,7 +49,7 @@ def one_seal_too_few(patch: Patch) -> None:
 
 
 def older_rules_dropped_at_the_appointment(patch: Patch) -> None:
-    """The new term's rule replaces those under which commits were acknowledged."""
+    """The new term's sync set replaces those under which commits were acknowledged."""
     whole = election.with_winner
 
     def appoint(*args: Any) -> Register:
@@ -60,7 +60,7 @@ def older_rules_dropped_at_the_appointment(patch: Patch) -> None:
 
 
 def rule_replaced(patch: Patch) -> None:
-    """A change of the rule forgets the one before at once."""
+    """A change of the sync set forgets the one before at once."""
     whole = synchronous_standbys.with_set_appended
 
     def appended(*args: Any) -> Register:
@@ -107,7 +107,7 @@ def vote_before_the_walreceiver_is_gone(patch: Patch) -> None:
 
 
 def no_barrier(patch: Patch) -> None:
-    """The older rules are dropped as soon as the names are in force."""
+    """The older sync sets are dropped as soon as the names are in force."""
 
     def commit_barrier(state: State, rule: SyncSet, term: int) -> None:
         state.server.confirmed = rule
@@ -126,7 +126,7 @@ def no_checkpoint(patch: Patch) -> None:
 
 
 def stale_grants(patch: Patch) -> None:
-    """Authority never runs out."""
+    """The lease never expires."""
 
     def forever(state: State) -> float:
         return state.now + 10**6
@@ -141,7 +141,7 @@ def stale_grants(patch: Patch) -> None:
 
 
 def rejoin_before_the_barrier(patch: Patch) -> None:
-    """Logs that the older rules count on are rewound or replaced."""
+    """WAL that the older sync sets rely on is rewound or replaced."""
 
     def no_election(register: Register) -> bool:
         return not register.electing
@@ -154,7 +154,7 @@ def rejoin_before_the_barrier(patch: Patch) -> None:
 
 
 def handover_unproved(patch: Patch) -> None:
-    """The successor's log is not looked at."""
+    """The new primary's WAL is not checked."""
     whole = switchover.candidate
 
     def candidate(state: State) -> Any:
@@ -213,7 +213,7 @@ def rule_before_cas(patch: Patch) -> None:
 
 
 def barrier_on_an_old_connection(patch: Patch) -> None:
-    """Nobody looks whether the reload has been seen."""
+    """The reload is not verified."""
 
     def apply_names(self: Port, names: str, checkpoint: bool, every: bool = False) -> Work:
         yield from self._reconfigure("", names, None)  # pyright: ignore[reportPrivateUsage]
@@ -249,7 +249,7 @@ def rewound_counts(patch: Patch) -> None:
 
 
 def authority_from_the_reply(patch: Patch) -> None:
-    """Authority is counted from when the answer came."""
+    """The lease is counted from when the answer came."""
     register_read, peer_heard = cluster_view.handle_register_read, cluster_view.handle_peer_record
 
     def read(state: State, register: Register | None, asked_at: float, members: Any) -> None:
@@ -281,7 +281,7 @@ def open_before_the_barrier(patch: Patch) -> None:
 
 
 def ineligible_leader_skipped(patch: Patch) -> None:
-    """Of an ineligible member that is ahead it is overlooked that it is."""
+    """An ineligible member with more WAL is overlooked."""
 
     def choose(register: Register, cast: Mapping[Incarnation, Vote]) -> Incarnation | None:
         def humble(vote: Vote) -> Vote:
@@ -293,7 +293,7 @@ def ineligible_leader_skipped(patch: Patch) -> None:
 
 
 def lost_cas_settled_by_a_read(patch: Patch) -> None:
-    """A primary that starts again believes a read, though its own handover may still land."""
+    """A primary that starts again believes a read, though its own switchover may still land."""
     whole = primary._restart  # pyright: ignore[reportPrivateUsage]
 
     def restart(state: State, register: Register) -> None:
@@ -332,7 +332,7 @@ def vote_while_promoting(patch: Patch) -> None:
 
 
 def recreated_counts(patch: Patch) -> None:
-    """A node that was made anew under its name is taken for the one that it was."""
+    """A recreated node is taken for its earlier incarnation."""
 
     def stranger(self: Node) -> Durable:
         return Durable(Incarnation(self.name, f"{self.name}1"))
@@ -341,7 +341,7 @@ def recreated_counts(patch: Patch) -> None:
 
 
 def older_register_accepted(patch: Patch) -> None:
-    """What the DCS shows is believed, also when more was seen before."""
+    """The register in the DCS is accepted, even if a newer one was seen."""
     whole = cluster_view.handle_register_read
 
     def read(state: State, register: Register | None, asked_at: float, members: Any) -> None:
@@ -363,7 +363,7 @@ def rewind_without_checkpoint(patch: Patch) -> None:
 
 
 def no_deadline(patch: Patch) -> None:
-    """The guard does not keep the authority's deadline."""
+    """The guard does not keep the lease's deadline."""
 
     def check(self: Guard) -> None:
         pass
@@ -372,7 +372,7 @@ def no_deadline(patch: Patch) -> None:
 
 
 def past_the_fork_counts(patch: Patch) -> None:
-    """Who streams is counted, whatever timeline its walreceiver is on."""
+    """A streaming standby counts, whatever timeline its walreceiver is on."""
     whole = synchronous_standbys.streaming_members
 
     def streaming(state: State) -> frozenset[Incarnation]:
@@ -392,7 +392,7 @@ def past_the_fork_counts(patch: Patch) -> None:
 
 
 def shorter_log_counts(patch: Patch) -> None:
-    """Nobody minds that a member's log has been longer."""
+    """A member's lost WAL is ignored."""
 
     def never(*args: Any) -> bool:
         return False
@@ -418,7 +418,7 @@ BY_THEME: tuple[tuple[Mutant, str], ...] = (
     (no_deadline, "slow DCS"),
     (shorter_log_counts, "snapshots"),
 )
-"""Each mistake, and the theme whose schedules show it."""
+"""Each bug, and the theme whose schedules show it."""
 
 BY_SCENE: tuple[tuple[Mutant, Callable[[int], str]], ...] = (
     (vote_without_a_seal, scenes.succession_while_the_primary_works),
@@ -438,4 +438,4 @@ BY_SCENE: tuple[tuple[Mutant, Callable[[int], str]], ...] = (
     (vote_while_promoting, scenes.promotion_outlasts_its_term),
     (past_the_fork_counts, scenes.follower_past_the_fork),
 )
-"""Each mistake, and the play that leads to where it shows."""
+"""Each bug, and the scene that shows it."""

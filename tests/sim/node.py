@@ -1,4 +1,4 @@
-"""One node: its disk, its guard, its server and its agent, each with a life of its own."""
+"""One node: its disk, guard, server and agent, each of which can fail separately."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -31,7 +31,7 @@ class Guard:
         self.proc = Proc(f"{node.name} guard")
         self.deadline: float | None = None
         self.heard = 0
-        """The last of the agents' deadlines that it has heard."""
+        """The last deadline that the guard received from an agent."""
 
     def set_deadline(self, at: float | None) -> None:
         """Stop the server that runs now at this time."""
@@ -80,8 +80,8 @@ class Node:
         self.next_agent_after = 0.0
         """Seconds from the end of an agent that is restarted to the start of the next one."""
         self.may_outlast_its_term = 0.0
-        """Until when its server may run as a primary that was succeeded, since its agent was being
-        restarted then."""
+        """Until when the server may run as a superseded primary, because its agent was
+        restarting."""
 
     def clock(self) -> float:
         """Its CLOCK_BOOTTIME, which drifts, and goes on while the node is frozen."""
@@ -125,7 +125,7 @@ class Node:
         self.guard.proc.frozen = int(self.frozen)
 
     def kill_guard(self) -> bool:
-        """The guard dies alone: its server goes on, and nobody keeps its deadline."""
+        """The guard dies alone: its server keeps running, and nothing enforces the deadline."""
         if self.guard is None:
             return False
         self.say("guard dies")
@@ -208,25 +208,25 @@ class Node:
         self.frozen, self.silent = False, silently
 
     def quit(self) -> None:
-        """The agent has left in good order; the guard ends what still runs."""
-        self.say("agent leaves")
+        """The agent has shut down cleanly; the guard ends what still runs."""
+        self.say("agent shuts down")
         self.left = True
         self.kill()
 
     def leave(self, whole_cluster: bool = False) -> bool:
-        """Tell the agent to leave; whether there is one."""
+        """Ask the agent to shut down; return whether there is one."""
         if self.agent is None:
             return False
-        self.say("told to leave")
+        self.say("agent is asked to shut down")
         self.agent.post(Leave(whole_cluster))
         return True
 
     def restart_agent(self, after: float) -> bool:
-        """Tell the agent that another one takes its place, which starts so many seconds after the
-        end of this one; whether there is one."""
+        """Ask the agent to restart, with this many seconds until the next one starts; return
+        whether there is an agent."""
         if self.agent is None:
             return False
-        self.say("its agent is told to restart")
+        self.say("agent is asked to restart")
         self.next_agent_after = after
         self._outlasts(ANNOUNCE_LIMIT)
         self.agent.post(RestartAgent())
@@ -256,7 +256,8 @@ class Node:
                 proc.frozen += 1
 
     def thaw(self) -> None:
-        """It goes on; the guard looks at the clock at once, but others may be earlier."""
+        """Resume the node. The guard checks the clock at once, but other processes may run
+        first."""
         if not self.frozen:
             return
         self.say("thaws")
@@ -274,12 +275,12 @@ class Node:
         return self.world.now >= self.hangs_since
 
     def hang_disk(self, hangs: bool) -> None:
-        self.say("its disk hangs" if hangs else "its disk goes on")
+        self.say("its disk hangs" if hangs else "its disk recovers")
         self.hangs_since = min(self.hangs_since, self.world.now) if hangs else float("inf")
 
     def pause_replay(self, paused: bool) -> None:
         """As when max_connections was raised on the primary first."""
-        self.say("replay is paused" if paused else "replay goes on")
+        self.say("replay is paused" if paused else "replay resumes")
         self.paused = paused
         if self.server is not None:
             self.server.paused = paused
@@ -287,7 +288,7 @@ class Node:
                 self.server.replayed = self.disk.end
 
     def lose_data(self, state_too: bool) -> None:
-        """The data directory is gone; `state_too`: and what the member promised."""
+        """Delete the data directory; with `state_too`, also the agent's saved state."""
         self.say("loses its data directory" + (" and its state" if state_too else ""))
         if self.server is not None:
             self.server.die("its data directory is gone")

@@ -1,4 +1,4 @@
-"""What people do at any moment: commands, settings, machines that come and go, and by hand."""
+"""Operators' actions at any moment: commands, settings, added and removed machines, manual SQL."""
 
 from dataclasses import replace
 
@@ -18,7 +18,7 @@ def switchover(chaos: Chaos) -> bool:
     if register is None or agent is None:
         return False
     candidate = chaos.random.choice(("", *chaos.cluster.nodes))
-    agent.node.say(f"is asked for a switchover to {candidate or 'anybody'}")
+    agent.node.say(f"is asked for a switchover to {candidate or 'any standby'}")
     agent.post(Switchover(register.term, candidate))
     return True
 
@@ -36,14 +36,14 @@ def restart(chaos: Chaos) -> bool:
 def reinitialize(chaos: Chaos) -> bool:
     agent = chaos.standby().agent
     if agent is not None:
-        agent.node.say("is asked to make its data directory anew")
+        agent.node.say("is asked to reinitialize")
         agent.post(Reinitialize())
     return agent is not None
 
 
 @fault("pause")
 def pause(chaos: Chaos) -> bool:
-    """Each member hears it when it hears it, and so the end of it."""
+    """Each member learns of the pause, and of its end, after a delay of its own."""
     if any(node.settings.paused for node in chaos.nodes()):
         return False
     _set_paused(chaos, True)
@@ -86,7 +86,7 @@ def _return(chaos: Chaos, node: Node, tries: int) -> None:
 
 @fault("leave for good")
 def leave_for_good(chaos: Chaos) -> bool:
-    """A standby is told to leave, and its machine is taken away once it has."""
+    """A standby is shut down, and its machine is then removed."""
     node = chaos.standby()
     settings = node.settings
     staying = [n for n in chaos.nodes() if n is not node and n.agent is not None]
@@ -108,7 +108,7 @@ def _take_away(chaos: Chaos, node: Node, tries: int) -> None:
 
 
 def _can_spare(chaos: Chaos, node: Node) -> bool:
-    """Only while a primary serves: else its log may be needed to choose one, or it may be appointed
+    """Only while a primary serves: else its WAL may be needed to choose one, or it may be elected
     itself."""
     staying, register = [n for n in chaos.nodes() if n is not node], chaos.register
     if register is None or register.electing:
@@ -174,8 +174,8 @@ def change_k(chaos: Chaos) -> bool:
 
 @fault("restore the register")
 def restore_dcs(chaos: Chaos) -> bool:
-    """The operator has a copy written again: one that is known to be the newest that there was, so
-    that nothing is lost by it."""
+    """The operator restores a copy of the register that is known to be the newest, so nothing is
+    lost."""
     newest = chaos.cluster.checker.forgotten
     if newest is None:
         return False
@@ -184,16 +184,18 @@ def restore_dcs(chaos: Chaos) -> bool:
     if not holders:
         return False
     agent = chaos.random.choice(holders)
-    agent.node.say("the operator has the register written again")
+    agent.node.say("the operator restores the register")
     agent.post(RestoreDcs(newest.seq))
     return True
 
 
 @fault("promoted by hand")
 def promote_by_hand(chaos: Chaos) -> bool:
-    """Somebody calls pg_promote on a standby; it takes the next number that is free there. Only
-    where the others are whole and hold all that counts: else it is not promised that the rest can
-    elect."""
+    """Call pg_promote on a standby, which takes its next free timeline number.
+
+    Only if the others are healthy and have all acknowledged commits: otherwise an election is not
+    guaranteed to succeed.
+    """
     node = chaos.standby()
     server, others = node.server, [n for n in chaos.nodes() if n is not node]
     if server is None or not chaos.holds_all(others) or not all(map(chaos.whole, others)):
@@ -208,7 +210,7 @@ def promote_by_hand(chaos: Chaos) -> bool:
         return False
     if server.blocked or server.paused:
         return False  # The promotion would come later, perhaps in an election.
-    server.node.say("is promoted by hand")
+    server.node.say("is promoted manually")
     server.by_hand = server.disk.foreign = True
     server.promotion_takes = (0.001, 0.15)
     server.request_promotion()
@@ -225,12 +227,12 @@ def _election_is_near(chaos: Chaos) -> bool:
 
 @fault("names changed by hand")
 def change_names(chaos: Chaos) -> bool:
-    """Somebody sets synchronous_standby_names to what nobody meets (a weaker value would be a
-    promise broken by hand)."""
+    """Set synchronous_standby_names to a value that no standby satisfies (a weaker value would
+    break the guarantee manually)."""
     server = chaos.node().server
     if server is None or server.state is not PgState.PRIMARY:
         return False
-    server.node.say("its synchronous_standby_names are changed by hand")
+    server.node.say("its synchronous_standby_names is changed manually")
     server.disk.conf.names = 'ANY 1 ("somebody")'
     server.reload()
     return True

@@ -1,4 +1,4 @@
-"""What is going on, for counting when faults strike."""
+"""The phases of the protocol, for counting when faults strike."""
 
 from pgregent.core.effects import Promote, Seal
 from pgregent.core.state import State
@@ -27,7 +27,7 @@ PHASES = (
 
 
 def phases_of(cluster: Cluster) -> set[str]:
-    """What is going on now; "office" if nothing is."""
+    """Return the current phases; "office" in normal operation."""
     register = cluster.dcs.register
     if cluster.checker.forgotten is not None:
         return {"amnesia"}

@@ -1,4 +1,4 @@
-"""Many schedules on all cores, in order, until somebody says stop."""
+"""Runs schedules on all cores, in order, until stopped."""
 
 import gc
 import multiprocessing

@@ -30,13 +30,13 @@ POLL = 0.005
 FRESH_EVERY = 1.0
 SILENT_AFTER = 4.0
 UNOPENED_AFTER = 1.5
-"""Seconds until the agent has found the end of the log of a standby that lets nobody in."""
+"""Seconds that the agent needs to find the end of WAL of a standby that accepts no connections."""
 COMPARE_EVERY = 1.0
 """Seconds between comparisons of a standby cluster's member that cannot follow."""
 TRIED_AFTER = 0.9
 """Seconds until the agent has begun a trial write to a disk that hangs."""
 REAPED = 0.01
-"""Seconds within which the guard has told of an exit."""
+"""Seconds within which the guard has reported an exit."""
 
 
 class Port:
@@ -47,9 +47,9 @@ class Port:
         self.stopping = False
         self._made_at = self._answered_at = 0.0
         self._closed_since = float("inf")
-        """Since when this agent has seen its server let nobody in, though it has read its log."""
+        """Since when this agent has seen its server reject connections after replaying its WAL."""
         self._found = (0, 0.0)
-        """What the comparison with the other cluster finds, and since when."""
+        """What the comparison with the upstream cluster finds, and since when."""
 
     # --- looking -------------------------------------------------------------------------------
 
@@ -135,7 +135,7 @@ class Port:
     def _running(self) -> Server:
         server = self.node.server
         if server is None or not server.answers:
-            raise Unavailable("postgres", "it does not answer")
+            raise Unavailable("postgres", "the server does not reply")
         return server
 
     # --- starting and stopping -----------------------------------------------------------------
@@ -147,7 +147,7 @@ class Port:
         yield self.world.between(0.001, 0.01)
         node, disk = self.node, self.node.disk
         if node.guard is None:
-            raise Unavailable("guard", "it died")
+            raise Unavailable("guard", "the guard died")
         if not disk.exists:
             raise Refused("there is no data directory")
         if node.server is not None:
@@ -163,7 +163,7 @@ class Port:
         while not server.answers:
             if not server.alive:
                 yield 5.0
-                raise Unavailable("postgres", "it ended while it started")
+                raise Unavailable("postgres", "the server exited during startup")
             if self.world.now > until:
                 raise Unavailable("postgres", "not started in time")
             if server.state is PgState.STARTING and self._stays_closed(server):
@@ -222,7 +222,7 @@ class Port:
         while self.world.now < until:
             server = self._running()
             if server.state is not PgState.STANDBY:
-                raise Unavailable("postgres", "it is not a standby")
+                raise Unavailable("postgres", "the server is not a standby")
             # Recovery has the new configuration once it has redirected itself.
             gone = server.receiver is None and server.upstream is None and not server.restore
             if gone and server.settled:
@@ -230,7 +230,7 @@ class Port:
                 disk.hole = -1
                 return Sealed(round_, disk.position, max(disk.histories, default=1))
             yield POLL
-        raise Unavailable("postgres", "its walreceiver has not ended")
+        raise Unavailable("postgres", "the walreceiver did not stop")
 
     def catch_up(self, round_: int, names: str, source: str, until: int) -> Work:
         yield from self._reconfigure(CATCH_UP, names, source)
@@ -244,7 +244,7 @@ class Port:
         yield self.world.between(0.01, 0.1)
         disk = self.node.disk
         if self.node.server is not None or not disk.usable or not disk.exists:
-            raise Unavailable("postgres", "it runs, or has no data")
+            raise Unavailable("postgres", "the server is running, or has no data")
         return Sealed(round_, disk.position, max(disk.histories, default=1))
 
     def complete_wal(self, round_: int, names: str, source: str, until: int) -> Work:
@@ -260,7 +260,7 @@ class Port:
         while server.replayed < until:
             yield self.world.between(0.001, 0.05)
             if self._running() is not server or server.paused or server.outgrown:
-                raise Unavailable("postgres", "it does not replay")
+                raise Unavailable("postgres", "the server does not replay")
             if not server.blocked:
                 server.replayed = node.disk.end
         return (yield from self.seal(round_, names))
@@ -277,7 +277,7 @@ class Port:
         yield self.world.between(0.0, 0.02)
         server = self._running()
         if server.state is not PgState.STANDBY:
-            raise Refused("it is a primary already")
+            raise Refused("the server is already a primary")
         server.request_promotion()
         until = self.world.now + 15.0
         while self.world.now < until:
@@ -363,13 +363,13 @@ class Port:
     def _source(self, name: str, before: Server | None, *, standby: bool = False) -> Server:
         server = self.node.cluster_.host(name).server
         if server is None or (before is not None and server is not before):
-            raise Refused("the source ended")
+            raise Refused("the upstream stopped")
         reachable = self.world.net.both("sql", self.node.name, name)
         is_primary = server.state is PgState.PRIMARY
         register = self.node.store.register
         fits = is_primary is not standby or (register is not None and register.follows)
         if not server.answers or not reachable or not fits:
-            raise Refused("the source does not answer")
+            raise Refused("the upstream does not reply")
         return server
 
     def rewind(self, source: str) -> Work:
@@ -423,7 +423,7 @@ class Port:
             self._source(of, server, standby=relays)
         newest = server.disk.newest_real_history
         if relays and not self._can_follow(server.disk, source, term):
-            raise Refused("the copy cannot follow the primary")
+            raise Refused("the clone cannot follow the primary")
         self.node.disk.beside = Disk(
             exists=True,
             system_id=server.disk.system_id,

@@ -1,4 +1,4 @@
-"""Short plays that lead to where one particular mistake would lose something."""
+"""Short scripted scenes, in each of which one particular bug would lose commits."""
 
 import dataclasses
 from collections.abc import Callable
@@ -46,7 +46,7 @@ def _has_voted(state: State) -> bool:
 
 
 def _end(cluster: Cluster) -> str:
-    """All go on, and the outcome: empty, or what is wrong."""
+    """End all faults and return the problem, or ""."""
     cluster.world.net.blocked.clear()
     for node in cluster.nodes.values():
         node.thaw()
@@ -59,7 +59,7 @@ def _end(cluster: Cluster) -> str:
 
 def succession_while_the_primary_works(seed: int) -> str:
     """n1's agent is cut off and the others elect, while WAL still flows; the DCS is
-    away between the votes and the appointment, and the winner gets no more WAL."""
+    away between the votes and the result, and the winner gets no more WAL."""
     cluster = _cluster(seed)
     _block(cluster, "peers", ("n1", "n2"), ("n1", "n3"))
     _block(cluster, "dcs", ("n1", "dcs"))
@@ -85,7 +85,7 @@ def succession_while_the_primary_works(seed: int) -> str:
 
 
 def successor_dies_while_the_old_primary_comes_back(seed: int) -> str:
-    """n1's log of term 1 is the longest; the others acknowledged in term 2; then its primary dies,
+    """n1's WAL of term 1 is the longest; the others acknowledged in term 2; then its primary dies,
     and n1 is back in time to vote."""
     cluster = _cluster(seed)
     _block(cluster, "sql", ("n1", "n2"), ("n1", "n3"))
@@ -108,7 +108,7 @@ def successor_dies_while_the_old_primary_comes_back(seed: int) -> str:
 
 
 def return_before_the_barrier(seed: int) -> str:
-    """n1 comes back with a log that has diverged while n2 still waits for its barrier."""
+    """n1 comes back with WAL that has diverged while n2 still waits for its barrier."""
     cluster = _cluster(seed, suspect_after=3.0)
     _block(cluster, "sql", ("n1", "n2"), ("n1", "n3"))
     cluster.run(0.3)
@@ -122,8 +122,8 @@ def return_before_the_barrier(seed: int) -> str:
 
 
 def handover_to_one_that_is_behind(seed: int) -> str:
-    """n2 is in the rule but gets nothing; n3, which alone has what n1 acknowledged last, dies as n1
-    leaves."""
+    """n2 is in the sync set but gets nothing; n3, which alone has what n1 acknowledged last, dies
+    as n1 shuts down."""
     cluster = _cluster(seed)
     _block(cluster, "sql", ("n1", "n2"))
     cluster["n2"].kill_server()
@@ -135,7 +135,7 @@ def handover_to_one_that_is_behind(seed: int) -> str:
 
 
 def _forgetful_member(seed: int, forget: Callable[[Cluster], None]) -> str:
-    """n3 votes while n1 still works, forgets that, and hears of nothing; n2 is appointed."""
+    """n3 votes while n1 still works, forgets that, and hears of nothing; n2 is elected."""
     cluster = _cluster(seed, lease=30.0)
     dcs = cluster.dcs
     _block(cluster, "peers", ("n1", "n2"), ("n1", "n3"))
@@ -198,7 +198,7 @@ def furthest_may_not_succeed(seed: int) -> str:
 
 
 def rewound_member_votes(seed: int) -> str:
-    """n3 alone has what n1 acknowledged last; promoted for a term that nobody knows of, it is
+    """n3 alone has what n1 acknowledged last; promoted for a term that no member knows of, it is
     rewound, and n1 dies."""
     cluster = _cluster(seed)
     _block(cluster, "sql", ("n1", "n2"))
@@ -219,7 +219,7 @@ def rewound_member_votes(seed: int) -> str:
 
 
 def names_without_their_rule(seed: int) -> str:
-    """n3 comes back to n1's rule while n1 has no DCS; n2 falls behind, and n1 dies."""
+    """n3 comes back to n1's sync set while n1 has no DCS; n2 falls behind, and n1 dies."""
     cluster = _cluster(seed, standby_grace=1.0)
     cluster["n3"].kill()
     assert cluster.run(10.0, lambda: _members(cluster) == ["n2"])
@@ -241,7 +241,7 @@ def _members(cluster: Cluster) -> list[str]:
 
 
 def handover_lands_late(seed: int) -> str:
-    """n1's handover to n2 is lost on the way, n1 goes on, with n3 only; then it lands."""
+    """n1's switchover to n2 is lost on the way, n1 goes on, with n3 only; then it lands."""
     cluster = _cluster(seed)
     agent = cluster["n1"].agent
     assert agent is not None
@@ -282,7 +282,7 @@ def _is_promoting(cluster: Cluster) -> bool:
 
 def stale_answer(seed: int) -> str:
     """n1's agent freezes just before an answer of the DCS comes, and is cut off from then on; it
-    goes on just before its authority ends."""
+    goes on just before its lease ends."""
     cluster = _cluster(seed)
     agent = cluster["n1"].agent
     assert agent is not None

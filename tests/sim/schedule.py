@@ -17,10 +17,10 @@ from tests.sim.tape import Strike, Tape
 from tests.sim.world import Rates, Story, T, transcript
 
 HEAL_LIMIT = 150.0
-"""Seconds in which a healed cluster has to be whole again (a shutdown that waits for a standby that
-is cut off, a clone, a retry, a stuck standby, the grace of one that does not come back)."""
+"""Seconds in which a healed cluster has to be healthy again (a shutdown that waits for a standby
+that is cut off, a clone, a retry, a stuck standby, the grace of one that does not come back)."""
 CALM_PACE = 2.0
-"""By what the clients' pauses are multiplied while nothing goes wrong."""
+"""The factor for the clients' pauses while no fault is injected."""
 
 FAULTS: tuple[str, ...] = (*faults.FAULTS, *sites.FAULTS, *COUNTED)
 """The names of all that can strike."""
@@ -30,7 +30,7 @@ _ALARMS = ("mute agent", "freeze agent", "kill agent", "stop postmaster")
 _DCS = ("DCS away", "DCS full", "DCS slow", "cut the DCS", "DCS emptied", "DCS set back")
 
 LOSSES = "accepted losses"
-"""The theme of an operator who waits until everybody who is missing is surely stopped."""
+"""The theme in which the operator accepts a loss once all missing members are surely stopped."""
 THEMES: Mapping[str, tuple[str, ...]] = {
     "crashes": _CRASHES,
     "false alarms": _ALARMS,
@@ -115,7 +115,8 @@ SINGLE = (
 
 @dataclass(frozen=True)
 class Outcome:
-    """What a schedule came to; `problem` is empty if all invariants held and it healed."""
+    """The result of a schedule; `problem` is empty if all invariants held and the cluster
+    healed."""
 
     tape: Tape
     problem: str
@@ -234,7 +235,7 @@ class Schedule:
             cluster.checker.at_the_end()
         violations = cluster.checker.violations
         if problem and not violations:
-            self.world.say("CHECK", f"not well in {HEAL_LIMIT:.0f} s: {problem}")
+            self.world.say("CHECK", f"not healthy within {HEAL_LIMIT:.0f} s: {problem}")
         return Outcome(
             self.tape.recorded(),
             violations[0] if violations else problem,

@@ -1,4 +1,4 @@
-"""From a tape that shows something to a short one that shows it still."""
+"""Shrinks a failing tape to a short one that fails in the same way."""
 
 import re
 import time
@@ -57,7 +57,7 @@ class _Search:
         return time.monotonic() >= self.until
 
     def _try(self, tape: Tape) -> bool:
-        """Whether this shows it too; then it is the best."""
+        """Whether this tape fails in the same way; if so, keep it as the best."""
         others = [n for n in range(self.noises) if n != tape.noise]
         for noise in (tape.noise, *others):
             if self.is_late:
@@ -89,7 +89,7 @@ class _Search:
         )
 
     def fewer_choices(self) -> None:
-        """What is left out is at its calmest."""
+        """Omitted choices take their mildest value."""
         self._fewer(
             [*self.best.choices.items()],
             lambda kept: Tape(self.best.seed, dict(kept), self.best.strikes, self.best.noise),

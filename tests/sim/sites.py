@@ -1,5 +1,6 @@
-"""A standby cluster: the other cluster that it follows, what goes wrong there, and the operator who
-promotes and demotes. A demotion ends a rehearsal: what was written here meanwhile is given up."""
+"""A standby cluster: the upstream cluster that it follows, what goes wrong there, and the operator
+who promotes and demotes. A demotion ends a rehearsal: what was written here meanwhile is given
+up."""
 
 from typing import Any
 
@@ -20,7 +21,7 @@ GIVES_UP_AFTER = 40.0
 
 
 class Unchecked(Checker):
-    """Nothing is promised of the other cluster."""
+    """Nothing is promised of the upstream cluster."""
 
     def wrote(self, node: Node, record: Wal) -> None:
         """Let it write."""
@@ -118,7 +119,7 @@ def _cut_off(chaos: Chaos) -> bool:
 
 
 def _remove_wal(chaos: Chaos) -> bool:
-    """While nobody here streams from it."""
+    """While no member here streams from it."""
     remote = chaos.cluster.host(REMOTE.name)
     if remote.server is None or remote.server.state is not PgState.PRIMARY:
         return False
@@ -139,7 +140,7 @@ def _promote(chaos: Chaos) -> bool:
 
 
 def _give_up(chaos: Chaos) -> None:
-    """All members were being rewound or cloned: they need the other cluster to finish that."""
+    """All members were being rewound or cloned: they need the upstream cluster to finish that."""
     runs = any(node.server is not None and node.server.answers for node in chaos.nodes())
     if chaos.register is not None and chaos.register.follows and not runs:
         _demote(chaos)

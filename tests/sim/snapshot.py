@@ -12,7 +12,7 @@ from tests.sim.invariants import Checker
 
 @dataclass(frozen=True)
 class Snapshot:
-    """What outlasts a power cut."""
+    """The state that survives a power cut."""
 
     at: float
     register: Register
@@ -42,7 +42,7 @@ def taken(nodes: int, wanted_k: int, minimum_k: int) -> Snapshot:
 
 
 def _copied(disk: Disk) -> Disk:
-    """Records are shared: they never change, and logs are compared by them."""
+    """Records are shared: they never change, and WALs are compared by them."""
     copied = replace(disk, log=[*disk.log], histories={**disk.histories}, slots={*disk.slots})
     copied.conf = replace(disk.conf)
     return copied

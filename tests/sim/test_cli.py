@@ -1,4 +1,4 @@
-"""The command pgregent-sim, as people call it."""
+"""The pgregent-sim command, as users call it."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -23,13 +23,13 @@ def _call(*args: str) -> tuple[int, str]:
 def _in_this_process(
     first: int, last: int, *, jobs: int, seconds: float | None, theme: str
 ) -> Iterator[tuple[range, Tally]]:
-    """So that a planted mistake is there too."""
+    """So that an injected bug is there too."""
     seeds = range(first, last + 1)
     yield seeds, play_all(seeds, theme)
 
 
 @pytest.mark.slow
-def test_a_failure_is_told_and_cut_down(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_a_failure_is_reported_and_shrunk(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     mutants.no_barrier(monkeypatch)
     monkeypatch.setattr(cli, "play_on_all_cores", _in_this_process)
     monkeypatch.setattr(cli, "SHRINK_SECONDS", 3.0)
@@ -44,13 +44,13 @@ def test_a_failure_is_told_and_cut_down(monkeypatch: pytest.MonkeyPatch, tmp_pat
     assert code == 1 and shows in told
 
 
-def test_what_strikes_is_counted(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_injected_faults_are_counted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cli, "play_on_all_cores", _in_this_process)
     code, told = _call("run", "--seeds", "1-12", "--theme", "crashes")
     assert code == 0 and "kill server" in told and "office" in told and "12 schedules" in told
 
 
-def test_a_zero_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_fault_that_never_occurred_fails_the_batch(monkeypatch: pytest.MonkeyPatch) -> None:
     def played(*args: Any, **options: Any) -> Iterator[tuple[range, Tally]]:
         yield range(1, COVERAGE_MIN_SCHEDULES + 1), Tally(COVERAGE_MIN_SCHEDULES, cpu_s=1.0)
 
@@ -60,7 +60,7 @@ def test_a_zero_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     assert f"never struck in {COVERAGE_MIN_SCHEDULES} schedules: while there was: promotion" in told
 
 
-def test_a_story_can_be_of_some_only() -> None:
+def test_the_trace_can_be_filtered_by_member() -> None:
     code, told = _call("replay", "3", "--who", "dcs")
     story = told.split("\n\n")[0].splitlines()
     assert code == 0 and story and {line.split()[1] for line in story} == {"dcs"}
@@ -69,7 +69,7 @@ def test_a_story_can_be_of_some_only() -> None:
     assert all(part in everything for part in (" n1 ", " ! ", "agent starts"))
 
 
-def test_what_ends_well_is_not_cut_down(tmp_path: Path) -> None:
+def test_a_passing_run_is_not_shrunk(tmp_path: Path) -> None:
     outcome = play(3)
     assert not outcome.problem
     save(outcome.tape, tmp_path / "tape.json", "nothing")
@@ -90,6 +90,6 @@ def test_what_ends_well_is_not_cut_down(tmp_path: Path) -> None:
         (("replay", "-1"), "-1"),
     ],
 )
-def test_bad_input_is_refused(args: tuple[str, ...], named: str) -> None:
+def test_invalid_input_is_rejected(args: tuple[str, ...], named: str) -> None:
     code, told = _call(*args)
     assert code == 2 and named in told

@@ -1,4 +1,4 @@
-"""What the search once found: every tape that is kept has to end well."""
+"""Regression tapes from earlier searches: each must pass."""
 
 from pathlib import Path
 
@@ -9,7 +9,7 @@ from tests.sim.tapefile import REGRESSIONS, load
 
 
 @pytest.mark.parametrize("path", sorted(REGRESSIONS.glob("*.json")), ids=lambda path: path.stem)
-def test_ends_well(path: Path) -> None:
+def test_a_stored_tape_passes(path: Path) -> None:
     tape, shows = load(path)
     assert shows, "it has to say what it once showed"
     outcome = replay(tape)

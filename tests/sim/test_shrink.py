@@ -1,4 +1,4 @@
-"""Cutting tapes down: to what it takes, to the same invariant, within the time."""
+"""Shrinking keeps the necessary faults, the violated invariant, and the time limit."""
 
 import time
 from pathlib import Path
@@ -19,7 +19,7 @@ def _seeds(tape: Tape) -> set[int]:
     return {s.seed for s in tape.strikes or ()}
 
 
-def test_only_what_it_takes_is_left() -> None:
+def test_only_the_necessary_faults_remain() -> None:
     def shows(tape: Tape) -> str:
         needed = {3, 11, 12} <= _seeds(tape) and tape.choices.get("pace") == 0.2
         return "S1: lost" if needed else ""
@@ -39,7 +39,7 @@ def test_another_invariant_is_another_problem() -> None:
     assert kind_of("the register is not settled") == "L1" and kind_of("") == ""
 
 
-def test_other_delays_may_show_it() -> None:
+def test_other_delays_may_reproduce_the_failure() -> None:
     def shows(tape: Tape) -> str:
         return "S2: two" if len(_seeds(tape)) >= 10 or tape.noise == 2 else ""
 
@@ -47,12 +47,12 @@ def test_other_delays_may_show_it() -> None:
     assert tape.noise == 2 and not tape.strikes
 
 
-def test_what_ends_well_stays_as_it_is() -> None:
+def test_a_passing_tape_is_unchanged() -> None:
     tape = Tape(1, CHOICES, STRIKES)
     assert shrink(tape, 60.0, lambda _: "") == (tape, "")
 
 
-def test_it_ends_in_time() -> None:
+def test_shrinking_keeps_its_time_limit() -> None:
     played: list[Tape] = []
 
     def shows(tape: Tape) -> str:
@@ -70,10 +70,10 @@ def _size(tape: Tape) -> int:
 
 
 @pytest.mark.slow
-def test_a_planted_mistake_leaves_a_short_tape(
+def test_an_injected_bug_shrinks_to_a_short_tape(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """Kept in a file it shows the mistake still, and without the mistake it ends well."""
+    """Replayed from a file, the tape fails with the bug and passes without it."""
     with monkeypatch.context() as patch:
         mutants.no_barrier(patch)
         outcomes = (play(seed, "crashes") for seed in (mutants.NO_BARRIER_SEED, *range(1, 200)))

@@ -1,4 +1,4 @@
-"""Mistakes that random schedules have to find, and plays that lead to where one would show."""
+"""Injected bugs that random schedules or scripted scenes have to find."""
 
 from collections.abc import Callable
 
@@ -20,19 +20,19 @@ from tests.sim.schedule import play
     ],
 )
 @pytest.mark.slow
-def test_schedules_find(
+def test_schedules_find_the_injected_bug(
     mutant: Callable[[pytest.MonkeyPatch], None],
     theme: str,
     first: int,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """`first`: the seed that found the mistake last, so that the search is short."""
+    """`first`: the seed that found the bug last, so that the search is short."""
     mutant(monkeypatch)
     found = (play(seed, theme).problem for seed in (first, *range(1, 301)))
     assert any(problem.startswith("S") for problem in found)
 
 
-def test_every_mistake_can_be_planted() -> None:
+def test_every_bug_can_be_injected() -> None:
     """Only long runs look for most of them. This fails if the code that one replaces has moved."""
     for mutant, _ in (*mutants.BY_THEME, *mutants.BY_SCENE):
         with pytest.MonkeyPatch.context() as patch:
@@ -49,7 +49,7 @@ SCENES = [
 
 
 @pytest.mark.parametrize(("mutant", "scene"), SCENES)
-def test_scenes_find(
+def test_scenes_find_the_injected_bug(
     mutant: Callable[[pytest.MonkeyPatch], None],
     scene: Callable[[int], str],
     monkeypatch: pytest.MonkeyPatch,
@@ -59,6 +59,6 @@ def test_scenes_find(
 
 
 @pytest.mark.parametrize("scene", dict.fromkeys(scene for _, scene in SCENES))
-def test_scenes_end_well(scene: Callable[[int], str]) -> None:
+def test_scenes_pass_without_a_bug(scene: Callable[[int], str]) -> None:
     for seed in (1, 2, 3):
         assert scene(seed) == ""

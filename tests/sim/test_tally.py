@@ -59,7 +59,7 @@ def test_missing_faults_are_reported_after_enough_schedules() -> None:
     assert tally.missing() == []
 
 
-def test_a_hash_is_of_names_and_code(tmp_path: Path) -> None:
+def test_the_hash_covers_file_names_and_code(tmp_path: Path) -> None:
     (tmp_path / "a.py").write_text("1")
     (tmp_path / "sub").mkdir()
     (tmp_path / "sub/b.py").write_text("2")

@@ -59,7 +59,7 @@ def _busy() -> Tape:
     return next(tape for tape in tapes if len(tape.strikes or ()) > 5)
 
 
-def test_what_is_left_of_a_tape_strikes_as_it_did() -> None:
+def test_the_remaining_strikes_of_a_shortened_tape_are_unchanged() -> None:
     tape = _busy()
     assert tape.strikes is not None
     kept = tape.strikes[1::2]
@@ -70,13 +70,13 @@ def test_what_is_left_of_a_tape_strikes_as_it_did() -> None:
     assert strikes == [(s.at, s.fault) for s in kept][: len(strikes)] and strikes
 
 
-def test_a_tape_without_anything_is_calm() -> None:
+def test_an_empty_tape_injects_no_faults() -> None:
     outcome = replay(Tape(7, {"nodes": 3}, ()))
     assert not outcome.problem and not outcome.struck
     assert outcome.terms == 1 and outcome.acked
 
 
-def test_a_choice_that_is_new_leaves_the_others() -> None:
+def test_a_new_choice_changes_no_other() -> None:
     before, after = Tape(5), Tape(5)
     options = range(1000)
     first = before.choose("a", *options), before.choose("b", *options)

@@ -15,9 +15,9 @@ Work = Generator[Any, Any, Any]
 
 
 MOST_EVENTS = 2_000_000
-"""More than any run has between two looks at how it goes."""
+"""More events than any run has between two progress checks."""
 Story = list[tuple[float, str, str]]
-"""What happened, for people: when, to whom, what."""
+"""The trace: time, actor and message of each event."""
 
 
 def transcript(story: Story, *who: str) -> str:
@@ -37,7 +37,7 @@ class Proc:
 
 
 class Signal:
-    """Fired once, with a value; whoever waits for it goes on."""
+    """Fired once, with a value; its waiters then resume."""
 
     def __init__(self) -> None:
         self.fired = False
@@ -59,7 +59,7 @@ class Signal:
 
 @dataclass
 class Rates:
-    """How often what goes wrong by itself, as probabilities."""
+    """The probabilities of background faults."""
 
     effect_fails: float = 0.0
     answer_lost: float = 0.0
@@ -99,9 +99,9 @@ class World:
         self.trace: Story = []
         self.events = 0
         self.struck: Counter[str] = Counter()
-        """How often what struck."""
+        """How often each fault struck."""
         self.during: Counter[str] = Counter()
-        """How often something struck while what was going on."""
+        """How often faults struck in each phase."""
         self.phases: Callable[[], Iterable[str]] = tuple
         """What is going on now."""
         self.stop = False
@@ -129,7 +129,7 @@ class World:
         heappush(self._heap, (max(time, self.now), self._count, None, fn, args))
 
     def apart(self, seed: int | str, do: Callable[[], T]) -> T:
-        """Do it with a source of chance of its own: what it draws changes nothing for the rest."""
+        """Run with a separate random generator, whose draws do not affect the rest of the run."""
         before, self.random = self.random, random.Random(seed)
         try:
             return do()

@@ -1,4 +1,4 @@
-# The others hear nothing of a healthy primary: it takes the office back.
+# The standbys get no heartbeats from a healthy primary: it cancels their election.
 nodes 3
 mute old
 wait 12

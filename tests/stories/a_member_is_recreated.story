@@ -1,4 +1,4 @@
-# Data and promises of a standby are gone: it counts for nothing until it streams.
+# A standby loses its data and saved state: it does not count until it streams.
 nodes 3
 lose data and state of s1
 start s1

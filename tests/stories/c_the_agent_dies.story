@@ -1,4 +1,4 @@
-# The agent of the primary dies and is started again: nobody is appointed.
+# The agent of the primary dies and is started again: no failover happens.
 nodes 3
 kill agent of old
 wait 0.7

@@ -1,4 +1,4 @@
-# The primary's node freezes and thaws as a primary of the past: its guard stops it first.
+# The primary's node freezes and thaws after a failover: its guard stops it first.
 nodes 3
 freeze old
   any suspect no response from primary old

@@ -1,4 +1,4 @@
-# SIGTERM to the primary's agent: it hands over and its successor does not need an election.
+# SIGTERM to the primary's agent: it switches over, without an election.
 nodes 3
 leave old
   any register because old is shutting down

@@ -1,4 +1,4 @@
-# One standby of two dies: nothing changes until its grace has passed.
+# One standby of two dies: nothing changes until standby_grace has passed.
 nodes 3 standby_grace=4.0
 kill node s1
 wait 2

@@ -1,4 +1,4 @@
-# With two nodes a standby that is gone leaves the rule at once, so that writes go on.
+# With two nodes a standby that is gone leaves the sync set at once, so that writes continue.
 nodes 2
 kill node s1
   old rule s1 is unavailable; now commits wait for no standby

@@ -1,4 +1,4 @@
-# A standby was lost, the rule shrank, then the primary dies: the other one succeeds.
+# A standby was lost, the sync set shrank, then the primary dies: the other standby takes over.
 nodes 3 standby_grace=2.0
 kill node s2
   old rule s2 is unavailable; now commits wait for ANY 1 (s1)

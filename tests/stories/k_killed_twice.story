@@ -1,4 +1,4 @@
-# The successor dies as well before the first one is back.
+# The new primary dies too, before the old one is back.
 nodes 3
 kill postgres of old
   new primary

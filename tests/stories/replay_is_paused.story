@@ -1,4 +1,4 @@
-# A standby whose replay is paused acknowledges, but is not appointed.
+# A standby whose replay is paused acknowledges, but is not elected.
 nodes 3
 pause replay of s1
 wait 2

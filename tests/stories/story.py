@@ -1,4 +1,4 @@
-"""A story: a cluster in virtual time, faults by hand, and what its members have to say to it."""
+"""A story: a cluster in virtual time, scripted faults, and checks of how its members react."""
 
 import re
 from collections.abc import Callable
@@ -14,7 +14,7 @@ ANNOUNCED = re.compile(r"\[(\w+)\] (.*)")
 
 
 class Story:
-    """Nodes n1, n2, …; n1 is primary of term 1 when it begins. Failing, it tells what happened."""
+    """Nodes n1, n2, …; n1 begins as the primary of term 1. A failed check prints the trace."""
 
     def __init__(self, nodes: int = 3, *, seed: int = 1, clients: bool = True, **settings: Any):
         self.cluster = Cluster(f"story {seed}", nodes, **settings)
@@ -40,7 +40,7 @@ class Story:
         return self.world.now
 
     def chapter(self) -> None:
-        """What is expected from here on was announced from here on."""
+        """Limit later expectations to the events from now on."""
         self._mark = len(self.world.trace)
 
     def run(self, seconds: float) -> None:
@@ -48,7 +48,7 @@ class Story:
         self._nothing_broken()
 
     def until(self, what: str, done: Callable[[], bool], within: float) -> float:
-        """Run until it is so; returns the seconds that it took."""
+        """Run until the condition holds, and return the seconds that it took."""
         began = self.now
         happened = done() or self.cluster.run(within, done)
         self._nothing_broken()
@@ -102,7 +102,7 @@ class Story:
             at += 1
 
     def silent(self, *events: str) -> None:
-        """Nobody has announced any of these."""
+        """Assert that no member has announced any of these events."""
         for _, who, what in self.world.trace[self._mark :]:
             found = ANNOUNCED.match(what)
             assert not found or found[1] not in events, f"{who} {what}\n{self.transcript()}"

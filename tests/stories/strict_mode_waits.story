@@ -1,5 +1,5 @@
-# synchronous_mode_strict: without a standby writes wait, and it stays in the rule: it has everything
-# that was acknowledged, so it may succeed when it is back first.
+# synchronous_mode_strict: without a standby writes wait, and it stays in the sync set. It has all
+# acknowledged commits, so it may take over if it is back first.
 nodes 2 minimum_k=1
 kill node s1
 wait 3

@@ -1,4 +1,4 @@
-"""The operator makes a member primary that lacks commits, because whoever has them is gone."""
+"""The operator promotes a member that lacks commits, because the members with them are gone."""
 
 from typing import Any
 
@@ -9,11 +9,11 @@ from pgregent.core.operations.accepted_loss import loss_refusal, missing_members
 from tests.stories.story import Story
 
 PATIENCE = 8.0
-"""Seconds after which a member that is stopped has shown no sign of life for long enough."""
+"""Seconds without a heartbeat after which a member counts as stopped."""
 
 
 def ask(story: Story, of: str, *, looked: AcceptLoss | None = None) -> str:
-    """Ask this member's agent to be the primary, with what it shows now; the refusal, or empty."""
+    """Request an accepted loss with this member's current preview. Return the rejection, or ""."""
     agent = story[of].agent
     assert agent is not None
     asked = looked or look(story, of)
@@ -23,7 +23,7 @@ def ask(story: Story, of: str, *, looked: AcceptLoss | None = None) -> str:
 
 
 def look(story: Story, of: str) -> AcceptLoss:
-    """What the operator is shown there, and agrees to."""
+    """Return the preview that the operator confirms on this member."""
     agent = story[of].agent
     assert agent is not None and agent.state.register is not None
     register = agent.state.register
@@ -41,11 +41,11 @@ def alone(story: Story) -> None:
     story.run(PATIENCE)
 
 
-def test_the_way_out() -> None:
+def test_accepting_a_loss_makes_the_remaining_member_primary() -> None:
     story = Story(nodes=2)
     alone(story)
     story.run(20.0)
-    assert not story.serves("n2"), "nobody is made primary with a loss unless that is asked for"
+    assert not story.serves("n2"), "a loss is accepted only on request"
     assert ask(story, "n2") == ""
     heir: Any = story["n2"].agent
     story.until("the promotion", lambda: isinstance(heir.state.pg, Promote), 8.0)
@@ -61,7 +61,7 @@ def test_the_way_out() -> None:
     assert [t.writer.name for t in story.register.terms] == ["n1", "", "n2"]
 
 
-def test_a_primary_that_lives_after_all_takes_its_office_back() -> None:
+def test_a_primary_that_is_still_alive_cancels_the_election() -> None:
     """The operator was wrong: n1 is cut off from n2 only, and sees the election."""
     story = Story(nodes=2)
     story.isolate("n2", "peers", "sql")
@@ -93,7 +93,7 @@ def test_a_primary_that_thaws_during_the_election_objects() -> None:
     assert story.register.term == 1
 
 
-def test_who_has_more_is_not_passed_over() -> None:
+def test_a_member_with_more_wal_is_not_passed_over() -> None:
     story = Story()
     story["n2"].kill()
     story.run(3.0)
@@ -124,7 +124,7 @@ def test_nothing_is_lost_where_the_others_can_elect() -> None:
     story.well()
 
 
-def test_what_was_looked_at_has_to_be_so_still() -> None:
+def test_the_request_is_rejected_if_the_preview_is_out_of_date() -> None:
     story = Story(nodes=2)
     before = look(story, "n2")
     alone(story)
@@ -143,15 +143,16 @@ def test_where_a_standby_is_required_commits_wait_for_one() -> None:
     story["n1"].kill()
     story.run(PATIENCE)
     assert ask(story, "n3") == ""
-    story.until("n3 is appointed", lambda: story.register.primary.name == "n3", 8.0)
+    story.until("n3 is elected", lambda: story.register.primary.name == "n3", 8.0)
     story.never_acknowledges("n3", for_seconds=3.0)
     story["n2"].start_agent()
     story["n1"].start_agent()
     story.well()
 
 
-def test_the_operators_word_does_not_hold_for_ever() -> None:
-    """The DCS is away before the appointment, and back when nobody knows who is still stopped."""
+def test_an_accepted_loss_expires() -> None:
+    """The DCS fails before the election ends, and returns when the missing members may be
+    running."""
     story = Story(nodes=2)
     alone(story)
     assert ask(story, "n2") == ""
@@ -168,7 +169,7 @@ def test_the_operators_word_does_not_hold_for_ever() -> None:
 
 
 def test_all_members_are_restored_from_backups() -> None:
-    """The DCS knows that their logs were longer: nobody serves before the operator says so."""
+    """The DCS records that their WAL was longer, so no member serves until the operator decides."""
     story, names = Story(), ("n1", "n2", "n3")
     snapshots = {name: story[name].snapshot() for name in names}
     story.run(12.0)
@@ -186,7 +187,7 @@ def test_all_members_are_restored_from_backups() -> None:
     assert "the loss of commits that no member has any more" in story.register.terms[-1].why
 
 
-def test_the_reason_for_giving_up_is_kept_for_the_operator() -> None:
+def test_the_reason_for_canceling_is_kept_for_the_operator() -> None:
     story = Story(nodes=2)
     alone(story)
     assert ask(story, "n2") == ""
@@ -215,7 +216,7 @@ def lose_the_only_copy(story: Story, *standbys: str) -> None:
     story["n1"].kill()
 
 
-def test_commits_given_up_with_the_dcs_are_not_rewound_away() -> None:
+def test_commits_lost_in_a_dcs_restore_are_not_rewound_away() -> None:
     story = Story()
     lose_the_only_copy(story, "n2", "n3")
     story.dcs.forget()
@@ -232,7 +233,7 @@ def test_commits_given_up_with_the_dcs_are_not_rewound_away() -> None:
     assert "clone" in story.checker.ways
 
 
-def test_a_loss_can_be_accepted_though_nobody_knows_the_primarys_address() -> None:
+def test_a_loss_can_be_accepted_without_the_primarys_address() -> None:
     story = Story(nodes=2)
     lose_the_only_copy(story, "n2")
     story["n2"].start_agent()

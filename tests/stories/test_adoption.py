@@ -1,4 +1,4 @@
-"""A cluster comes over from Patroni, and goes back: what is refused, and what is written."""
+"""Migration from Patroni and back: what is rejected, and what is written."""
 
 from dataclasses import replace
 from typing import Any
@@ -46,7 +46,7 @@ def taken_over(own: Durable | None = None, released: Register | None = None) -> 
 REGISTER = taken_over().register
 AFTER = replace(taken_over().durable, register=REGISTER)
 HELD = replace(REGISTER, seq=REGISTER.seq + 1)
-"""An agent has acted on it since."""
+"""An agent has acted on the register since."""
 
 
 def given_back(register: Register = REGISTER) -> Register:
@@ -58,7 +58,7 @@ def given_back(register: Register = REGISTER) -> Register:
     return found.register
 
 
-def test_the_primary_is_in_office_in_the_term_of_its_timeline() -> None:
+def test_the_adopted_primarys_term_is_its_timeline() -> None:
     found = taken_over()
     assert (found.expected, found.register.term, found.register.primary) == (0, 3, A)
     assert found.register.rules == (SyncSet(A, 0, ()),)
@@ -67,12 +67,12 @@ def test_the_primary_is_in_office_in_the_term_of_its_timeline() -> None:
     assert found.durable.register is None, "it is not there yet"
 
 
-def test_one_that_may_never_acknowledge_alone_does_not_at_first_either() -> None:
+def test_a_strict_primary_does_not_acknowledge_alone_after_adoption() -> None:
     found = adopt(Durable(A), PRIMARY, WORD, None, now=NOW, strict=True)
     assert isinstance(found, TakeOver) and found.register.rules == (SyncSet(A, 0, (), strict=True),)
 
 
-def test_what_patroni_told_of_earlier_timelines_is_kept() -> None:
+def test_patronis_timeline_history_is_kept() -> None:
     terms = [(t.term, t.parent, t.start, t.writer.name, t.why) for t in REGISTER.terms]
     assert terms == [
         (1, 0, 0, "unknown", ""),
@@ -92,7 +92,7 @@ def test_what_patroni_told_of_earlier_timelines_is_kept() -> None:
         (Position(1, 101), Rejoin.REWIND),
     ],
 )
-def test_a_log_of_an_earlier_timeline_is_told_from_a_diverged_one(
+def test_wal_of_an_earlier_timeline_is_distinguished_from_diverged_wal(
     position: Position, wanted: Rejoin
 ) -> None:
     assert rejoin(REGISTER, position) is wanted
@@ -105,7 +105,7 @@ def test_a_standby_that_was_left_on_an_earlier_timeline_may_vote_but_not_win() -
     assert choose_winner(replace(electing, rules=(SyncSet(A, 0, ()),)), {B: ahead}) is None
 
 
-def test_seq_and_round_are_above_all_of_an_earlier_life() -> None:
+def test_seq_and_round_exceed_those_before_an_earlier_release() -> None:
     """An agent with a copy of then would take a lower one for a loss, and write its own again."""
     before = replace(given_back(), seq=int(NOW * 1000) + 50, round=int(NOW * 1000) + 60)
     found = taken_over(released=before)
@@ -138,7 +138,7 @@ def test_seq_and_round_are_above_all_of_an_earlier_life() -> None:
         ({}, {"wal_end": 299}, None, "ends 1 bytes before the position in Patroni's key `status`"),
     ],
 )
-def test_refused(
+def test_unsafe_adoptions_are_rejected(
     word: dict[str, Any], data: dict[str, Any], register: Register | None, why: str
 ) -> None:
     with pytest.raises(Refused) as refused:
@@ -146,7 +146,7 @@ def test_refused(
     assert why in str(refused.value)
 
 
-def test_interrupted_anywhere_it_goes_on() -> None:
+def test_an_interrupted_adoption_resumes_from_any_step() -> None:
     first = taken_over()
     assert taken_over(first.durable) == first, "the register was not written"
     again = adopt(first.durable, PRIMARY, WORD, first.register, now=NOW + 1)
@@ -159,7 +159,7 @@ def test_two_hosts_are_not_both_adopted_as_the_primary() -> None:
         adopt(Durable(B), PRIMARY, WORD, REGISTER, now=NOW)
 
 
-def test_a_primary_whose_state_directory_is_gone_is_not_made_anew() -> None:
+def test_a_primary_without_its_state_directory_is_not_adopted_again() -> None:
     with pytest.raises(Refused, match="its state directory is missing"):
         adopt(Durable(Incarnation("a", "9")), PRIMARY, WORD, REGISTER, now=NOW)
 
@@ -199,7 +199,7 @@ def test_a_standby_of_another_timeline_of_the_same_number_is_refused() -> None:
         (given_back(), "run `pgregent release` here first"),
     ],
 )
-def test_a_member_of_an_earlier_life_is_not_adopted_over(
+def test_a_member_from_an_earlier_adoption_is_not_overwritten(
     register: Register | None, why: str
 ) -> None:
     with pytest.raises(Refused, match=why):
@@ -229,7 +229,9 @@ LATER = (*TOLD, EndedTimeline(3, 300, "", 0.0, "b"))
         (replace(HELD, term=0, terms=()), WORD, ""),
     ],
 )
-def test_patroni_has_made_a_primary_since(register: Register, word: PatroniState, who: str) -> None:
+def test_a_later_promotion_by_patroni_supersedes_the_register(
+    register: Register, word: PatroniState, who: str
+) -> None:
     found = why_superseded(register, word)
     assert bool(found) == bool(who)
     assert f"it has promoted {who} since" in found or not who
@@ -240,7 +242,7 @@ def test_patroni_has_made_a_primary_since(register: Register, word: PatroniState
 ALONE = replace(PRIMARY, lineage=())
 
 
-def test_a_server_that_ran_alone_is_the_first_member() -> None:
+def test_a_standalone_server_becomes_the_first_member() -> None:
     found = first_member(Durable(A), ALONE, NO_WORD, None, now=NOW)
     assert isinstance(found, TakeOver)
     register = found.register
@@ -254,7 +256,7 @@ def test_a_server_that_ran_alone_is_the_first_member() -> None:
 
 
 def test_the_primary_of_an_asynchronous_cluster_has_standbys() -> None:
-    """While Patroni is paused, it lets a former primary lead that still runs."""
+    """A paused Patroni lets a former primary lead if that server still runs."""
     asynchronous = replace(WORD, primary="", leader="a")
     with pytest.raises(Refused, match="no standby streams from this server, so another host"):
         adopt(Durable(A), PRIMARY, asynchronous, None, now=NOW)
@@ -276,7 +278,7 @@ def test_the_primary_of_an_asynchronous_cluster_has_standbys() -> None:
         (Durable(A), {"wal_end": 0}, NO_WORD, None, "neither running nor shut down cleanly"),
     ],
 )
-def test_a_server_that_does_not_run_alone_is_refused(
+def test_a_server_that_is_not_standalone_is_rejected(
     own: Durable, data: dict[str, Any], word: PatroniState, register: Register | None, why: str
 ) -> None:
     with pytest.raises(Refused) as refused:
@@ -289,7 +291,7 @@ def test_a_server_that_does_not_run_alone_is_refused(
 STOPPED = Stopped(3, clean=True, was_primary=True)
 
 
-def test_released_by_its_primary_the_register_is_newer_and_empty() -> None:
+def test_a_release_writes_a_newer_empty_register() -> None:
     found = given_back()
     assert (found.seq, found.term, found.released) == (REGISTER.seq + 1, 0, True)
     assert found.round == REGISTER.round
@@ -303,7 +305,7 @@ def test_released_by_its_primary_the_register_is_newer_and_empty() -> None:
         (AFTER, STOPPED, HELD, {"live": ("b",)}, "agents of this cluster still run: b"),
         (AFTER, STOPPED, given_back(), {"live": ("b",)}, "agents of this cluster still run: b"),
         (AFTER, STOPPED, None, {}, "the DCS has no register"),
-        (AFTER, STOPPED, HELD, {"word": RUNNING}, "Patroni already runs in this scope: b"),
+        (AFTER, STOPPED, HELD, {"patroni": RUNNING}, "Patroni already runs in this scope: b"),
         (AFTER, STOPPED, replace(HELD, electing=True), {}, "an election is in progress"),
         (Durable(B, HELD), STOPPED, HELD, {}, "release the primary, a, first"),
         (AFTER, replace(STOPPED, clean=False), HELD, {}, "was not shut down cleanly as the"),
@@ -311,16 +313,16 @@ def test_released_by_its_primary_the_register_is_newer_and_empty() -> None:
         (AFTER, replace(STOPPED, timeline=2), HELD, {}, "was not shut down cleanly"),
     ],
 )
-def test_not_released(
+def test_unsafe_releases_are_rejected(
     own: Durable, data: Stopped, register: Register | None, others: dict[str, Any], why: str
 ) -> None:
     with pytest.raises(Refused) as refused:
-        release(own, data, register, **{"live": (), "word": NO_WORD, **others})
+        release(own, data, register, **{"live": (), "patroni": NO_WORD, **others})
     assert why in str(refused.value)
 
 
-def test_a_register_that_the_operator_restored_is_not_an_adoptions() -> None:
-    """Its primary is in office, and is given back by a clean stop only."""
+def test_a_restored_register_is_not_mistaken_for_an_adoption() -> None:
+    """A cluster with an active primary is released only after a clean stop."""
     story = Story()
     agent = story["n1"].agent
     assert agent is not None and agent.state.register is not None
@@ -334,7 +336,7 @@ def test_a_register_that_the_operator_restored_is_not_an_adoptions() -> None:
         release(own, unclean, restored, live=(), patroni=NO_WORD)
 
 
-def test_undone_before_any_agent_ran() -> None:
+def test_adoption_is_undone_before_any_agent_ran() -> None:
     """Whatever runs is Patroni's, and nothing of ours was ever in force."""
     unclean = Stopped(3, clean=False, was_primary=False)
 
@@ -350,7 +352,7 @@ OVERTAKEN = replace(WORD, primary="b", history=LATER, running=("b",))
 @pytest.mark.parametrize(
     ("own", "register"), [(Durable(B), REGISTER), (Durable(B), HELD), (AFTER, None)]
 )
-def test_nobody_is_told_to_move_away_what_patronis_primary_has(
+def test_no_error_advises_moving_the_data_of_patronis_primary(
     own: Durable, register: Register | None
 ) -> None:
     there = replace(PRIMARY, timeline=4)
@@ -360,7 +362,7 @@ def test_nobody_is_told_to_move_away_what_patronis_primary_has(
 
 @pytest.mark.parametrize("register", [HELD, replace(HELD, electing=True)])
 @pytest.mark.parametrize("own", [Durable(A, HELD), Durable(B, HELD), Durable(B)])
-def test_undone_where_patroni_has_made_a_primary_since(own: Durable, register: Register) -> None:
+def test_adoption_is_undone_after_a_promotion_by_patroni(own: Durable, register: Register) -> None:
     """On any host, since the primary's may be lost; Patroni's keys stay."""
     unclean = Stopped(4, clean=False, was_primary=False)
     found = release(own, unclean, register, live=(), patroni=OVERTAKEN)
@@ -370,8 +372,8 @@ def test_undone_where_patroni_has_made_a_primary_since(own: Durable, register: R
         release(own, unclean, register, live=("c",), patroni=OVERTAKEN)
 
 
-def test_undone_where_the_dcs_was_emptied_too() -> None:
-    """An agent with the copy would write it again, and is refused like one with the register."""
+def test_adoption_is_undone_after_the_dcs_was_emptied_too() -> None:
+    """An agent with a copy would restore the register, so it blocks the release too."""
     unclean = Stopped(4, clean=False, was_primary=False)
     found = release(Durable(A, HELD), unclean, None, live=(), patroni=OVERTAKEN)
     assert found is not None and (found.expected, found.register.seq) == (0, HELD.seq + 1)
@@ -379,8 +381,9 @@ def test_undone_where_the_dcs_was_emptied_too() -> None:
         release(Durable(A, HELD), unclean, None, live=(), patroni=WORD)
 
 
-def test_agents_that_come_late_to_a_released_cluster_end_and_write_nothing() -> None:
-    """They were cut off when it was given back; whoever runs is stopped, and the DCS is left."""
+def test_agents_that_reconnect_to_a_released_cluster_exit_without_writing() -> None:
+    """The agents were cut off during the release. They stop their servers and leave the DCS
+    alone."""
     story = Story()
     for name in ("n2", "n3"):
         story.isolate(name)
@@ -426,6 +429,8 @@ def test_the_first_host_of_a_standby_cluster_leads() -> None:
         (STANDBY, RUNNING, "Patroni still runs in this scope: found the keys of b"),
     ],
 )
-def test_a_standby_cluster_is_not_taken_over(data: DataDir, word: PatroniState, why: str) -> None:
+def test_unsafe_adoptions_of_a_standby_cluster_are_rejected(
+    data: DataDir, word: PatroniState, why: str
+) -> None:
     with pytest.raises(Refused, match=why):
         adopt_standby(Durable(A), data, word, None, now=NOW)

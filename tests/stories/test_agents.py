@@ -45,7 +45,7 @@ def test_every_agent_dies() -> None:
 
 
 def test_agent_dies_after_it_has_voted() -> None:
-    """Its seal is on disk: back again, it does not turn to the old primary."""
+    """The seal is on disk, so the restarted agent does not follow the old primary."""
     story = Story()
     story["n1"].freeze()
     story.until("an election begins", lambda: story.register.electing, 3.0)
@@ -57,7 +57,7 @@ def test_agent_dies_after_it_has_voted() -> None:
     story.well()
 
 
-def test_primary_leaves_and_hands_over() -> None:
+def test_primary_switches_over_at_shutdown() -> None:
     story = Story()
     story["n1"].leave()
     story.until("n1 is gone", lambda: story["n1"].agent is None, 5.0)
@@ -70,7 +70,7 @@ def test_primary_leaves_and_hands_over() -> None:
     story.silent("election")
 
 
-def test_primary_leaves_and_nobody_can_take_over() -> None:
+def test_primary_shuts_down_without_a_candidate() -> None:
     story = Story(1)
     story["n1"].leave()
     story.until("n1 is gone", lambda: story["n1"].agent is None, 5.0)
@@ -79,7 +79,7 @@ def test_primary_leaves_and_nobody_can_take_over() -> None:
     assert story.register.term == 1
 
 
-def test_standby_leaves_after_it_was_taken_out_of_the_rule() -> None:
+def test_standby_shuts_down_after_its_removal_from_the_sync_set() -> None:
     story = Story()
     story["n3"].leave()
     story.until("n3 is gone", lambda: story["n3"].agent is None, 5.0)
@@ -89,7 +89,7 @@ def test_standby_leaves_after_it_was_taken_out_of_the_rule() -> None:
     story.silent("election")
 
 
-def test_whole_cluster_leaves_and_comes_back() -> None:
+def test_all_members_shut_down_and_restart() -> None:
     story = Story()
     for name in ("n1", "n2", "n3"):
         story[name].leave(whole_cluster=True)
@@ -100,15 +100,14 @@ def test_whole_cluster_leaves_and_comes_back() -> None:
     assert (story.register.term, story.cluster.primary.name) == (1, "n1")
 
 
-def test_living_primary_takes_its_office_back() -> None:
-    """An election is begun against it, but no votes come: twice, since each time it proves anew
-    that it gets acknowledgements."""
+def test_healthy_primary_cancels_the_election() -> None:
+    """Two elections get no votes. The primary cancels each after a new acknowledged barrier."""
     story = Story()
     for _ in range(2):
         agents = [a for n in ("n2", "n3") if (a := story[n].agent) is not None]
         for agent in agents:
             agent.proc.frozen += 1
-        begun = with_election(story.register, "somebody holds that n1 is dead")
+        begun = with_election(story.register, "a member suspects n1")
         assert story.dcs.apply(WriteRegister(story.register.seq, begun))
         story.until("n1 takes it back", lambda: not story.register.electing, 3.0)
         for agent in agents:
@@ -119,7 +118,7 @@ def test_living_primary_takes_its_office_back() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_guard_has_a_deadline_when_a_promotion_was_cut_short(seed: int) -> None:
-    """The node dies after it was told to promote, and comes back; then its agent dies."""
+    """The node dies after the promotion request and comes back; then its agent dies."""
     story = Story(seed=seed, lease=1.0)
     story["n1"].kill()
 
@@ -127,7 +126,7 @@ def test_guard_has_a_deadline_when_a_promotion_was_cut_short(seed: int) -> None:
         agents = {n: story[n].agent for n in ("n2", "n3")}
         return next((n for n, a in agents.items() if a and a.state.durable.promoting), "")
 
-    story.until("somebody promotes", lambda: bool(promoting()), 10.0)
+    story.until("a member promotes", lambda: bool(promoting()), 10.0)
     winner = story[promoting()]
     winner.kill()
     story.run(0.3)
@@ -143,7 +142,7 @@ def test_guard_has_a_deadline_when_a_promotion_was_cut_short(seed: int) -> None:
 
 @pytest.mark.parametrize("nodes", [1, 2, 3, 5])
 def test_primarys_agent_is_restarted_on_a_busy_machine(nodes: int) -> None:
-    """The next agent comes much later than the lease ends, and nobody takes that for a death."""
+    """The next agent starts long after the lease would have expired, and no failover begins."""
     story = Story(nodes)
     server = story["n1"].server
     story["n1"].restart_agent(after=25.0)
@@ -157,8 +156,8 @@ def test_primarys_agent_is_restarted_on_a_busy_machine(nodes: int) -> None:
     assert story.register.term == 1
 
 
-def test_the_next_agent_is_seen_in_the_dcs_before_it_is_heard() -> None:
-    """Its key there is written before the channels to it are open."""
+def test_a_restarted_agent_appears_in_the_dcs_before_it_connects() -> None:
+    """The agent writes its DCS key before its peer connections are open."""
     story = Story()
     story["n1"].restart_agent(after=10.0)
     story.run(8.0)
@@ -171,7 +170,7 @@ def test_the_next_agent_is_seen_in_the_dcs_before_it_is_heard() -> None:
     story.silent("suspect", "election")
 
 
-def test_a_server_that_dies_while_its_agent_is_restarted_is_succeeded_at_once() -> None:
+def test_a_server_crash_during_an_agent_restart_fails_over_at_once() -> None:
     story = Story()
     story["n1"].restart_agent(after=25.0)
     story.run(10.0)
@@ -180,7 +179,7 @@ def test_a_server_that_dies_while_its_agent_is_restarted_is_succeeded_at_once() 
     story.well()
 
 
-def test_a_host_that_dies_while_its_agent_is_restarted_is_succeeded() -> None:
+def test_a_host_crash_during_an_agent_restart_fails_over() -> None:
     story = Story()
     story["n1"].restart_agent(after=25.0)
     story.run(10.0)
@@ -189,14 +188,14 @@ def test_a_host_that_dies_while_its_agent_is_restarted_is_succeeded() -> None:
     story.well()
 
 
-def test_an_agent_that_does_not_come_back_is_not_awaited_for_ever() -> None:
+def test_the_wait_for_a_restarting_agent_times_out() -> None:
     story = Story()
     story["n1"].restart_agent(after=1000.0)
     story.until("the guard stops n1", lambda: story["n1"].server is None, 32.0)
     story.until("another serves", lambda: story.serves("n2") or story.serves("n3"), 2.0)
 
 
-def test_a_restart_that_nobody_hears_of_moves_no_deadline() -> None:
+def test_an_unconfirmed_agent_restart_extends_no_deadline() -> None:
     """Cut off, the primary serves no longer than with its agent dead."""
     story = Story()
     story.isolate("n1")
@@ -204,8 +203,8 @@ def test_a_restart_that_nobody_hears_of_moves_no_deadline() -> None:
     story.until("the guard stops n1", lambda: story["n1"].server is None, 5.5)
 
 
-def test_a_lone_primary_that_wakes_slowly_goes_on() -> None:
-    """Its machine was suspended: what counts is for how long it has not answered since."""
+def test_a_single_primary_continues_after_a_slow_resume() -> None:
+    """After a suspend, only the time without a reply since the resume counts."""
     story = Story(1)
     server = story["n1"].server
     assert server is not None

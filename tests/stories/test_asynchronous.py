@@ -1,4 +1,4 @@
-"""Asynchronous replication: commits wait for nobody, and what a standby lacks may be lost."""
+"""Asynchronous replication: commits wait for no standby, and may be lost in a failover."""
 
 from dataclasses import replace
 from typing import Any
@@ -19,8 +19,8 @@ def state_of(story: Story, name: str) -> State:
     return agent.state
 
 
-def told_state(story: Story) -> PgState | None:
-    """The state of n1's server, as n2 heard it."""
+def reported_state(story: Story) -> PgState | None:
+    """Return the state of n1's server in the last heartbeat that n2 received."""
     record = state_of(story, "n2").peer("n1").record
     return record.state if record is not None else None
 
@@ -40,7 +40,7 @@ def lag(story: Story, name: str, records: int = 20) -> None:
     story.run(0.5)
 
 
-def test_a_primary_whose_host_dies_is_succeeded_after_its_lease() -> None:
+def test_a_host_crash_fails_over_after_the_lease() -> None:
     story = Story(3, synchronous=False, lease=2.0)
     assert story.rule() == "asynchronous replication to n2, n3"
     story["n1"].kill(silently=True)
@@ -65,7 +65,7 @@ def test_nothing_is_lost_while_the_old_primarys_agent_lives() -> None:
     assert story.checker.newest_acked[1].lsn >= before[1].lsn
 
 
-def test_nobody_takes_over_who_lacks_more_than_the_limit() -> None:
+def test_no_member_takes_over_with_more_lag_than_the_limit() -> None:
     story = Story(2, synchronous=False, lease=2.0, maximum_lag=500)
     lag(story, "n2")
     story["n1"].kill(silently=True)
@@ -77,17 +77,17 @@ def test_nobody_takes_over_who_lacks_more_than_the_limit() -> None:
     story.well()
 
 
-def test_what_a_primary_told_counts_after_its_postgres_has_died() -> None:
+def test_a_primarys_last_reported_lsn_counts_after_its_postgres_died() -> None:
     story = Story(2, synchronous=False, lease=2.0, maximum_lag=500)
     lag(story, "n2")
     story["n1"].kill_server()
-    story.until("n2 hears of it", lambda: told_state(story) is PgState.STOPPED, 1.0)
+    story.until("n2 hears of it", lambda: reported_state(story) is PgState.STOPPED, 1.0)
     story["n1"].kill(silently=True)
     story.run(12.0)
     assert not story.serves("n2")
 
 
-def test_the_log_of_an_earlier_primary_hides_no_lag() -> None:
+def test_the_wal_of_an_earlier_primary_hides_no_lag() -> None:
     story = Story(3, synchronous=False, lease=2.0, maximum_lag=1000)
     story.isolate("n1")
     for _ in range(300):
@@ -107,8 +107,8 @@ def test_the_log_of_an_earlier_primary_hides_no_lag() -> None:
 
 
 @pytest.mark.parametrize("seed", range(1, 5))
-def test_a_look_at_the_election_lets_no_primary_go_on(seed: int) -> None:
-    """n1 is cut off from all but the DCS, and from that, too, once it has read of the election."""
+def test_reading_the_election_does_not_renew_the_primarys_lease(seed: int) -> None:
+    """n1 is cut off from its peers, and also from the DCS once it has read about the election."""
     story = Story(3, seed=seed, synchronous=False, lease=5.0)
     story.isolate("n1")
     story.run(4.2)
@@ -137,16 +137,16 @@ def test_a_shorter_lease_counts_once_the_guard_has_it(seed: int) -> None:
     settle_on(story, synchronous=False, lease=2.0)
     server = story["n1"].server
     assert server is not None
-    story.until("commits wait for nobody", lambda: not server.flag and not server.names_text, 5.0)
+    story.until("commits do not wait", lambda: not server.flag and not server.names_text, 5.0)
     story["n1"].kill_agent(silently=True)
     story.isolate("n1")
     story.run(12.0)
 
 
-def test_the_old_primary_appoints_nobody_before_it_has_voted(
+def test_the_old_primary_elects_no_member_before_it_has_voted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """It takes longer than the lease to find where its log ends."""
+    """Finding the end of WAL takes longer than the lease."""
     read_wal_end = Port.read_wal_end
 
     def slowly(self: Port, round_: int) -> Work:
@@ -178,7 +178,7 @@ def test_the_old_primary_comes_back_from_a_snapshot_during_the_election() -> Non
     story.well(90.0)
 
 
-def test_a_candidate_first_takes_what_a_standby_has_that_may_not_be_primary() -> None:
+def test_a_candidate_first_catches_up_from_an_ineligible_standby() -> None:
     story = Story(3, synchronous=False, lease=2.0, maximum_lag=500)
     story["n3"].settings = replace(story["n3"].settings, nofailover=True)
     state_of(story, "n3").settings = story["n3"].settings
@@ -190,7 +190,7 @@ def test_a_candidate_first_takes_what_a_standby_has_that_may_not_be_primary() ->
     assert story.register.terms[-1].start >= end - 500
 
 
-def test_the_register_tells_whose_log_may_have_the_only_copy() -> None:
+def test_the_register_records_whose_wal_may_hold_the_only_copy() -> None:
     """The old primary's WAL is kept even if the mode has changed when it comes back."""
     story = Story(3, synchronous=False, lease=2.0)
     story["n1"].kill(silently=True)
@@ -238,10 +238,10 @@ def test_an_agent_is_restarted_on_a_busy_machine() -> None:
     assert story.register.term == 1
 
 
-def test_a_primary_whose_server_died_is_named_again_only_once(
+def test_a_primary_whose_server_died_is_reelected_only_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Nobody gets what the others lack. They do not count what n1 said of its server before."""
+    """No standby can catch up. They ignore what n1 reported about its server earlier."""
 
     def fail(self: Port, *_: object) -> Work:
         yield 0.1

@@ -1,4 +1,4 @@
-"""Who creates the cluster."""
+"""Which member creates the cluster."""
 
 import pytest
 
@@ -24,7 +24,7 @@ def test_the_first_by_name_creates_the_cluster_once_a_late_dcs_answers(seed: int
     assert cluster.dcs.register.primary.name == "n1"
 
 
-def test_a_claim_from_an_earlier_life_is_looked_up_before_the_server_starts() -> None:
+def test_a_claim_from_an_earlier_run_is_checked_before_the_server_starts() -> None:
     """This disk may be one from a snapshot, and the cluster have served for years."""
     claim = Register(1, 0, 0, N1, (), False, "", (), "n1 is creating the cluster")
     state = State.at_start(Settings("n1"), Durable(N1, claim), 100.0, 1e9)
@@ -36,8 +36,8 @@ def test_a_claim_from_an_earlier_life_is_looked_up_before_the_server_starts() ->
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_who_died_before_its_cluster_was_registered_joins_that_of_another(seed: int) -> None:
-    """n1's PostgreSQL runs as the primary of term 1, which the DCS never heard of."""
+def test_a_member_that_died_before_registering_its_cluster_joins_another(seed: int) -> None:
+    """n1's PostgreSQL runs as the primary of term 1, but the DCS has no record of that term."""
     cluster = Cluster(seed, 3)
     cluster.start(clients=False)
     assert cluster.run(30.0, lambda: cluster["n1"].store.promoted > 0)
@@ -48,7 +48,7 @@ def test_who_died_before_its_cluster_was_registered_joins_that_of_another(seed: 
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_who_died_while_it_created_the_cluster_joins_that_of_another(seed: int) -> None:
+def test_a_member_that_died_during_bootstrap_joins_another_cluster(seed: int) -> None:
     """n1 has run initdb when its host dies; n2 creates the cluster, and n1 comes back."""
     cluster = Cluster(seed, 3)
     cluster.start(clients=False)

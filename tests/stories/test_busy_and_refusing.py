@@ -1,4 +1,4 @@
-"""What the core asks for while a server is busy, or refuses its agent."""
+"""What the core requests while a server is busy, or rejects its agent's connections."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -44,7 +44,7 @@ def _run(
     return effects
 
 
-def test_a_standby_that_still_replays_is_not_copied() -> None:
+def test_a_standby_that_still_replays_is_not_recloned() -> None:
     """Its connection broke. PostgreSQL starts a walreceiver once it has replayed what it has."""
     state = State.at_start(Settings("n2"), Durable(N2, OFFICE), 100.0, 1e9)
     state.server.upstream, state.server.upstream_term = N1, 1
@@ -59,7 +59,7 @@ def test_a_standby_that_still_replays_is_not_copied() -> None:
     assert not [e for e in effects if isinstance(e, PrepareClone | Stop)]
 
 
-def test_a_primary_that_refuses_its_new_agent_goes_on() -> None:
+def test_a_primary_that_rejects_its_new_agents_connections_keeps_running() -> None:
     """The guard stops a primary at the end of the last deadline that it got."""
     state = State.at_start(Settings("n1"), Durable(N1, OFFICE, promoted=1), 100.0, 1e9)
     refusal = 'password authentication failed for user "postgres"'

@@ -1,4 +1,4 @@
-"""Which of several standbys takes over: the one that can open first, then by priority."""
+"""Which standby takes over: the one that can serve first, then the one with the higher priority."""
 
 from dataclasses import replace
 
@@ -47,7 +47,7 @@ def test_priority_decides_a_switchover_under_writes(seed: int) -> None:
     assert story.serves("n3")
 
 
-def test_a_priority_does_not_hold_up_the_handover() -> None:
+def test_a_priority_does_not_delay_the_switchover() -> None:
     story = Story()
     prioritize(story, "n3")
     server, agent = story["n3"].server, story["n1"].agent

@@ -1,4 +1,4 @@
-"""In an election, one voter streams what only another one has, which may not be primary."""
+"""In an election, a voter catches up from an ineligible member that has more WAL."""
 
 from dataclasses import replace
 
@@ -11,11 +11,11 @@ from tests.stories.story import Story
 
 
 @pytest.mark.parametrize("seed", range(1, 6))
-def test_one_that_has_caught_up_is_past_the_fork(
+def test_a_voter_that_has_caught_up_is_past_the_fork(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """n3 gets from n2 what nobody acknowledged. Then n4 can vote, has enough, and is appointed with
-    n3 in its rule, by the vote that n3 gave before. n3 must not seem to have what n4 writes."""
+    """n3 gets unacknowledged WAL from n2. Then n4 is elected with n3's earlier vote, and with n3 in
+    its sync set. n3 must not seem to have the WAL that n4 writes."""
     whole, asked = Port.catch_up, list[str]()
 
     def slowly(port: Port, round_: int, names: str, source: str, until: int) -> Work:
@@ -53,21 +53,21 @@ def test_one_that_has_caught_up_is_past_the_fork(
     story.well(60)
 
 
-def test_whose_catching_up_is_not_known_to_have_ended_votes_again(
+def test_a_voter_votes_again_after_a_catch_up_with_unknown_result(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """n3 gets all WAL from n2, and its agent does not learn that. Its log is longer than its vote
-    said, and no disk has lost anything."""
+    """n3 gets all WAL from n2, but its agent gets no reply. Its WAL is then longer than its vote
+    reported, and no disk has lost anything."""
     whole, asked = Port.catch_up, list[str]()
 
-    def unheard(port: Port, round_: int, names: str, source: str, until: int) -> Work:
+    def lose_reply(port: Port, round_: int, names: str, source: str, until: int) -> Work:
         asked.append(port.node.name)
         sealed = yield from whole(port, round_, names, source, until)
         if len(asked) > 1:
             return sealed
         raise Unavailable("postgres", "connection lost")
 
-    monkeypatch.setattr(Port, "catch_up", unheard)
+    monkeypatch.setattr(Port, "catch_up", lose_reply)
     story = Story()
     story["n2"].settings = replace(story["n2"].settings, nofailover=True)
     story["n2"].kill_agent()

@@ -28,19 +28,19 @@ def test_outage_stops_no_writes() -> None:
 
 
 def test_primary_dies_during_an_outage() -> None:
-    """Nobody can be appointed; the primary cannot confirm either that it still is."""
+    """No member can be elected, and the primary cannot confirm its role either."""
     story = Story()
     story.dcs.away = True
     story["n1"].kill_server()
     story.run(5.0)
     assert not any(story.serves(n) for n in story.cluster.nodes)
     story.heal()
-    story.until("somebody serves", lambda: any(map(story.serves, story.cluster.nodes)), 5.0)
+    story.until("a member serves", lambda: any(map(story.serves, story.cluster.nodes)), 5.0)
     story.well()
 
 
 def test_a_standby_that_gets_no_wal_is_not_cloned_during_an_outage() -> None:
-    """The rule that names it cannot be changed, and n3 alone could not be appointed then."""
+    """The sync set that names the standby cannot change, and n3 alone could not be elected."""
     story = Story()
     story.dcs.away = True
     story.block("sql", "n1", "n2")
@@ -56,7 +56,7 @@ def test_a_standby_that_gets_no_wal_is_not_cloned_during_an_outage() -> None:
 
 
 def test_primary_is_cut_off_from_the_dcs() -> None:
-    """The standbys' grants keep it in office."""
+    """The standbys' grants renew the primary's lease."""
     story = Story(lease=2.0)
     story.isolate("n1", "dcs")
     story.run(8.0)
@@ -67,9 +67,9 @@ def test_primary_is_cut_off_from_the_dcs() -> None:
     assert story.register.term == 1
 
 
-def test_grants_under_a_rule_that_was_dropped_unheard_do_not_count() -> None:
-    """n1 does not hear that its own drop landed; n2, which only the older rule names, stays on its
-    side, and n3 succeeds it."""
+def test_grants_of_a_sync_set_dropped_without_a_reply_do_not_count() -> None:
+    """n1 gets no reply to its write that drops the older sync set. n2, which is only in that set,
+    keeps granting the lease, and n3 takes over."""
     story = Story(lease=2.0)
     net, agent, n2 = story.world.net, story["n1"].agent, story["n2"]
     assert agent is not None
@@ -80,7 +80,7 @@ def test_grants_under_a_rule_that_was_dropped_unheard_do_not_count() -> None:
     def appended() -> bool:
         return agent.state.register is not None and len(agent.state.register.rules) == 2
 
-    story.until("n1 knows both rules", appended, 5.0)
+    story.until("n1 knows both sync sets", appended, 5.0)
     net.blocked |= {("dcs", "dcs", "n1")}
     story.until("the drop has landed", lambda: len(story.register.rules) == 1, 2.0)
     assert story.rule() == "ANY 1 (n3)"
@@ -94,7 +94,7 @@ def test_grants_under_a_rule_that_was_dropped_unheard_do_not_count() -> None:
     story.well()
 
 
-def test_what_was_heard_of_an_earlier_life_is_not_taken_for_this_one() -> None:
+def test_a_heartbeat_of_an_earlier_agent_run_does_not_count_for_this_one() -> None:
     """n1's wall clock was set back before its agent started again."""
     story = Story()
     story["n2"].freeze()
@@ -111,7 +111,7 @@ def test_what_was_heard_of_an_earlier_life_is_not_taken_for_this_one() -> None:
 
 
 def test_outage_with_both_standbys_gone() -> None:
-    """Neither reads nor grants: the authority runs out and the guard stops the server."""
+    """Without DCS reads or grants, the lease expires and the guard stops the server."""
     story = Story(lease=2.0)
     story.dcs.away = True
     story["n2"].kill()
@@ -124,8 +124,8 @@ def test_outage_with_both_standbys_gone() -> None:
     story.well()
 
 
-def test_emptied_dcs_is_written_again() -> None:
-    """The primary does, once a member of its rule sees the loss too; writes go on meanwhile."""
+def test_emptied_dcs_is_restored() -> None:
+    """The primary restores it once a synchronous standby sees the loss too; writes continue."""
     story = Story(lease=2.0)
     before = story.register
     story.dcs.forget()
@@ -136,13 +136,13 @@ def test_emptied_dcs_is_written_again() -> None:
     assert story.register.round > before.round + 1
     story.well()
     story["n1"].kill_server()
-    story.until("a successor serves", lambda: story.serves("n2") or story.serves("n3"), 2.0)
+    story.until("a new primary serves", lambda: story.serves("n2") or story.serves("n3"), 2.0)
     story.well()
     story.silent("fenced", "postgres_set_aside")
 
 
-def test_older_dcs_is_written_again_by_the_newest_primary() -> None:
-    """Nobody takes the office from a register that is older than what was seen."""
+def test_outdated_dcs_is_restored_by_the_newest_primary() -> None:
+    """No member becomes primary from a register that is older than one it has seen."""
     story = Story(lease=2.0)
     old = story.register
     story["n1"].kill_server()
@@ -154,8 +154,8 @@ def test_older_dcs_is_written_again_by_the_newest_primary() -> None:
     story.well()
 
 
-def test_everybody_comes_back_to_an_emptied_dcs() -> None:
-    """As when all containers are made anew, and the DCS has no volume."""
+def test_all_members_restart_with_an_emptied_dcs() -> None:
+    """This happens when all containers are recreated and the DCS has no volume."""
     story = Story(nodes=2)
     for node in story.cluster.nodes.values():
         node.leave(True)
@@ -168,8 +168,8 @@ def test_everybody_comes_back_to_an_emptied_dcs() -> None:
     story.silent("rejoin")
 
 
-def test_primary_alone_does_not_write_again_what_its_standby_may_have_changed() -> None:
-    """Its standby could have been appointed before the DCS forgot."""
+def test_primary_alone_does_not_restore_a_register_that_its_standby_may_have_changed() -> None:
+    """The standby could have been elected before the DCS lost its data."""
     story = Story(nodes=2)
     story["n1"].kill()
     story.primary_is("n2", within=3.0)
@@ -200,8 +200,8 @@ def test_new_member_creates_no_second_cluster() -> None:
     story.acknowledges("n1")
 
 
-def test_operator_has_it_written_again() -> None:
-    """The primary and its disk are gone, and so is what only it knew."""
+def test_operator_restores_the_register() -> None:
+    """The primary's disk is gone, and with it the newest copy of the register."""
     story = Story()
     story["n1"].kill()
     story["n2"].kill()
@@ -225,7 +225,7 @@ def test_operator_has_it_written_again() -> None:
 
 
 def _kill_at(story: Story, name: str, when: Callable[[Register], bool]) -> list[bool]:
-    """Kill `name` as soon as such a register is stored, before it can hear of it."""
+    """Kill `name` as soon as such a register is stored, before the reply arrives."""
     apply, hit = story.dcs.apply, list[bool]()
 
     def and_kill(write: WriteRegister) -> bool:
@@ -239,7 +239,7 @@ def _kill_at(story: Story, name: str, when: Callable[[Register], bool]) -> list[
     return hit
 
 
-def test_older_rules_may_have_been_dropped_unheard() -> None:
+def test_older_sync_sets_may_have_been_dropped_without_a_reply() -> None:
     """Then the standby that was added last could elect alone, and did."""
     story = Story(nodes=2)
     story["n2"].kill()
@@ -258,7 +258,7 @@ def test_older_rules_may_have_been_dropped_unheard() -> None:
     assert story.dcs.register is None, story.transcript()
 
 
-def test_a_standby_may_have_left_the_rule_unheard() -> None:
+def test_a_standby_may_have_been_removed_from_the_sync_set_without_a_reply() -> None:
     story = Story(standby_grace=1.0)
     hit = _kill_at(story, "n1", lambda r: len(r.rules) == 1 and len(r.sync_set.members) == 1)
     story["n2"].kill()
@@ -287,7 +287,7 @@ def test_register_of_another_cluster_is_not_overwritten() -> None:
     assert "another cluster" in agent.state.dcs_error
 
 
-def test_loss_is_over_when_a_newer_register_was_heard() -> None:
+def test_dcs_data_loss_ends_when_a_newer_register_arrives() -> None:
     story = Story(lease=2.0)
     agent = story["n2"].agent
     assert agent is not None
@@ -321,7 +321,7 @@ def test_operator_never_skips_the_same_terms_twice() -> None:
 
 @pytest.mark.parametrize("seed", range(8))
 def test_new_member_waits_for_the_key_of_a_running_primary(seed: int) -> None:
-    """It knows no address yet: only the DCS can tell it that there is a cluster."""
+    """The new member knows no peer address, so only the DCS can show that a cluster exists."""
     story = Story(nodes=3, seed=seed, clients=False, standby_grace=60.0)
     story["n2"].kill()
     story["n3"].lose_data(state_too=True)
@@ -336,7 +336,7 @@ def test_new_member_waits_for_the_key_of_a_running_primary(seed: int) -> None:
 
 
 def test_dcs_answers_late() -> None:
-    """The patience of who creates a cluster counts from its claim."""
+    """The bootstrap timeout counts from the claim."""
     story = Story(nodes=2, clients=False)
     for node in story.cluster.nodes.values():
         node.kill()
@@ -354,7 +354,7 @@ def test_dcs_answers_late() -> None:
     assert register is None or not register.term or register.system_id == ours
 
 
-def test_a_register_is_never_written_again_under_an_earlier_number() -> None:
+def test_a_register_is_never_restored_with_an_earlier_number() -> None:
     """The first write, whose answer is lost, is undone; then the wall clock is set back."""
     register = Register(9, 0, 1, N1, (SyncSet(N1, 0, ()),), False, "1", (Term(1, N1, 0, 0),))
     state = State.at_start(Settings("n1"), Durable(N1, register, promoted=1), 50.0, 1e9)

@@ -1,4 +1,4 @@
-"""What members write to the DCS: nothing while idle, and beats only while one is not heard."""
+"""DCS writes: none while idle, and heartbeats only while a member cannot reach its peers."""
 
 import pytest
 
@@ -9,7 +9,7 @@ from tests.stories.story import Story
 
 
 def beats_in(story: Story, seconds: int) -> int:
-    """How often n2 sees a new beat of n1 in the DCS."""
+    """Return how often n2 sees a new heartbeat of n1 in the DCS."""
     agent, seen = story["n2"].agent, set[float]()
     assert agent is not None
     for _ in range(10 * seconds):
@@ -19,7 +19,9 @@ def beats_in(story: Story, seconds: int) -> int:
 
 
 @pytest.mark.parametrize("synchronous", [True, False])
-def test_a_primary_that_is_not_heard_beats_fast_and_stays(synchronous: bool) -> None:
+def test_a_primary_cut_off_from_its_peers_sends_fast_heartbeats_and_stays(
+    synchronous: bool,
+) -> None:
     story = Story(2, synchronous=synchronous)
     assert beats_in(story, 10) <= 3
     story.isolate("n1", "peers", "sql")

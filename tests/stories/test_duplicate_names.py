@@ -1,4 +1,4 @@
-"""Nobody is taken for somebody else: another cluster in the scope, a copied host, a copied file."""
+"""Duplicate names: another cluster in the scope, a copied host, a copied file."""
 
 from dataclasses import replace
 
@@ -8,9 +8,9 @@ from pgregent.core.types import Incarnation, PgState, Position, Record, Register
 from tests.stories.story import Story
 
 
-def test_members_of_another_cluster_depose_nobody() -> None:
-    """A second cluster is pointed at the same DCS and scope, and its members have the same names:
-    each puts its own key over that of its namesake, with a higher beat."""
+def test_members_of_another_cluster_cause_no_failover() -> None:
+    """A second cluster with the same member names uses the same DCS and scope. Each of its members
+    overwrites the key of that name, with a higher heartbeat number."""
     story = Story()
     primary = Incarnation("n1", "other1")
     rules = (SyncSet(primary, 0, ()),)
@@ -45,7 +45,7 @@ def test_a_member_that_is_shown_another_clusters_dcs_writes_no_key_there() -> No
     assert agent.state.put_at == before
 
 
-def test_a_host_that_was_copied_is_ignored_while_the_first_one_lives() -> None:
+def test_a_copied_host_is_ignored_while_the_original_runs() -> None:
     """Same incarnation, another address: its votes would count as those of the first one."""
     story = Story()
     primary = story["n1"].agent
@@ -67,7 +67,7 @@ def test_a_host_that_was_copied_is_ignored_while_the_first_one_lives() -> None:
     assert found is not None and found.host == "n3"
 
 
-def test_a_replaced_host_is_heard_once_the_old_one_is_silent() -> None:
+def test_a_replacement_host_is_accepted_once_the_old_one_is_silent() -> None:
     story = Story()
     story["n3"].kill()
     story["n3"].settings = replace(story["n3"].settings, host="n3", api_url="http://new:8008/p")
@@ -76,8 +76,8 @@ def test_a_replaced_host_is_heard_once_the_old_one_is_silent() -> None:
     assert story.rule() == "ANY 1 (n2, n3)"
 
 
-def test_the_next_agent_of_a_member_is_no_namesake() -> None:
-    """It may be there before the last word of the one before is half a second old."""
+def test_a_restarted_agent_is_not_a_duplicate() -> None:
+    """The new agent may start within half a second of the old one's last heartbeat."""
     story = Story()
     primary = story["n1"].agent
     assert primary is not None

@@ -28,7 +28,7 @@ def test_whole_node_dies_and_comes_back() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_the_other_standby_streams_from_the_new_primary_at_once(seed: int) -> None:
-    """So commits wait for it from the first one on, and the next failure loses none."""
+    """Commits then wait for that standby from the start, so the next failure loses none."""
     story = Story(seed=seed)
     story["n1"].kill()
     assert story.primary_is("n2", within=3.0) < 0.7
@@ -36,7 +36,7 @@ def test_the_other_standby_streams_from_the_new_primary_at_once(seed: int) -> No
 
 
 def test_power_fails() -> None:
-    """Nobody's kernel says anything: silence has to be agreed on."""
+    """No kernel closes a connection, so the members have to agree that the primary is silent."""
     story = Story()
     story["n1"].kill(silently=True)
     story.run(0.8)  # Its last heartbeat came up to 0.15 s before.
@@ -46,7 +46,7 @@ def test_power_fails() -> None:
     story.well(60)
 
 
-def test_frozen_primary_cannot_acknowledge_when_it_goes_on() -> None:
+def test_frozen_primary_cannot_acknowledge_when_it_resumes() -> None:
     story = Story()
     story["n1"].freeze()
     assert story.primary_is("n2", within=3.0) < 2.0
@@ -57,7 +57,7 @@ def test_frozen_primary_cannot_acknowledge_when_it_goes_on() -> None:
     assert story.register.term == 2
 
 
-def test_cut_off_primary_is_fenced_and_the_others_go_on() -> None:
+def test_cut_off_primary_is_fenced_and_the_others_continue() -> None:
     story = Story(lease=2.0)
     story.isolate("n1")
     story.primary_is("n2", within=4.0)
@@ -67,18 +67,18 @@ def test_cut_off_primary_is_fenced_and_the_others_go_on() -> None:
     story.well()
 
 
-def test_successor_dies_too() -> None:
-    """The rules of both earlier terms hold until a barrier of the third."""
+def test_new_primary_dies_too() -> None:
+    """The sync sets of both earlier terms hold until a barrier of the third."""
     story = Story()
     story["n1"].kill_server()
-    story.until("n2 is appointed", lambda: story.register.term == 2, 2.0)
+    story.until("n2 is elected", lambda: story.register.term == 2, 2.0)
     story["n2"].kill()
     story.run(4.0)
     story["n2"].start_agent()
     story.well(60)
 
 
-def test_primary_is_killed_twice_with_its_successor() -> None:
+def test_old_and_new_primary_are_both_killed() -> None:
     story = Story()
     story["n1"].kill()
     story.primary_is("n2", within=2.0)
@@ -89,13 +89,13 @@ def test_primary_is_killed_twice_with_its_successor() -> None:
     story.well(60)
 
 
-def test_appointed_member_that_never_promotes_leaves_a_gap_in_the_timelines() -> None:
+def test_elected_member_that_never_promotes_leaves_a_gap_in_the_timelines() -> None:
     story = Story()
     story["n1"].kill()
-    story.until("n2 is appointed", lambda: story.register.term == 2, 2.0)
+    story.until("n2 is elected", lambda: story.register.term == 2, 2.0)
     story["n2"].kill()
     story["n1"].start_agent()
-    story.until("another is appointed", lambda: story.register.term == 3, 10.0)
+    story.until("another member is elected", lambda: story.register.term == 3, 10.0)
     story["n2"].start_agent()
     story.well(60)
     winner = story.cluster.primary
@@ -117,8 +117,8 @@ def test_promotion_cut_short_needs_a_new_term() -> None:
     assert story.register.term > 2
 
 
-def test_a_standby_promoted_by_hand_never_votes_with_that_log() -> None:
-    """Its timeline has the number of the next term. Until n1 is back, nobody has everything."""
+def test_a_manually_promoted_standby_never_votes_with_that_wal() -> None:
+    """Its timeline has the number of the next term. Only n1 has all commits."""
     story = Story()
     server = story["n3"].server
     assert server is not None
@@ -133,7 +133,7 @@ def test_a_standby_promoted_by_hand_never_votes_with_that_log() -> None:
     assert "clone" in story.checker.ways
 
 
-def test_member_tagged_nofailover_is_not_appointed() -> None:
+def test_member_tagged_nofailover_is_not_elected() -> None:
     story = Story()
     story["n2"].settings = replace(story["n2"].settings, nofailover=True)
     story["n2"].kill_agent()
@@ -144,8 +144,8 @@ def test_member_tagged_nofailover_is_not_appointed() -> None:
     story.well()
 
 
-def test_member_that_is_ahead_but_paused_gives_the_rest_to_another() -> None:
-    """Only n3 has what was acknowledged, and its replay is paused: n2 streams that from n3."""
+def test_candidate_catches_up_from_a_member_with_paused_replay() -> None:
+    """Only n3 has the acknowledged commits, and its replay is paused: n2 streams them from n3."""
     story = Story()
     story["n3"].pause_replay(True)
     story.block("sql", "n1", "n2")
@@ -160,7 +160,8 @@ def test_member_that_is_ahead_but_paused_gives_the_rest_to_another() -> None:
 
 
 def test_everything_dies_at_once_and_the_primary_starts_in_place() -> None:
-    """It looks whether its log is whole, makes a CAS of its own, and opens after a barrier."""
+    """The primary checks that its WAL is complete, makes its own CAS, and serves after a
+    barrier."""
     story = Story()
     for name in ("n1", "n2", "n3"):
         story[name].kill()
@@ -187,8 +188,8 @@ def test_primary_loses_its_data_directory() -> None:
     story.expect("n2 primary", "n1 rejoin")
 
 
-def test_primary_is_created_anew_under_its_name() -> None:
-    """The new n1 is a stranger, and the register's n1 does not exist any more."""
+def test_primary_is_recreated_under_its_name() -> None:
+    """The new n1 is another incarnation, and the register's n1 no longer exists."""
     story = Story()
     story["n1"].lose_data(state_too=True)
     story["n1"].start_agent()
@@ -197,7 +198,7 @@ def test_primary_is_created_anew_under_its_name() -> None:
 
 
 @pytest.mark.parametrize(("use_pg_rewind", "way"), [(True, "rewind"), (False, "clone")])
-def test_diverged_log_is_repaired(use_pg_rewind: bool, way: str) -> None:
+def test_diverged_wal_is_repaired(use_pg_rewind: bool, way: str) -> None:
     story = Story(use_pg_rewind=use_pg_rewind)
     story.checker.ways.clear()
     story.block("sql", "n1", "n2")
@@ -207,7 +208,7 @@ def test_diverged_log_is_repaired(use_pg_rewind: bool, way: str) -> None:
     story["n1"].kill()
     story.run(0.02)  # WAL that was under way is dropped with its connection.
     story.heal()
-    story.until("a successor serves", lambda: story.serves("n2") or story.serves("n3"), 3.0)
+    story.until("a new primary serves", lambda: story.serves("n2") or story.serves("n3"), 3.0)
     story["n1"].start_agent()
     story.well()
     assert way in story.checker.ways

@@ -23,7 +23,7 @@ def test_a_primary_whose_disk_hangs_is_replaced(synchronous: bool) -> None:
     story.well()
 
 
-def test_a_short_stall_deposes_nobody() -> None:
+def test_a_short_stall_causes_no_failover() -> None:
     story = Story()
     story["n1"].hang_disk(True)
     story.run(4.0)
@@ -53,7 +53,7 @@ def test_commits_do_not_wait_long_for_a_standby_whose_disk_hangs() -> None:
     story.well()
 
 
-def test_a_primary_whose_sessions_fail_makes_way() -> None:
+def test_a_primary_whose_sessions_fail_steps_down() -> None:
     story = Story()
     story.observes("n1", fault=SESSIONS_FAIL)
     replaced(story, 2.0)
@@ -61,7 +61,7 @@ def test_a_primary_whose_sessions_fail_makes_way() -> None:
 
 
 @pytest.mark.parametrize(("nodes", "name"), [(1, "n1"), (2, "n2")])
-def test_without_a_successor_a_server_whose_sessions_fail_is_restarted(
+def test_without_a_candidate_a_server_whose_sessions_fail_is_restarted(
     nodes: int, name: str
 ) -> None:
     story = Story(nodes)
@@ -72,7 +72,7 @@ def test_without_a_successor_a_server_whose_sessions_fail_is_restarted(
     assert story.register.term == 1
 
 
-def test_a_standby_with_a_full_disk_is_not_appointed() -> None:
+def test_a_standby_with_a_full_disk_is_not_elected() -> None:
     story = Story(clients=False)
     agent = story["n1"].agent
     assert agent is not None
@@ -81,11 +81,11 @@ def test_a_standby_with_a_full_disk_is_not_appointed() -> None:
     promised = explain_failover(agent.state, record_of(agent.state))
     story["n1"].kill()
     replaced(story, 15.0)
-    assert [term.writer.name for term in story.register.terms] == ["n1", "n3"], "n2 was appointed"
+    assert [term.writer.name for term in story.register.terms] == ["n1", "n3"], "n2 was elected"
     assert promised == "if n1 failed now, n3 would take over"
 
 
-def test_no_promise_while_a_setting_breaks_it() -> None:
+def test_no_guarantee_is_reported_while_a_setting_breaks_it() -> None:
     story = Story(2)
     agent = story["n2"].agent
     assert agent is not None

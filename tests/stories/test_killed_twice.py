@@ -6,8 +6,8 @@ from tests.stories.story import Story
 
 
 @pytest.mark.parametrize("seed", range(1, 9))
-def test_the_new_primary_dies_while_the_third_turns_to_it(seed: int) -> None:
-    """Nobody's disk is lost, and one node with every acknowledged commit lives."""
+def test_the_new_primary_dies_while_the_third_member_switches_to_it(seed: int) -> None:
+    """No disk is lost, and one node with every acknowledged commit survives."""
     story = Story(seed=seed)
     story.cluster.pace = 0.2
     story.run(0.3)

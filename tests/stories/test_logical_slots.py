@@ -31,7 +31,7 @@ def test_a_switchover_needs_a_candidate_with_the_slots() -> None:
     story.primary_is("n3", within=8.0)
 
 
-def test_a_primary_that_leaves_hands_over_even_if_nobody_has_the_slots() -> None:
+def test_a_primary_switches_over_at_shutdown_even_if_no_standby_has_the_slots() -> None:
     story = Story(nodes=2)
     with_slots(story, "n1")
     story["n1"].leave()
@@ -57,13 +57,13 @@ def test_an_election_waits_a_while_for_the_member_with_the_slots(
     story.run(0.1)
     story["n1"].kill()
     within += 0.0 if synchronous else 6.0
-    story.until("an appointment", lambda: story.register.term == 2, within)
+    story.until("a member is elected", lambda: story.register.term == 2, within)
     assert story.register.primary.name == winner
     story.heal()
     story.primary_is(winner, within=10.0)
 
 
-def test_a_promotion_knows_how_far_the_old_primary_was() -> None:
+def test_a_promotion_receives_the_old_primarys_sent_lsn() -> None:
     story = Story(nodes=2)
     story.block("sql", "n1", "n2")
     story.run(2.0)
@@ -72,11 +72,11 @@ def test_a_promotion_knows_how_far_the_old_primary_was() -> None:
     story["n1"].kill()
     heir: Any = story["n2"].agent
     story.until("a promotion", lambda: isinstance(heir.state.pg, Promote), 10.0)
-    assert heir.state.pg.sent >= end > story["n2"].disk.end
+    assert heir.state.pg.sent_lsn >= end > story["n2"].disk.end
     assert not heir.state.pg.accepts_loss
 
 
-def test_a_standby_that_does_not_stream_looks_after_its_slots() -> None:
+def test_a_standby_that_does_not_stream_maintains_its_slots() -> None:
     story = Story()
     node = story["n3"]
     assert node.agent is not None

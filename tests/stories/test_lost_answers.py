@@ -1,5 +1,5 @@
-"""What a member knows of its server stays true though an answer is lost, an address changes, or an
-agent is restarted."""
+"""A member's view of its server stays correct after a lost reply, an address change, or a restart
+of its agent."""
 
 from dataclasses import replace
 from typing import Any
@@ -25,7 +25,7 @@ class Address(str):
     port: int
 
 
-def test_standbys_turn_to_the_new_port_of_their_primary(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_standbys_switch_to_the_new_port_of_their_primary(monkeypatch: pytest.MonkeyPatch) -> None:
     """`postgresql.listen` of the primary has changed, which counts from its restart on."""
     streams = Server._streams
 
@@ -71,8 +71,8 @@ def test_an_agent_restarts_in_an_asynchronous_election() -> None:
 
 
 class BrokenOff:
-    """The first CatchUp fails, or its agent is restarted, once another member is appointed. WAL of
-    its source still comes when the server turns to the new primary."""
+    """The first CatchUp fails, or the agent restarts, once another member is elected. WAL from the
+    old upstream still arrives when the server switches to the new primary."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, *, restarts: bool) -> None:
         self.asked: list[str] = []
@@ -122,11 +122,11 @@ class BrokenOff:
 
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize("seed", [1, 2])
-def test_who_fails_to_catch_up_does_not_confirm_what_it_lacks(
+def test_a_standby_that_fails_to_catch_up_does_not_confirm_missing_wal(
     seed: int, restarts: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """n3 streams from n2 when n4 is appointed by the vote that n3 gave before. If n3 got past the
-    fork, PostgreSQL would count it as one that has what n4 writes."""
+    """n3 streams from n2 when n4 is elected with n3's earlier vote. If n3 got past the fork,
+    PostgreSQL would count it as having the WAL that n4 writes."""
     broken = BrokenOff(monkeypatch, restarts=restarts)
     story = broken.story = Story(5, synchronous_node_count=2, seed=seed)
     story["n2"].settings = replace(story["n2"].settings, nofailover=True)
@@ -159,17 +159,17 @@ def test_who_fails_to_catch_up_does_not_confirm_what_it_lacks(
 
 
 @pytest.mark.parametrize("fails", [False, True])
-def test_a_former_primary_that_cannot_read_its_log_starts_its_server(
+def test_a_former_primary_that_cannot_read_its_wal_starts_its_server(
     fails: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """pg_waldump is not there, say. PostgreSQL itself would find the end of the log."""
+    """For example, pg_waldump is missing. PostgreSQL itself would find the end of WAL."""
     whole = Port.read_wal_end
 
     def read_wal_end(port: Port, round_: int) -> Work:
         if not fails:
             return (yield from whole(port, round_))
         yield 0.01
-        raise Unavailable("postgres", "pg_waldump finds no end of the log")
+        raise Unavailable("postgres", "pg_waldump finds no end of WAL")
 
     monkeypatch.setattr(Port, "read_wal_end", read_wal_end)
     story = Story(2, synchronous=False, lease=2.0, maximum_lag=5000)
@@ -180,10 +180,9 @@ def test_a_former_primary_that_cannot_read_its_log_starts_its_server(
     assert story.serves("n1") or story.register.terms[-1].start >= end, story.transcript()
 
 
-def test_a_copy_that_nobody_waits_for_any_more_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The primary is not heard for 1.5 s, so the reinitialization is given up. Its copy goes on,
-    and while `copied` stands, the adapter has the primary keep WAL for it
-    (tests/conformance/test_reader5_copies.py)."""
+def test_a_clone_that_is_no_longer_needed_is_canceled(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The primary is silent for 1.5 s, so the reinitialization is canceled. If the clone stayed in
+    progress, the adapter would make the primary retain WAL for it."""
     whole = Port.prepare_clone
 
     def slowly(port: Port, source: str, of: str, term: int) -> Work:

@@ -27,7 +27,7 @@ REGISTER = Register(9, 4, 1, ME, (RULE,), False, "42", (Term(1, ME, 0, 0),))
 
 
 def _lost(register: Register = REGISTER, *, handing: int = 0) -> State:
-    """n1, in office, has seen at 10 s that the DCS shows nothing, and has told the others."""
+    """The primary n1 has found the DCS empty at 10 s, and has reported that to the others."""
     durable = Durable(ME, register, promoted=1, handing=handing)
     state = State(Settings("n1"), durable, started_at=0.0, now=9.9)
     state.postgres = Postgres(PgState.PRIMARY, Position(1, 20), answered_at=9.9)
@@ -38,21 +38,21 @@ def _lost(register: Register = REGISTER, *, handing: int = 0) -> State:
 
 
 def _agrees(state: State, who: Incarnation, register: Register, beat: int) -> list[WriteRegister]:
-    """What n1 writes when this member says that it sees the loss too, having heard this beat."""
+    """Return n1's writes after this member reports the loss too, in reply to this heartbeat."""
     record = Record(who, 1, PgState.STANDBY, register=register, dcs_lost=True, heard={"n1": beat})
     effects = step(state, PeerHeard(record), state.now + 0.01)
     return [e for e in effects if isinstance(e, WriteRegister)]
 
 
-def test_it_is_written_again_newer_than_whatever_was_seen() -> None:
+def test_the_restored_register_is_newer_than_every_earlier_one() -> None:
     state = _lost()
     (written,) = _agrees(state, N2, REGISTER, state.beat)
     assert (written.expected, written.register.term) == (0, 1)
-    assert written.register.seq > REGISTER.seq + 1, "an append that landed unheard has that one"
-    assert written.register.round > REGISTER.round + 1, "so has an election"
+    assert written.register.seq > REGISTER.seq + 1, "a lost append may have that number"
+    assert written.register.round > REGISTER.round + 1, "a lost election may have that round"
 
 
-def test_not_while_it_may_have_been_succeeded() -> None:
+def test_no_restore_while_another_primary_may_have_been_elected() -> None:
     electing = replace(REGISTER, electing=True)
     state = _lost(electing)
     for member in (N2, N3):
@@ -62,19 +62,19 @@ def test_not_while_it_may_have_been_succeeded() -> None:
         assert not _agrees(handing, member, REGISTER, handing.beat)
 
 
-def test_who_holds_another_copy_does_not_agree() -> None:
+def test_a_member_with_a_different_copy_does_not_agree_to_the_restore() -> None:
     state = _lost()
     assert not _agrees(state, N2, replace(REGISTER, seq=8), state.beat)
 
 
-def test_who_spoke_before_the_loss_does_not_agree() -> None:
+def test_a_heartbeat_from_before_the_loss_does_not_agree_to_the_restore() -> None:
     state = _lost()
     assert not _agrees(state, N2, REGISTER, state.lost_beat - 1)
 
 
 @pytest.mark.parametrize(("who", "enough"), [(N2, False), (N3, True)])
-def test_the_last_rule_counts(who: Incarnation, enough: bool) -> None:
-    """That the older one was dropped may have landed unheard: then n3 alone could elect."""
+def test_the_last_sync_set_decides_the_restore(who: Incarnation, enough: bool) -> None:
+    """The older set may have been dropped without a reply: then n3 alone could elect."""
     register = replace(REGISTER, rules=(SyncSet(ME, 1, (N2,)), SyncSet(ME, 1, (N3,))))
     state = _lost(register)
     assert bool(_agrees(state, who, register, state.beat)) == enough

@@ -1,4 +1,4 @@
-"""Where a vote, or who gives it, is not what it seems, and would lose commits if it counted."""
+"""Invalid votes and voters, which would lose commits if they counted."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -28,7 +28,7 @@ def _begin_election(story: Story, why: str) -> None:
 
 
 def _restore_backup(story: Story, name: str, records: int) -> None:
-    """Its machine is made anew from an old copy of the data, without what it promised."""
+    """Recreate the machine from an old copy of the data, without the agent's saved state."""
     node = story[name]
     node.kill()
     node.disk.log = node.disk.log[:records]
@@ -37,8 +37,8 @@ def _restore_backup(story: Story, name: str, records: int) -> None:
 
 
 @pytest.mark.parametrize("name", ["n1", "n2"])
-def test_one_made_anew_from_a_backup_counts_for_nothing(name: str) -> None:
-    """Neither as the writer nor as a member of the rule, though it has their name."""
+def test_a_member_recreated_from_a_backup_does_not_count(name: str) -> None:
+    """It counts neither as the writer nor as a member of the sync set, despite its name."""
     story = Story(2)
     backup = len(story[name].disk.log)
     story.run(2.0)
@@ -55,7 +55,7 @@ def test_one_made_anew_from_a_backup_counts_for_nothing(name: str) -> None:
     story.well(60)
 
 
-def _promote_by_hand_and_kill(story: Story, name: str) -> None:
+def _promote_manually_and_kill(story: Story, name: str) -> None:
     node = story[name]
     assert node.server is not None
     node.kill_agent()
@@ -67,11 +67,11 @@ def _promote_by_hand_and_kill(story: Story, name: str) -> None:
 
 
 @pytest.mark.parametrize("seed", range(1, 9))
-def test_one_promoted_by_hand_while_its_agent_was_down_does_not_vote(seed: int) -> None:
-    """Its timeline has the number of term 2, that n1 is appointed for but not promoted in. n3 has
-    what was acknowledged."""
+def test_a_member_promoted_manually_while_its_agent_was_down_does_not_vote(seed: int) -> None:
+    """Its timeline has the number of term 2, for which n1 is elected but not yet promoted. n3 has
+    the acknowledged commits."""
     story = Story(seed=seed)
-    _promote_by_hand_and_kill(story, "n2")
+    _promote_manually_and_kill(story, "n2")
     story["n1"].kill()
     before = story.register
     term = Term(2, before.primary, 1, 0)
@@ -86,12 +86,12 @@ def test_one_promoted_by_hand_while_its_agent_was_down_does_not_vote(seed: int) 
     story.well(60)
 
 
-def test_one_promoted_by_hand_is_not_appointed() -> None:
-    """While no agent watched it, and it was stopped again; its timeline is the newest, but nobody
-    was appointed for it. Somebody has made a standby of it again: so it may not be told from one.
-    n3 has what was acknowledged."""
+def test_a_manually_promoted_member_is_not_elected() -> None:
+    """The server was promoted while no agent ran, then stopped and made a standby again, so it
+    looks like any standby. Its timeline is the newest, but belongs to no elected primary. n3 has
+    the acknowledged commits."""
     story = Story()
-    _promote_by_hand_and_kill(story, "n2")
+    _promote_manually_and_kill(story, "n2")
     story["n2"].disk.standby = True
     story["n1"].kill()
     _begin_election(story, "it is dead")
@@ -106,8 +106,8 @@ def test_one_promoted_by_hand_is_not_appointed() -> None:
 
 
 @pytest.mark.parametrize("seed", range(1, 6))
-def test_the_longer_log_of_an_older_term_is_not_the_newer_one(seed: int) -> None:
-    """n1's log of term 1 is the longest; n2 and n3 acknowledged in term 2."""
+def test_longer_wal_of_an_older_term_does_not_win(seed: int) -> None:
+    """n1's WAL of term 1 is the longest; n2 and n3 acknowledged commits in term 2."""
     story = Story(seed=seed)
     server = story["n1"].server
     assert server is not None
@@ -116,7 +116,7 @@ def test_the_longer_log_of_an_older_term_is_not_the_newer_one(seed: int) -> None
     for _ in range(200):
         server.append()
     story["n1"].kill()
-    story.until("a successor serves", lambda: story.serves("n2") or story.serves("n3"), 3.0)
+    story.until("a new primary serves", lambda: story.serves("n2") or story.serves("n3"), 3.0)
     story.heal()
     winner = story.cluster.primary.name
     other = "n3" if winner == "n2" else "n2"
@@ -130,14 +130,14 @@ def test_the_longer_log_of_an_older_term_is_not_the_newer_one(seed: int) -> None
     story.dcs.away = True
     story.run(5.0)
     story.dcs.away = False
-    story.until("somebody serves", lambda: story.serves(other) or story.serves("n1"), 20.0)
+    story.until("a member serves", lambda: story.serves(other) or story.serves("n1"), 20.0)
     story.heal()
     story[winner].start_agent()
     story.well(60)
 
 
-def test_a_vote_is_kept_as_long_as_its_election() -> None:
-    """n3 has voted and cannot be heard by n2 any more; the DCS comes back late, n2 appoints."""
+def test_a_vote_is_kept_until_its_election_ends() -> None:
+    """n3 has voted and is then cut off from n2; the DCS returns late, and n2 ends the election."""
     story = Story(lease=60.0)
     story.isolate("n1", "peers", "dcs")
     _begin_election(story, "they hear nothing of n1")
@@ -156,8 +156,8 @@ def test_a_vote_is_kept_as_long_as_its_election() -> None:
     story.well(60)
 
 
-def test_of_two_nodes_one_is_not_deaf_alone() -> None:
-    """n2 hears nothing of n1 and its connections get no answer; but n1 speaks in the DCS."""
+def test_a_standby_of_two_nodes_does_not_elect_on_silence_alone() -> None:
+    """n2 gets no heartbeats or replies from n1, but n1 still writes heartbeats to the DCS."""
     story = Story(2)
     story.block("peers", "n1", "n2")
     server = story["n1"].server
@@ -172,8 +172,8 @@ def test_of_two_nodes_one_is_not_deaf_alone() -> None:
     assert story.register.term == 1
 
 
-def test_an_office_is_taken_back_once_per_acknowledged_barrier() -> None:
-    """So that one that gets no acknowledgements any more gives way in the end."""
+def test_a_primary_cancels_one_election_per_acknowledged_barrier() -> None:
+    """A primary that gets no more acknowledgments is therefore replaced in the end."""
     story = Story()
     for name in ("n2", "n3"):
         story.block("sql", "n1", name)
@@ -191,19 +191,19 @@ def test_an_office_is_taken_back_once_per_acknowledged_barrier() -> None:
     story.well(60)
 
 
-def test_an_office_is_not_taken_back_without_an_answer_of_its_server() -> None:
+def test_a_primary_cancels_no_election_without_a_reply_from_its_server() -> None:
     story = Story()
     server = story["n1"].server
     assert server is not None
     server.hung = True
     _begin_election(story, "its postmaster is frozen")
-    story.until("n1 gives way", lambda: story.register.term == 2, 10.0)
+    story.until("n1 is replaced", lambda: story.register.term == 2, 10.0)
     assert not any(ALIVE in what for _, _, what in story.world.trace)
     server.hung = False
     story.well(60)
 
 
-def test_a_vote_is_of_one_election() -> None:
+def test_a_vote_counts_in_one_election_only() -> None:
     """n2 keeps n3's vote of an election that was cancelled; n3 confirms n1's commits since (only
     the agent of n1 is dead)."""
     story = Story(lease=60.0)
@@ -242,14 +242,14 @@ def test_a_vote_is_of_one_election() -> None:
     story.well(60)
 
 
-def test_a_data_directory_that_is_being_remade_is_not_started_to_vote() -> None:
+def test_a_data_directory_under_repair_is_not_started_to_vote() -> None:
     """n1 dies in the middle of its rewind, and the next election begins."""
     story = Story()
     story.block("sql", "n1", "n2")
     story.block("sql", "n1", "n3")
     story.run(0.5)
     story["n1"].kill()
-    story.until("a successor serves", lambda: story.serves("n2") or story.serves("n3"), 3.0)
+    story.until("a new primary serves", lambda: story.serves("n2") or story.serves("n3"), 3.0)
     # Not before: what n1 had sent would still arrive.
     story.heal()
     story["n1"].start_agent()
@@ -269,9 +269,9 @@ def test_a_data_directory_that_is_being_remade_is_not_started_to_vote() -> None:
     story.well(90)
 
 
-def test_one_that_leaves_is_not_appointed_for_what_it_voted() -> None:
-    """Its machine may be taken away next, and nobody could be without it then. Who appoints did not
-    hear that it leaves, and knows it from the DCS."""
+def test_a_member_that_shuts_down_after_its_vote_is_not_elected() -> None:
+    """Its machine may be removed next, and the next election would need it. The member that ends
+    the election learns of the shutdown only from the DCS."""
     story = Story()
     story["n3"].freeze()
     story["n1"].kill()
@@ -289,8 +289,8 @@ def test_one_that_leaves_is_not_appointed_for_what_it_voted() -> None:
     story["n3"].kill()
     story.run(0.1)
     story["n3"].start_agent()
-    story.until("one is appointed", lambda: story.register.term == 2, 10.0)
-    assert story.register.primary.name == "n3", "n3 has appointed one that is gone"
+    story.until("a member is elected", lambda: story.register.term == 2, 10.0)
+    assert story.register.primary.name == "n3", "n3 elected a member that is gone"
     story.primary_is("n3", within=5.0)
     story.dcs.slow.clear()
     story["n2"].start_agent()
@@ -298,7 +298,7 @@ def test_one_that_leaves_is_not_appointed_for_what_it_voted() -> None:
     story.well(60)
 
 
-def test_a_namesake_satisfies_no_rule() -> None:
+def test_a_recreated_member_satisfies_no_sync_set() -> None:
     rule = SyncSet(Incarnation("n1", "a"), 1, (Incarnation("n2", "b"),))
     assert rule.satisfied_by(frozenset(rule.members))
     assert not rule.satisfied_by(frozenset({Incarnation("n2", "c")})), "the name counts"

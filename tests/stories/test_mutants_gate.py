@@ -14,34 +14,34 @@ PRIMARY = Record(
 STANDBY = Record(N2, 1, PgState.STANDBY, register=REGISTER, host="n2", port=5432)
 
 
-def test_to_the_primary_of_the_newest_register() -> None:
+def test_routes_to_the_primary_of_the_newest_register() -> None:
     assert route([TimedRecord(PRIMARY, 10.0), TimedRecord(STANDBY, 10.0)], 10.1, 3.0).primary == (
         "n1",
         5432,
     )
 
 
-def test_not_during_an_election() -> None:
+def test_no_route_during_an_election() -> None:
     electing = replace(REGISTER, seq=10, electing=True)
     heard = [TimedRecord(PRIMARY, 10.0), TimedRecord(replace(STANDBY, register=electing), 10.0)]
     assert route(heard, 10.1, 3.0).primary is None
     assert route([TimedRecord(PRIMARY, 10.0)], 10.1, 3.0, electing).primary is None
 
 
-def test_not_on_the_word_that_a_primary_gave_in_an_earlier_term_of_its_own() -> None:
+def test_no_route_on_a_heartbeat_of_an_earlier_term() -> None:
     earlier = replace(PRIMARY, register=OF_TERM_1)
     assert (
         route([TimedRecord(earlier, 10.0), TimedRecord(STANDBY, 10.0)], 10.1, 3.0).primary is None
     )
 
 
-def test_not_on_a_word_that_is_too_old() -> None:
+def test_no_route_on_an_expired_heartbeat() -> None:
     assert (
         route([TimedRecord(PRIMARY, 10.0), TimedRecord(STANDBY, 13.0)], 13.1, 3.0).primary is None
     )
 
 
-def test_not_to_one_made_anew_under_the_primarys_name() -> None:
+def test_no_route_to_a_member_recreated_under_the_primarys_name() -> None:
     stranger = replace(PRIMARY, incarnation=Incarnation("n1", "b"))
     assert (
         route([TimedRecord(stranger, 10.0), TimedRecord(STANDBY, 10.0)], 10.1, 3.0).primary is None

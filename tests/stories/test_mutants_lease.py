@@ -1,4 +1,4 @@
-"""Whose word lets a primary serve, and for how long: counted from when it was asked."""
+"""Which replies renew a primary's lease, and for how long, counted from the request."""
 
 from dataclasses import replace
 
@@ -27,7 +27,7 @@ NEVER = float("-inf")
 
 
 def _primary(k: int = 1) -> State:
-    """n1 in office since term 2, of three; the step at 10 s has just asked the others."""
+    """n1 is the primary of three members since term 2, and has requested grants at 10 s."""
     terms = (Term(1, N2, 0, 0), Term(2, ME, 1, 9))
     register = Register(9, 4, 2, ME, (SyncSet(ME, k, (N2, N3)),), False, "42", terms)
     durable = Durable(ME, register, promoted=2)
@@ -37,19 +37,19 @@ def _primary(k: int = 1) -> State:
 
 
 def _answer(state: State, who: Incarnation, grant: int = 2) -> Event:
-    """To what was asked last."""
+    """Reply to the last request."""
     heard = {"n1": state.beat}
     return PeerHeard(Record(who, 1, PgState.STANDBY, grant=grant, heard=heard))
 
 
-def test_a_grant_counts_from_when_it_was_asked() -> None:
+def test_a_grant_counts_from_the_time_of_the_request() -> None:
     state = _primary()
     assert lease_end(state) == NEVER
     step(state, _answer(state, N2), 13.0)
     assert lease_end(state) == 10.0 + LEASE
 
 
-def test_a_read_counts_from_when_it_was_asked() -> None:
+def test_a_read_counts_from_the_time_of_the_request() -> None:
     state = _primary()
     step(state, RegisterRead(state.register, 11.0), 13.0)
     assert lease_end(state) == 11.0 + LEASE
@@ -66,19 +66,19 @@ def test_two_have_to_grant_where_two_have_to_confirm() -> None:
     assert lease_end(state) == 10.0 + LEASE
 
 
-def test_a_stranger_grants_nothing() -> None:
+def test_a_recreated_member_grants_no_lease() -> None:
     state = _primary()
     step(state, _answer(state, replace(N2, id="b")), 10.1)
     assert lease_end(state) == NEVER
 
 
-def test_a_grant_is_of_a_term() -> None:
+def test_a_grant_is_valid_for_one_term() -> None:
     state = _primary()
     step(state, _answer(state, N2, grant=1), 10.1)
     assert lease_end(state) == NEVER
 
 
-def test_who_has_no_authority_any_more_does_not_serve() -> None:
+def test_a_primary_whose_lease_expired_does_not_serve() -> None:
     """Also where its guard is late."""
     state = _primary()
     state.postgres, state.server.opened = Postgres(PgState.PRIMARY, Position(2, 20)), True
@@ -88,8 +88,8 @@ def test_who_has_no_authority_any_more_does_not_serve() -> None:
     assert not serving(state)
 
 
-def test_the_older_rules_are_dropped_when_the_guard_has_its_deadline() -> None:
-    """From then on others can be appointed; and this server may outlive its agent."""
+def test_older_sync_sets_are_dropped_when_the_guard_has_its_deadline() -> None:
+    """From then on another member can be elected, and this server may outlive its agent."""
     state = _primary()
     assert state.register is not None
     rules = (SyncSet(N2, 1, (ME, N3)), *state.register.rules)
@@ -102,7 +102,7 @@ def test_the_older_rules_are_dropped_when_the_guard_has_its_deadline() -> None:
     assert state.cas is not None and state.cas.register.rules == rules[-1:]
 
 
-def test_who_has_sealed_grants_nothing() -> None:
+def test_a_sealed_member_grants_no_lease() -> None:
     state = _primary()
     assert state.register is not None
     member = State(Settings("n2"), Durable(N2, state.register), started_at=0.0, now=9.9)
@@ -112,6 +112,6 @@ def test_who_has_sealed_grants_nothing() -> None:
 
 
 def _granted(member: State, event: Event, now: float) -> int:
-    """What its record grants after this event."""
+    """Return the grant in the member's heartbeat after this event."""
     told = [e.record for e in step(member, event, now) if isinstance(e, Publish)]
     return told[-1].grant

@@ -1,4 +1,4 @@
-"""A promotion cannot be recalled, and a primary that starts again shows what was never safe."""
+"""A promotion cannot be canceled, and a restarted primary shows unreplicated commits."""
 
 from dataclasses import replace
 
@@ -12,13 +12,13 @@ from tests.stories.story import Story
 
 
 def _slow_promotion(story: Story) -> tuple[str, Server]:
-    """n1 is dead; who is appointed, and its server, of which a promotion was requested."""
+    """Kill n1. Return the elected member, and its server with the promotion requested."""
     for name in ("n2", "n3"):
         server = story[name].server
         assert server is not None
         server.promotion_takes = (20.0, 20.0)
     story["n1"].kill()
-    story.until("one is appointed", lambda: story.register.term == 2, 3.0)
+    story.until("a member is elected", lambda: story.register.term == 2, 3.0)
     winner = story.register.primary.name
     server = story[winner].server
     assert server is not None
@@ -48,7 +48,7 @@ def test_a_server_that_may_still_promote_is_stopped_before_it_votes(agent_dies: 
     story.well(60)
 
 
-def test_a_server_that_may_still_promote_follows_nobody() -> None:
+def test_a_server_that_may_still_promote_follows_no_primary() -> None:
     story = Story(lease=60.0)
     winner, server = _slow_promotion(story)
     story.isolate(winner, "peers", "dcs")
@@ -57,7 +57,7 @@ def test_a_server_that_may_still_promote_follows_nobody() -> None:
     assert story.dcs.apply(
         WriteRegister(register.seq, with_election(register, "it takes too long"))
     )
-    story.until("another is appointed", lambda: story.register.term == 3, 10.0)
+    story.until("another member is elected", lambda: story.register.term == 3, 10.0)
     # So nobody tells it of the election any more.
     story.run(1.0)
     assert server.alive and server.state is PgState.STANDBY
@@ -66,7 +66,7 @@ def test_a_server_that_may_still_promote_follows_nobody() -> None:
     story.well(60)
 
 
-def test_a_primary_that_was_superseded_is_stopped_before_its_authority_ends() -> None:
+def test_a_superseded_primary_is_stopped_before_its_lease_expires() -> None:
     story = Story(lease=60.0)
     story.isolate("n1")
     register = story.register
@@ -79,8 +79,8 @@ def test_a_primary_that_was_superseded_is_stopped_before_its_authority_ends() ->
     story.well(60)
 
 
-def test_a_handover_is_only_to_one_that_has_it_all() -> None:
-    """n2 gets nothing; n3, which alone has what n1 acknowledged last, dies as n1 leaves."""
+def test_a_switchover_requires_a_candidate_with_all_wal() -> None:
+    """n2 gets no WAL; n3, which alone has n1's last commits, dies as n1 shuts down."""
     story = Story()
     story.block("sql", "n1", "n2")
     story["n2"].kill_server()
@@ -96,7 +96,7 @@ def test_a_handover_is_only_to_one_that_has_it_all() -> None:
     story.well(60)
 
 
-def test_what_a_crash_made_visible_is_not_shown_before_others_have_it() -> None:
+def test_commits_visible_after_a_crash_are_not_served_before_they_are_replicated() -> None:
     """n1's last commits were never acknowledged; in the end they are nowhere."""
     story = Story()
     story.block("sql", "n1", "n2")
@@ -111,7 +111,7 @@ def test_what_a_crash_made_visible_is_not_shown_before_others_have_it() -> None:
         return server is not None and server.state is PgState.PRIMARY
 
     story.until("n1 runs", runs, 6.0)
-    # So it cannot shrink the rule to itself, which would make them safe.
+    # So it cannot shrink the sync set to itself, which would make them safe.
     story.dcs.away = True
     story.run(3.0)
     assert not story.serves("n1")
@@ -125,9 +125,9 @@ def test_what_a_crash_made_visible_is_not_shown_before_others_have_it() -> None:
 
 
 @pytest.mark.parametrize("seed", range(1, 6))
-def test_one_on_another_timeline_than_its_terms_acknowledges_nothing(seed: int) -> None:
-    """Somebody promotes it by hand just when it is appointed: that ends on the next number, which
-    is not the term's."""
+def test_a_primary_whose_timeline_is_not_its_term_acknowledges_nothing(seed: int) -> None:
+    """The server is promoted manually just as it is elected, and gets the next free timeline
+    number, which is not the term's."""
     story = Story(nodes=2, seed=seed)
     register = story.register
     burned = replace(register.terms[-1], term=5, writer=NOBODY, parent=0)
@@ -139,7 +139,7 @@ def test_one_on_another_timeline_than_its_terms_acknowledges_nothing(seed: int) 
     server.by_hand = server.disk.foreign = True
     server.promotion_takes = (0.0001, 0.0001)
     story["n1"].kill()
-    story.until("it is appointed", lambda: story.register.term == 6, 3.0)
+    story.until("the member is elected", lambda: story.register.term == 6, 3.0)
     assert server.state is PgState.STANDBY
     server.request_promotion()
     story.until("it is promoted", lambda: server.state is PgState.PRIMARY, 1.0)

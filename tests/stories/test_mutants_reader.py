@@ -1,4 +1,4 @@
-"""Mistakes that are easy to overlook, and that no other test notices (tests/mutants)."""
+"""Bugs that are easy to overlook, and that no other test catches (tests/mutants)."""
 
 from collections.abc import Callable
 
@@ -32,8 +32,8 @@ def _hand_over_to_n2(story: Story) -> None:
     agent.post(Switchover(1, "n2"))
 
 
-def _at_the_appointment(story: Story, term: int, do: Callable[[], None]) -> None:
-    """Do it as soon as this one is stored, before anybody hears of it."""
+def _when_elected(story: Story, term: int, do: Callable[[], None]) -> None:
+    """Run the action as soon as this register is stored, before any member sees it."""
     apply = story.dcs.apply
 
     def and_do(write: WriteRegister) -> bool:
@@ -46,8 +46,8 @@ def _at_the_appointment(story: Story, term: int, do: Callable[[], None]) -> None
     story.dcs.apply = and_do
 
 
-def test_the_second_handover_of_a_life_may_have_landed_unheard_too() -> None:
-    """The first came to nothing. n3 hears only n1; n2 succeeds, and then the DCS is emptied."""
+def test_a_second_switchover_write_may_also_succeed_without_a_reply() -> None:
+    """The first one failed. n3 reaches only n1; n2 takes over, and then the DCS is emptied."""
     story = Story(standby_grace=1.0)
     state = _state(story, "n1")
     _hand_over_to_n2(story)
@@ -73,7 +73,7 @@ def test_the_second_handover_of_a_life_may_have_landed_unheard_too() -> None:
             for other in ("n1", "n3"):
                 story.block(kind, "n2", other)
 
-    _at_the_appointment(story, 2, cut_off)
+    _when_elected(story, 2, cut_off)
     _hand_over_to_n2(story)
     story.primary_is("n2", within=20.0)
     story.acknowledges("n2")
@@ -89,9 +89,9 @@ def test_the_second_handover_of_a_life_may_have_landed_unheard_too() -> None:
     story.well(60)
 
 
-def test_a_number_on_the_disk_of_one_that_is_not_appointed_is_not_given_again() -> None:
-    """n2 was promoted by hand to timeline 2; its log is the longest. It was stopped and made a
-    standby again, so it cannot be told from one that has the number by right."""
+def test_a_timeline_on_a_losing_voters_disk_is_not_reused() -> None:
+    """n2 was promoted manually to timeline 2, and has the longest WAL. It was stopped and made a
+    standby again, so it looks like a member that followed an elected primary."""
     story = Story(standby_grace=1.0)
     story["n2"].kill_agent()
     server = story["n2"].server
@@ -104,7 +104,7 @@ def test_a_number_on_the_disk_of_one_that_is_not_appointed_is_not_given_again() 
     story["n2"].kill()
     story["n2"].disk.standby = True
     end = story["n2"].disk.end
-    story.until("n2 leaves the rule", lambda: story.rule() == "ANY 1 (n3)", 5.0)
+    story.until("n2 leaves the sync set", lambda: story.rule() == "ANY 1 (n3)", 5.0)
     for other in ("n1", "n3"):
         story.block("sql", "n2", other)
     story["n1"].kill()
@@ -132,7 +132,7 @@ def test_a_number_on_the_disk_of_one_that_is_not_appointed_is_not_given_again() 
     story.well(60)
 
 
-def test_who_cannot_reach_the_dcs_leaves_its_turn_to_the_next() -> None:
+def test_a_member_without_the_dcs_leaves_its_turn_to_the_next() -> None:
     """n1 is silent. n2 would be the first to begin an election; n3 is the furthest."""
     story = Story()
     story.isolate("n2", "dcs")
@@ -146,7 +146,7 @@ def test_who_cannot_reach_the_dcs_leaves_its_turn_to_the_next() -> None:
 
 
 def test_a_voter_whose_server_dies_votes_again() -> None:
-    """The DCS was away since before anybody could be appointed. Only n2 is left."""
+    """The DCS failed before any member could be elected. Only n2 is left."""
     story = Story(2)
     story["n1"].kill()
     _begin_election(story)
@@ -167,8 +167,8 @@ def test_a_voter_whose_server_dies_votes_again() -> None:
     story.well(60)
 
 
-def test_a_successor_short_of_the_minimum_opens_for_who_has_to_rewind() -> None:
-    """n1's log went past the fork, and the only other member is lost before the barrier."""
+def test_a_new_primary_below_the_minimum_serves_so_that_a_standby_can_rewind() -> None:
+    """n1's WAL went past the fork, and the only other member is lost before the barrier."""
     story = Story(minimum_k=1, standby_grace=1.0)
     server = story["n1"].server
     assert server is not None
@@ -177,7 +177,7 @@ def test_a_successor_short_of_the_minimum_opens_for_who_has_to_rewind() -> None:
     for _ in range(5):
         server.append()
     story["n1"].kill()
-    story.until("a successor is appointed", lambda: story.register.term == 2, 3.0)
+    story.until("a new primary is elected", lambda: story.register.term == 2, 3.0)
     winner = story.register.primary.name
     lost = "n3" if winner == "n2" else "n2"
     story[lost].kill()
@@ -189,8 +189,8 @@ def test_a_successor_short_of_the_minimum_opens_for_who_has_to_rewind() -> None:
     story.well(60)
 
 
-def test_nobody_succeeds_a_primary_whose_guard_does_not_hear_its_deadline() -> None:
-    """Until when it may serve was told, but not confirmed."""
+def test_no_failover_while_the_guard_has_not_confirmed_its_deadline() -> None:
+    """The deadline was sent to the guard, but not confirmed."""
     story = Story(2, lease=2.0)
     story["n2"].kill()
     story.until("n1 is alone", lambda: story.rule() == "the primary alone", 10.0)

@@ -8,11 +8,11 @@ from tests.sim.world import Work
 from tests.stories.story import Story
 
 
-def test_a_handover_under_way_is_overtaken_before_the_old_primary_starts_again(
+def test_a_pending_switchover_write_is_overtaken_before_the_old_primary_restarts(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """n1 hands over to n2 and never hears of it, for the write has not arrived; it starts again in
-    place, acknowledges with n3, and then the write arrives."""
+    """n1's switchover write for n2 is delayed. n1 restarts in place and acknowledges commits with
+    n3, and then the write arrives."""
     story = Story()
     under_way: list[WriteRegister] = []
     whole = story.dcs.cas
@@ -28,12 +28,12 @@ def test_a_handover_under_way_is_overtaken_before_the_old_primary_starts_again(
     agent = story["n1"].agent
     assert agent is not None
     agent.post(Switchover(1, "n2"))
-    story.until("n1 hands over", lambda: bool(under_way), 10.0)
+    story.until("n1 switches over", lambda: bool(under_way), 10.0)
     story["n1"].kill_agent()
     story["n1"].start_agent()
     story.primary_is("n1", within=5.0)
     story.block("sql", "n1", "n2")
     story.acknowledges("n1")
-    assert not story.dcs.apply(under_way[0]), "n2 is appointed, and n1 and n3 go on without it"
+    assert not story.dcs.apply(under_way[0]), "n2 is elected, and n1 and n3 continue without it"
     story.heal()
     story.well()

@@ -1,4 +1,4 @@
-"""Where a rule that is too weak, or forgotten too early, would lose what was acknowledged."""
+"""Cases in which a sync set that is too weak, or dropped too early, would lose commits."""
 
 import pytest
 
@@ -22,8 +22,8 @@ from pgregent.core.types import (
 from tests.stories.story import Story
 
 
-def test_an_appointee_dies_and_one_that_is_behind_is_left() -> None:
-    """What n1 acknowledged with n2 is not on n3: until n2's barrier, n1's rule holds too."""
+def test_the_elected_member_dies_and_only_a_lagging_standby_is_left() -> None:
+    """n3 lacks commits that n2 confirmed, so n1's sync set holds until n2's barrier."""
     story = Story()
     story.block("sql", "n1", "n3")
     story.block("sql", "n2", "n3")
@@ -32,7 +32,7 @@ def test_an_appointee_dies_and_one_that_is_behind_is_left() -> None:
     story.run(1.0)
     story.acknowledges("n1")
     story["n1"].kill()
-    story.until("n2 is appointed", lambda: story.register.term == 2, 3.0)
+    story.until("n2 is elected", lambda: story.register.term == 2, 3.0)
     story["n2"].kill()
     story.heal()
     story.run(8.0)
@@ -42,8 +42,8 @@ def test_an_appointee_dies_and_one_that_is_behind_is_left() -> None:
     story.well(60)
 
 
-def test_the_heir_of_a_handover_dies_and_one_that_is_behind_is_left() -> None:
-    """What n1 acknowledged with n2 is not on n3: until n2's barrier, n1's rule holds too."""
+def test_the_switchover_candidate_dies_and_only_a_lagging_standby_is_left() -> None:
+    """n3 lacks commits that n2 confirmed, so n1's sync set holds until n2's barrier."""
     story = Story()
     story.block("sql", "n1", "n3")
     story.block("sql", "n2", "n3")
@@ -53,20 +53,20 @@ def test_the_heir_of_a_handover_dies_and_one_that_is_behind_is_left() -> None:
     agent = story["n1"].agent
     assert agent is not None
     agent.post(Switchover(1, "n2"))
-    story.until("n2 is appointed", lambda: story.register.term == 2, 10.0)
+    story.until("n2 is elected", lambda: story.register.term == 2, 10.0)
     story["n1"].kill()
     story["n2"].kill()
     story.run(8.0)
     assert not story.serves("n3")
     story.heal()
     story["n1"].start_agent()
-    story.until("somebody serves", lambda: story.serves("n1") or story.serves("n3"), 20.0)
+    story.until("a member serves", lambda: story.serves("n1") or story.serves("n3"), 20.0)
     story["n2"].start_agent()
     story.well(60)
 
 
 @pytest.mark.parametrize("seed", range(1, 11))
-def test_a_primary_that_is_cut_off_does_not_shrink_its_rule_by_itself(seed: int) -> None:
+def test_a_cut_off_primary_does_not_shrink_its_sync_set_by_itself(seed: int) -> None:
     story = Story(2, seed=seed, lease=30.0)
     story.isolate("n1")
     story.never_acknowledges("n1", for_seconds=15.0)
@@ -74,14 +74,14 @@ def test_a_primary_that_is_cut_off_does_not_shrink_its_rule_by_itself(seed: int)
     story.well(60)
 
 
-def test_the_rule_before_holds_while_the_names_are_the_old_ones() -> None:
+def test_the_old_sync_set_holds_until_the_standby_names_change() -> None:
     """n1's server is slow to see that n3 is not waited for any more; so n3 still confirms."""
     story = Story(standby_grace=1.0)
     server = story["n1"].server
     assert server is not None
     story["n3"].kill()
     server.reload = lambda: None
-    story.until("n3 leaves the rule", lambda: story.rule().endswith("ANY 1 (n2)"), 4.0)
+    story.until("n3 leaves the sync set", lambda: story.rule().endswith("ANY 1 (n2)"), 4.0)
     story.isolate("n1", "dcs")
     story["n3"].start_agent()
     story.until("n3 streams", lambda: len(server.senders) == 2, 5.0)
@@ -98,14 +98,14 @@ def test_the_rule_before_holds_while_the_names_are_the_old_ones() -> None:
     story.well(60)
 
 
-def test_the_rule_before_holds_until_a_barrier_shows_that_the_new_one_is_met() -> None:
-    """What n3 confirmed last, n2 does not have yet; then n3 leaves the rule."""
+def test_the_old_sync_set_holds_until_a_barrier_confirms_the_new_one() -> None:
+    """n2 lacks the last commits that n3 confirmed; then n3 leaves the sync set."""
     story = Story(standby_grace=1.0)
     story.block("sql", "n1", "n2")
     story.run(0.2)
     story.acknowledges("n1")
     story["n3"].kill()
-    story.until("n3 leaves the rule", lambda: story.rule().endswith("ANY 1 (n2)"), 4.0)
+    story.until("n3 leaves the sync set", lambda: story.rule().endswith("ANY 1 (n2)"), 4.0)
     story.run(1.0)
     story["n1"].kill()
     story.run(6.0)
@@ -117,8 +117,8 @@ def test_the_rule_before_holds_until_a_barrier_shows_that_the_new_one_is_met() -
 
 
 def _two_are_wanted(seed: int, patch: pytest.MonkeyPatch) -> Story:
-    """n2 alone confirmed until now; its walsender is held up, and sees no reload but where it
-    reports a flush of what came after."""
+    """Only n2 has confirmed commits so far. Its walsender is delayed, and sees a reload only when
+    it reports a flush of later WAL."""
     story = Story(3, seed=seed, synchronous_node_count=2, standby_grace=1.0)
     story["n3"].kill()
     story.until("n2 confirms alone", lambda: story.rule() == "ANY 1 (n2)", 4.0)
@@ -137,11 +137,11 @@ def _two_are_wanted(seed: int, patch: pytest.MonkeyPatch) -> Story:
 
 
 @pytest.mark.parametrize("seed", range(1, 9))
-def test_a_walsender_that_still_waits_for_one_when_two_are_wanted(
+def test_a_stale_walsender_waits_for_one_standby_when_two_are_required(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Late replies of n2 let through what n3 alone has; the barrier, too, if it were not for who
-    looks whether every walsender has seen the new rule."""
+    """Late replies of n2 release commits that only n3 has. They would release the barrier too,
+    unless the agent checked that every walsender has loaded the new sync set."""
     story = _two_are_wanted(seed, monkeypatch)
     story.until("they confirm", lambda: story.rule() == "ANY 2 (n2, n3)", 20.0)
     for name in ("n1", "n3"):
@@ -153,10 +153,10 @@ def test_a_walsender_that_still_waits_for_one_when_two_are_wanted(
 
 
 @pytest.mark.parametrize("seed", range(1, 9))
-def test_one_of_three_may_let_a_commit_through_while_two_are_to_confirm(
+def test_one_standby_may_release_a_commit_while_k_rises_to_two(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """By n2's idea of the names one suffices, by n3's idea it is a member."""
+    """n2's walsender still requires one standby, and n3's already counts n3 as a member."""
     story = _two_are_wanted(seed, monkeypatch)
     story.acknowledges("n1", within=5.0)
     if len(story.register.rules) == 1:
@@ -171,7 +171,7 @@ def test_one_of_three_may_let_a_commit_through_while_two_are_to_confirm(
 
 
 def test_the_first_standby_confirms_from_the_barrier_on() -> None:
-    """The checkpointer is slow to see that there are names again; until then nobody waits."""
+    """The checkpointer is slow to load the new names; until then no commit waits."""
     story = Story(2)
     story["n2"].kill()
     story.until("n1 is alone", lambda: story.rule() == "the primary alone", 5.0)
@@ -194,10 +194,10 @@ def test_the_first_standby_confirms_from_the_barrier_on() -> None:
 
 
 @pytest.mark.parametrize(("timeline", "counts"), [(1, False), (2, True)])
-def test_who_streams_the_rest_of_an_older_timeline_does_not_count(
+def test_a_standby_that_streams_an_older_timeline_does_not_count(
     timeline: int, counts: bool
 ) -> None:
-    """Past the fork, it confirms by LSN what it does not have."""
+    """Past the fork, the standby confirms LSNs of WAL that it does not have."""
     me, other = Incarnation("n1", "a"), Incarnation("n2", "a")
     rules = (SyncSet(me, 0, ()),)
     register = Register(9, 4, 2, me, rules, False, "42", (Term(1, other, 0, 0), Term(2, me, 1, 9)))
@@ -212,7 +212,7 @@ def test_who_streams_the_rest_of_an_older_timeline_does_not_count(
 
 
 @pytest.mark.parametrize(("turned_to", "told"), [(0, 0), (1, 0), (2, 2)])
-def test_a_standby_tells_what_it_streams_once_it_has_turned_to_the_term(
+def test_a_standby_reports_streaming_once_it_follows_the_new_term(
     turned_to: int, told: int
 ) -> None:
     """Its walreceiver may have come back to the new primary by itself, and left a gap."""
@@ -225,8 +225,8 @@ def test_a_standby_tells_what_it_streams_once_it_has_turned_to_the_term(
     assert record_of(state).upstream_timeline == told
 
 
-def test_a_successor_has_the_minimum_too() -> None:
-    """Nobody is left to confirm: what it would acknowledge alone could be lost with it."""
+def test_a_new_primary_keeps_the_minimum_of_synchronous_standbys() -> None:
+    """No standby is left, and commits that the primary acknowledged alone could be lost."""
     story = Story(2, minimum_k=1)
     story["n1"].kill()
     story.primary_is("n2", within=3.0)

@@ -1,5 +1,5 @@
-"""A standby that lets nobody in: a transaction with more than 64 subtransactions was open when it
-started, and PostgreSQL waits to hear from a primary that this one has ended."""
+"""A standby that does not accept connections: a transaction with more than 64 subtransactions was
+open when it started, and PostgreSQL waits for WAL that shows the end of that transaction."""
 
 import pytest
 
@@ -9,11 +9,11 @@ LATER = 10**12
 
 
 def closed(story: Story, name: str) -> None:
-    """What `name` has of the log does not suffice to open it."""
+    """Make the WAL of `name` insufficient for accepting connections."""
     story[name].disk.needed_lsn = story[name].disk.end + 1
 
 
-def looks_at_its_log(story: Story) -> None:
+def checks_its_wal(story: Story) -> None:
     """The power of all hosts fails, and n1, which was the primary, is started as a standby."""
     story.run(6.0)
     for name in story.cluster.nodes:
@@ -26,13 +26,13 @@ def looks_at_its_log(story: Story) -> None:
         server = story["n1"].server
         return server is not None and server.settled and story["n1"].disk.standby
 
-    story.until("n1 looks at its log", looks, 20.0)
+    story.until("n1 checks its WAL", looks, 20.0)
 
 
 @pytest.mark.parametrize("seed", range(1, 4))
-def test_the_power_fails_again_while_the_primary_looks_at_its_log(seed: int) -> None:
+def test_the_power_fails_again_while_the_primary_checks_its_wal(seed: int) -> None:
     story = Story(seed=seed)
-    looks_at_its_log(story)
+    checks_its_wal(story)
     for name in story.cluster.nodes:
         story[name].kill()
     for name in story.cluster.nodes:
@@ -41,9 +41,9 @@ def test_the_power_fails_again_while_the_primary_looks_at_its_log(seed: int) -> 
 
 
 @pytest.mark.parametrize("seed", range(1, 4))
-def test_the_agent_ends_while_the_primary_looks_at_its_log(seed: int) -> None:
+def test_the_agent_exits_while_the_primary_checks_its_wal(seed: int) -> None:
     story = Story(seed=seed)
-    looks_at_its_log(story)
+    checks_its_wal(story)
     story["n1"].kill_agent()
     story["n1"].start_agent()
     story.well(60.0)
@@ -69,7 +69,7 @@ def streams(story: Story, name: str) -> bool:
 
 @pytest.mark.parametrize("has_agent", [True, False])
 def test_a_standby_was_starting_at_a_failover(has_agent: bool) -> None:
-    """It waits for WAL of n1, which is gone."""
+    """The standby waits for WAL from n1, which is gone."""
     story = Story()
     story["n3"].kill()
     story["n3"].disk.needed_lsn = LATER
@@ -86,7 +86,7 @@ def test_a_standby_was_starting_at_a_failover(has_agent: bool) -> None:
     story.until("n3 streams from n2", lambda: streams(story, "n3"), 30.0)
 
 
-def test_one_that_died_in_an_election_follows_though_it_does_not_open() -> None:
+def test_a_standby_that_died_in_an_election_follows_without_accepting_connections() -> None:
     """Its agent last knew of an election, in which its server might have taken WAL from a voter."""
     story = Story(5, synchronous_node_count=2)
     story["n1"].kill()

@@ -1,4 +1,4 @@
-"""A paused cluster: nobody is succeeded, and what somebody stopped by hand stays stopped."""
+"""A paused cluster: no failover happens, and a manually stopped server stays stopped."""
 
 from dataclasses import replace
 
@@ -19,7 +19,7 @@ def pause(story: Story, paused: bool = True) -> None:
 
 
 def shut_down(story: Story, name: str) -> None:
-    """By hand, in good order."""
+    """Shut the server down manually and cleanly."""
     server = story[name].server
     assert server is not None
     server.shut_down()
@@ -27,7 +27,7 @@ def shut_down(story: Story, name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["n1", "n2"])
-def test_what_is_shut_down_stays_down_until_the_end_of_the_pause(name: str) -> None:
+def test_a_stopped_server_stays_down_until_the_pause_ends(name: str) -> None:
     story = Story()
     pause(story)
     shut_down(story, name)
@@ -41,7 +41,7 @@ def test_what_is_shut_down_stays_down_until_the_end_of_the_pause(name: str) -> N
 
 
 @pytest.mark.parametrize("name", ["n1", "n2"])
-def test_what_crashes_is_started_in_its_place(name: str) -> None:
+def test_a_crashed_server_is_restarted_in_place(name: str) -> None:
     story = Story()
     pause(story)
     story.run(10.0)
@@ -64,7 +64,7 @@ def test_an_agent_that_is_away_for_longer_than_the_lease() -> None:
     assert story.register.term == 1
 
 
-def test_one_that_leaves_after_its_server_was_shut_down_by_hand_hands_nothing_over() -> None:
+def test_an_agent_shutdown_after_a_manual_stop_causes_no_switchover() -> None:
     story = Story()
     pause(story)
     shut_down(story, "n1")
@@ -75,7 +75,7 @@ def test_one_that_leaves_after_its_server_was_shut_down_by_hand_hands_nothing_ov
 
 
 def test_a_restart_of_every_service_brings_every_server_back() -> None:
-    """Each agent stops its server when it is told to leave, and the next one starts that again."""
+    """Each agent stops its server at shutdown, and the next agent starts it again."""
     story = Story()
     pause(story)
     for name in ("n3", "n2", "n1"):
@@ -88,7 +88,7 @@ def test_a_restart_of_every_service_brings_every_server_back() -> None:
 
 
 @pytest.mark.parametrize("name", ["n1", "n2"])
-def test_what_is_shut_down_by_hand_while_no_agent_runs_stays_down(name: str) -> None:
+def test_a_server_stopped_manually_while_no_agent_runs_stays_down(name: str) -> None:
     """Also where an agent had stopped and started it before."""
     story = Story()
     agent, before = story[name].agent, story[name].starts
@@ -104,7 +104,7 @@ def test_what_is_shut_down_by_hand_while_no_agent_runs_stays_down(name: str) -> 
     assert story[name].server is None
 
 
-def test_a_dead_primary_is_not_succeeded_until_the_end_of_the_pause() -> None:
+def test_a_dead_primary_is_not_replaced_until_the_pause_ends() -> None:
     story = Story()
     pause(story)
     story["n1"].kill()
@@ -137,7 +137,7 @@ def test_a_primary_that_was_stopped_starts_when_a_restart_is_asked_for() -> None
     assert story.register.term == 1
 
 
-def test_a_switchover_goes_to_its_end() -> None:
+def test_a_switchover_completes_during_a_pause() -> None:
     story = Story()
     pause(story)
     agent = story["n1"].agent
@@ -148,7 +148,7 @@ def test_a_switchover_goes_to_its_end() -> None:
     story.expect("n1 switchover", "n3 primary", "n1 follow")
 
 
-def test_a_standby_without_data_is_made_anew_when_that_is_asked_for() -> None:
+def test_a_standby_without_data_is_recloned_on_request() -> None:
     story = Story()
     pause(story)
     story["n2"].kill()
@@ -164,7 +164,7 @@ def test_a_standby_without_data_is_made_anew_when_that_is_asked_for() -> None:
 
 
 def test_a_node_that_is_cut_off_is_fenced_though_paused() -> None:
-    """Whoever has not heard of the pause could elect: its authority runs out all the same."""
+    """A member that is unaware of the pause could elect, so the lease still expires."""
     story = Story()
     pause(story)
     story.isolate("n1")
@@ -178,7 +178,7 @@ def test_a_node_that_is_cut_off_is_fenced_though_paused() -> None:
 
 @pytest.mark.parametrize("runs", [True, False])
 def test_a_standby_that_streams_late_after_a_long_pause_is_not_cloned(runs: bool) -> None:
-    """The time that it did not stream for in the pause says nothing."""
+    """Time without streaming during the pause does not count."""
     story = Story(clients=False)
     pause(story)
     shut_down(story, "n2")
@@ -197,7 +197,7 @@ def test_a_standby_that_streams_late_after_a_long_pause_is_not_cloned(runs: bool
 
 
 def test_a_primary_that_does_not_answer_is_left_alone() -> None:
-    """Its guard does not stop it either: it may be shutting down, or be looked at."""
+    """The guard does not stop it either: it may be shutting down, or under inspection."""
     story = Story()
     pause(story)
     server = story["n1"].server
@@ -210,8 +210,8 @@ def test_a_primary_that_does_not_answer_is_left_alone() -> None:
 
 
 @pytest.mark.parametrize("name", ["n1", "n2"])
-def test_a_slow_shutdown_by_hand_of_what_was_restarted_once(name: str) -> None:
-    """It does not answer while it shuts down; that it may start is over all the same."""
+def test_a_slow_manual_shutdown_after_an_earlier_restart(name: str) -> None:
+    """The server does not reply while it shuts down, and must still not be started again."""
     story = Story()
     before = story[name].starts
     agent = story[name].agent
@@ -229,8 +229,8 @@ def test_a_slow_shutdown_by_hand_of_what_was_restarted_once(name: str) -> None:
     assert story[name].server is None
 
 
-def test_a_guard_that_dies_during_a_copy() -> None:
-    """No server ran: it is started from the copy."""
+def test_a_guard_that_dies_during_a_clone() -> None:
+    """No server was running, so the agent starts one from the clone."""
     story = Story()
     pause(story)
     before = story["n2"].store.incarnation
@@ -243,7 +243,7 @@ def test_a_guard_that_dies_during_a_copy() -> None:
 
 
 def test_a_guard_that_dies_while_it_stops_the_server(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The stop failed, but the server is stopped: it is started again as it would have been."""
+    """The stop failed, but the server is down, so the agent starts it again as planned."""
 
     def stop(self: Port, immediate: bool) -> Work:
         del immediate
@@ -270,7 +270,7 @@ def test_a_guard_that_dies_while_it_stops_the_server(monkeypatch: pytest.MonkeyP
 
 @pytest.mark.parametrize("asked", [0.0, 0.1, 0.3])
 def test_the_end_of_the_pause_comes_while_the_primary_starts(asked: float) -> None:
-    """How long it did not run in the pause is no evidence."""
+    """Downtime during the pause does not count."""
     story = Story()
     pause(story)
     shut_down(story, "n1")

@@ -19,7 +19,7 @@ def test_a_problem_that_flaps_is_announced_once() -> None:
     assert story.transcript().count("[problem] the archive is full") == 1
 
 
-def test_nobody_would_take_over_while_all_standbys_lag() -> None:
+def test_a_problem_is_reported_while_all_standbys_lag_too_far_to_take_over() -> None:
     story = Story(synchronous=False, maximum_lag=200)
     primary, standby = story["n1"].agent, story["n2"].agent
     assert primary is not None and standby is not None
@@ -38,7 +38,7 @@ def test_nobody_would_take_over_while_all_standbys_lag() -> None:
     story.silent("problem")
 
 
-def test_a_standby_that_seems_to_stream_but_gets_no_wal_says_so() -> None:
+def test_a_streaming_standby_that_receives_no_wal_reports_it() -> None:
     story = Story()
     stuck, healthy = story["n2"].agent, story["n3"].agent
     assert stuck is not None and healthy is not None
@@ -52,7 +52,7 @@ def test_a_standby_that_seems_to_stream_but_gets_no_wal_says_so() -> None:
     story.until("it is over", lambda: not record_of(stuck.state).problems, 3.0)
 
 
-def test_a_delayed_standby_says_why_it_does_not_stream() -> None:
+def test_a_delayed_standby_reports_why_it_does_not_stream() -> None:
     """PostgreSQL reconnects only after replaying the WAL that it has, and logs nothing about it."""
     story = Story()
     delayed = story["n2"].agent

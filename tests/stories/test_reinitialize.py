@@ -1,4 +1,4 @@
-"""A standby's data directory made anew, as the operator asks: no commit waits for it."""
+"""The operator reclones a standby, and no commit waits for it."""
 
 from dataclasses import replace
 from itertools import count
@@ -29,14 +29,14 @@ def ask(story: Story, of: str) -> str:
     return refusal
 
 
-def test_it_is_cloned_and_leaves_the_rule_first() -> None:
+def test_the_standby_leaves_the_sync_set_and_is_then_cloned() -> None:
     story = Story()
     story.checker.ways.clear()
     before = story["n2"].store.incarnation
     assert ask(story, "n2") == ""
     story.until("n2 is not counted on", lambda: story.rule() == "ANY 1 (n3)", 5.0)
     server = story["n2"].server
-    assert server is not None and server.answers, "it stopped before it was taken out of the rule"
+    assert server is not None and server.answers, "the standby stopped before it left the sync set"
     story.until("n2 has a new copy", lambda: story["n2"].store.incarnation != before, 10.0)
     story.well()
     story.expect("n2 reinitialize", "n1 rule", "n2 rejoin", "n2 follow", "n1 rule")
@@ -44,8 +44,8 @@ def test_it_is_cloned_and_leaves_the_rule_first() -> None:
     assert "clone" in story.checker.ways and "rewind" not in story.checker.ways
 
 
-def test_the_only_standby_where_one_is_required() -> None:
-    """It is still named while it is copied: commits wait, as they have to."""
+def test_the_only_standby_is_reinitialized_in_strict_mode() -> None:
+    """The standby stays in the sync set during the clone, so commits wait, as they must."""
     story = Story(nodes=2, minimum_k=1)
     before = story["n2"].store.incarnation
     assert ask(story, "n2") == ""
@@ -53,7 +53,7 @@ def test_the_only_standby_where_one_is_required() -> None:
     story.well()
 
 
-def test_an_agent_that_dies_before_the_copy_begins_forgets_it() -> None:
+def test_an_agent_crash_before_the_clone_cancels_the_request() -> None:
     story = Story()
     before = story["n2"].store.incarnation
     assert ask(story, "n2") == ""
@@ -64,7 +64,7 @@ def test_an_agent_that_dies_before_the_copy_begins_forgets_it() -> None:
     assert story["n2"].store.incarnation == before
 
 
-def test_an_election_ends_it() -> None:
+def test_an_election_cancels_the_reinitialization() -> None:
     story = Story(nodes=2, minimum_k=1)
     before = story["n2"].store.incarnation
     story["n1"].kill()
@@ -78,7 +78,7 @@ def test_an_election_ends_it() -> None:
 def test_a_standby_whose_wal_the_primary_has_removed_is_cloned(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """PostgreSQL calls it streaming for a moment at each attempt."""
+    """PostgreSQL reports the standby as streaming for a moment at each attempt."""
     story = Story()
     before = story["n2"].store.incarnation
     streams, look, looks = Server._streams, Server.look, count()
@@ -135,8 +135,8 @@ def test_refusals_change_nothing() -> None:
     assert story.register.term == 1
 
 
-def test_a_primary_that_does_not_reach_the_dcs_needs_it() -> None:
-    """It cannot take it out of the rule: its commits would wait, and its authority run out."""
+def test_a_standby_is_kept_while_its_primary_cannot_reach_the_dcs() -> None:
+    """The primary cannot change the sync set: commits would block, and its lease would expire."""
     story = Story(nodes=2)
     story.isolate("n1", "dcs")
     story.run(5.0)
@@ -148,7 +148,7 @@ def test_a_primary_that_does_not_reach_the_dcs_needs_it() -> None:
 
 
 def test_a_data_directory_that_cannot_be_read(monkeypatch: pytest.MonkeyPatch) -> None:
-    """pg_controldata refuses it. A restart does not help, and is not in the way either."""
+    """pg_controldata rejects the directory. A restart neither helps nor blocks the reclone."""
     look = Port.look
 
     def unreadable(self: Port) -> Postgres:
@@ -170,7 +170,7 @@ def test_a_data_directory_that_cannot_be_read(monkeypatch: pytest.MonkeyPatch) -
     story.expect("n2 restart", "n2 reinitialize", "n2 rejoin", "n2 follow")
 
 
-def test_a_strangers_directory_is_not_replaced() -> None:
+def test_another_clusters_directory_is_not_replaced() -> None:
     story = Story()
     story["n2"].kill()
     story["n2"].disk.system_id = "4711"
@@ -181,8 +181,8 @@ def test_a_strangers_directory_is_not_replaced() -> None:
     story.silent("rejoin")
 
 
-def test_a_copy_that_fails_ends_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    """There may never be room for it: the member goes on as it was, and can be restarted."""
+def test_a_failed_clone_ends_the_reinitialization(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The clone may never fit on the disk. The member continues as before, and can be restarted."""
 
     def copy(self: Port, source: str, of: str, term: int) -> Work:
         yield 0.5

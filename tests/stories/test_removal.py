@@ -1,4 +1,4 @@
-"""A member is taken out for good: out of the rule, the DCS, everybody's memory and the slots."""
+"""A member is removed permanently: from the sync set, the DCS, all agents and the slots."""
 
 from dataclasses import replace
 
@@ -19,14 +19,14 @@ def ask(story: Story, name: str, of: str = "n1") -> str:
 
 
 def known(story: Story, name: str) -> list[str]:
-    """Where anything is left of it."""
+    """Return the places that still know this member."""
     agents = {n: node.agent for n, node in story.cluster.nodes.items()}
     found = [n for n, agent in agents.items() if agent is not None and name in agent.state.peers]
     found += ["dcs"] if name in story.dcs.members else []
     return found + (["slot"] if name in story["n1"].disk.slots else [])
 
 
-def test_nothing_is_left_of_it_and_it_may_come_back() -> None:
+def test_a_removed_member_leaves_no_trace_and_may_rejoin() -> None:
     story = Story(standby_grace=60.0)
     story["n3"].kill()
     story.run(7.0)
@@ -35,7 +35,7 @@ def test_nothing_is_left_of_it_and_it_may_come_back() -> None:
     )
     assert known(story, "n3") == ["n1", "n2", "dcs", "slot"]
     assert ask(story, "n3") == ""
-    story.until("nobody knows it", lambda: not known(story, "n3"), 5.0)
+    story.until("no member knows n3", lambda: not known(story, "n3"), 5.0)
     assert story.rule() == "ANY 1 (n2)"
     story["n1"].kill()
     story.primary_is("n2", within=5.0)
@@ -44,7 +44,7 @@ def test_nothing_is_left_of_it_and_it_may_come_back() -> None:
     story.well()
 
 
-def test_one_that_left_in_good_order() -> None:
+def test_a_member_that_shut_down_cleanly_is_removed() -> None:
     story = Story()
     story["n3"].leave()
     story.until("n3 has left", lambda: story["n3"].agent is None, 10.0)
@@ -52,10 +52,10 @@ def test_one_that_left_in_good_order() -> None:
     assert "stop its agent, then run the command again" in ask(story, "n3")
     story.run(7.0)
     assert ask(story, "n3") == ""
-    story.until("nobody knows it", lambda: not known(story, "n3"), 5.0)
+    story.until("no member knows n3", lambda: not known(story, "n3"), 5.0)
 
 
-def test_who_runs_or_is_needed_stays() -> None:
+def test_a_running_or_required_member_is_not_removed() -> None:
     story = Story(minimum_k=1)
     assert "n1 is the primary" in ask(story, "n1")
     assert "still streaming" in ask(story, "n2")
@@ -72,8 +72,8 @@ def test_who_runs_or_is_needed_stays() -> None:
     assert known(story, "n2") == ["n1", "n3", "dcs", "slot"]
 
 
-def test_another_clusters_dcs_tells_of_no_removal() -> None:
-    """The primary was pointed at it by mistake: a member that is down keeps its slot."""
+def test_another_clusters_dcs_removes_no_member() -> None:
+    """The primary was pointed at that DCS by accident: a member that is down keeps its slot."""
     story = Story(standby_grace=5.0)
     story["n3"].kill()
     story.until("commits do without n3", lambda: story.rule() == "ANY 1 (n2)", 20.0)

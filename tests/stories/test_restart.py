@@ -1,4 +1,4 @@
-"""A restart that the operator asks for: nobody succeeds, and a refusal says why."""
+"""A requested restart causes no failover, and a rejection gives its reason."""
 
 from typing import Any
 
@@ -26,7 +26,7 @@ def ask(story: Story, of: str) -> str:
     return refused
 
 
-def starts_anew(story: Story, name: str, before: int) -> None:
+def restarts(story: Story, name: str, before: int) -> None:
     story.until(f"{name} has started again", lambda: story[name].starts > before, 10.0)
 
 
@@ -34,7 +34,7 @@ def test_a_primary_stays_primary() -> None:
     story = Story()
     before = story["n1"].starts
     assert ask(story, "n1") == ""
-    starts_anew(story, "n1", before)
+    restarts(story, "n1", before)
     story.well()
     story.expect("n1 restart", "n1 primary")
     story.silent("suspect", "election", "postgres_exited", "refused")
@@ -45,15 +45,15 @@ def test_a_standby_streams_again() -> None:
     story = Story()
     before = story["n2"].starts
     assert ask(story, "n2") == ""
-    starts_anew(story, "n2", before)
+    restarts(story, "n2", before)
     story.well()
     story.expect("n2 restart", "n2 follow")
     story.silent("suspect", "election", "rejoin", "refused")
     assert story.register.term == 1
 
 
-def test_clients_are_held_meanwhile() -> None:
-    """The entry point leads nobody to a server that is about to stop."""
+def test_clients_are_held_during_the_restart() -> None:
+    """The entry point routes no client to a server that is about to stop."""
     story = Story()
     assert ask(story, "n1") == ""
     story.until("it is held", lambda: not story.serves("n1"), 8.0)
@@ -64,7 +64,7 @@ def test_clients_are_held_meanwhile() -> None:
 
 
 def test_a_standby_dies_during_the_checkpoint(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The rule changes at once; commits do not wait for the checkpoint."""
+    """The sync set changes at once; commits do not wait for the checkpoint."""
 
     def checkpoint(self: Port) -> Work:
         yield 60.0
@@ -106,8 +106,10 @@ def test_a_large_server_gets_the_time_that_it_needs(
     story.silent("election")
 
 
-def test_a_server_that_does_not_come_back_is_succeeded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The primary's PostgreSQL starts no more: the others do not wait for it for ever."""
+def test_a_server_that_does_not_come_back_causes_a_failover(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The primary's PostgreSQL no longer starts, and the standbys stop waiting for it."""
 
     def start(self: Port, *args: object) -> Work:
         yield 600.0
@@ -120,8 +122,8 @@ def test_a_server_that_does_not_come_back_is_succeeded(monkeypatch: pytest.Monke
         story.until("another serves", lambda: story.serves("n2") or story.serves("n3"), 15.0)
 
 
-def test_an_election_ends_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    """And the entry point is not held by what was given up."""
+def test_an_election_cancels_the_restart(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The canceled restart no longer holds the entry point either."""
 
     def checkpoint(self: Port) -> Work:
         yield 60.0
@@ -174,7 +176,7 @@ def test_the_dcs_goes_away_during_the_checkpoint(monkeypatch: pytest.MonkeyPatch
 
 
 @pytest.mark.parametrize("restarting", ["n2", "n3"])
-def test_a_handover_does_not_wait_for_a_standbys_checkpoint(
+def test_a_switchover_does_not_wait_for_a_standbys_checkpoint(
     monkeypatch: pytest.MonkeyPatch, restarting: str
 ) -> None:
     """Neither where the next primary was to be restarted, nor where one was that has to follow."""
@@ -196,17 +198,18 @@ def test_a_handover_does_not_wait_for_a_standbys_checkpoint(
         story.expect("n2 restart", "n2 refused")
 
 
-def test_one_that_was_just_appointed_is_not_restarted() -> None:
+def test_a_newly_elected_member_is_not_restarted() -> None:
     story = Story()
     agent = story["n1"].agent
     assert agent is not None
     agent.post(Switchover(1, "n2"))
-    story.until("n2 is appointed", lambda: story.register.term == 2, 8.0)
+    story.until("n2 is elected", lambda: story.register.term == 2, 8.0)
     story.until("n2 sees it", lambda: "promoting" in refusal(story, "n2"), 0.5)
 
 
 def test_after_a_restart_of_its_agent() -> None:
-    """The agent has seen the primary run, so its log is whole: it starts once, as the primary."""
+    """The agent has seen the primary run, so its WAL is complete: it starts once, as the
+    primary."""
     story = Story()
     story["n1"].kill_agent()
     story["n1"].start_agent()
@@ -214,6 +217,6 @@ def test_after_a_restart_of_its_agent() -> None:
     story.well()
     before = story["n1"].starts
     assert ask(story, "n1") == ""
-    starts_anew(story, "n1", before)
+    restarts(story, "n1", before)
     story.well()
     assert story["n1"].starts == before + 1

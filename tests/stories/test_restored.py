@@ -1,5 +1,5 @@
-"""A machine restored from a snapshot, or a disk that lost what it had synced: the log is shorter
-than it was, and the member still has its identity."""
+"""A machine restored from a snapshot, or a disk that lost synced writes: the WAL is shorter than it
+was, but the member still has its incarnation."""
 
 from dataclasses import replace
 
@@ -13,8 +13,8 @@ from tests.stories.test_accepted_loss import ask
 
 
 @pytest.mark.parametrize("seed", range(1, 6))
-def test_a_restored_standby_does_not_vote_for_what_it_had(seed: int) -> None:
-    """It alone had confirmed the newest commits of n1, whose host is gone."""
+def test_a_restored_standby_does_not_vote_for_wal_that_it_lost(seed: int) -> None:
+    """Only this standby had confirmed the newest commits of n1, whose host is gone."""
     story = Story(seed=seed)
     snapshot = story["n2"].snapshot()
     story.run(1.0)
@@ -34,7 +34,7 @@ def test_a_restored_standby_does_not_vote_for_what_it_had(seed: int) -> None:
 
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_a_restored_primary_does_not_start_behind_its_standby(seed: int) -> None:
-    """Nobody else runs when it starts, and it knows only from the DCS what n2 had."""
+    """No other member runs when n2 starts, so only the DCS shows how much WAL it had."""
     story = Story(2, seed=seed)
     snapshot = story["n1"].snapshot()
     story.run(6.0)
@@ -50,7 +50,7 @@ def test_a_restored_primary_does_not_start_behind_its_standby(seed: int) -> None
 
 
 @pytest.mark.parametrize("seed", range(1, 6))
-def test_a_restored_standby_learns_from_its_own_key_what_it_lacks(seed: int) -> None:
+def test_a_restored_standby_detects_lost_wal_from_its_own_key(seed: int) -> None:
     """The primary has not reached the DCS since the snapshot, and its host is gone."""
     story = Story(2, seed=seed)
     story.block("dcs", "n1", "dcs")
@@ -67,7 +67,7 @@ def test_a_restored_standby_learns_from_its_own_key_what_it_lacks(seed: int) -> 
 
 
 @pytest.mark.parametrize("seed", range(1, 13))
-def test_a_restored_primary_that_is_cut_off_learns_in_the_dcs_what_it_lacks(seed: int) -> None:
+def test_a_cut_off_restored_primary_detects_lost_wal_from_the_dcs(seed: int) -> None:
     """Its standbys begin an election. It could win with its own vote alone."""
     story = Story(seed=seed)
     story.run(1.3 * (seed % 2))  # The standbys' keys may be older than the snapshot.
@@ -94,7 +94,7 @@ def test_a_restored_standby_streams_and_counts_again(seed: int) -> None:
     story.primary_is("n2", within=3.0)
 
 
-def test_an_ordinary_crash_takes_no_identity() -> None:
+def test_an_ordinary_crash_keeps_the_incarnation() -> None:
     """Of both at once: n1 starts again in place."""
     story = Story(2)
     before = story.register.primary
@@ -108,8 +108,8 @@ def test_an_ordinary_crash_takes_no_identity() -> None:
     assert story["n1"].store.incarnation == before
 
 
-def test_a_restored_member_takes_no_identity_a_second_time() -> None:
-    """What n2 was when its snapshot was made has been succeeded since; it is cloned once more."""
+def test_a_restored_member_changes_its_incarnation_only_once() -> None:
+    """The incarnation in n2's snapshot has been replaced since, so n2 is cloned once more."""
     story = Story()
     snapshot = story["n2"].snapshot()
     identities = [story["n2"].store.incarnation]
@@ -123,9 +123,9 @@ def test_a_restored_member_takes_no_identity_a_second_time() -> None:
 
 
 @pytest.mark.parametrize("seed", range(1, 4))
-def test_a_restored_primary_that_hears_the_others_first(seed: int) -> None:
-    """All start at once, so that the next agents of the others are heard before the DCS is read:
-    what it shows of those before them counts all the same."""
+def test_a_restored_primary_receives_heartbeats_before_it_reads_the_dcs(seed: int) -> None:
+    """All members start at once, so heartbeats of the new agents arrive before the DCS is read. The
+    positions that their predecessors stored in the DCS still count."""
     story = Story(seed=seed)
     snapshot = story["n1"].snapshot()
     story.run(6.0)
@@ -139,11 +139,11 @@ def test_a_restored_primary_that_hears_the_others_first(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(1, 4))
-def test_a_vote_within_a_record_takes_nothing_from_the_former_primary(
+def test_a_vote_within_a_record_does_not_mark_the_former_primary_as_restored(
     monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
-    """A flushed position may lie within a record, and the next timeline begins before that record:
-    what its writer has there says nothing of the log of the primary before."""
+    """A flushed position may lie within a record, and the next timeline begins before that record.
+    The new primary's position there is therefore no evidence about the old primary's WAL."""
     seal = Port.seal
 
     def within_a_record(self: Port, round_: int, names: str) -> Work:
@@ -154,9 +154,9 @@ def test_a_vote_within_a_record_takes_nothing_from_the_former_primary(
     story = Story(seed=seed, clients=False)
     monkeypatch.setattr(Port, "seal", within_a_record)
     story["n1"].kill()
-    story.until("one is appointed", lambda: story.register.term > 1, 5.0)
+    story.until("a member is elected", lambda: story.register.term > 1, 5.0)
     monkeypatch.undo()
-    # So that the rule of n1 stays listed.
+    # So that the sync set of n1 stays listed.
     story.dcs.away = True
     winner = story.register.primary.name
     other = "n3" if winner == "n2" else "n2"
@@ -185,7 +185,7 @@ def recover_slowly(monkeypatch: pytest.MonkeyPatch, seconds: float) -> None:
 
 @pytest.mark.parametrize("restored", [False, True])
 @pytest.mark.parametrize("seed", range(1, 4))
-def test_the_log_is_compared_also_if_the_first_start_fails(
+def test_wal_is_compared_even_if_the_first_start_fails(
     monkeypatch: pytest.MonkeyPatch, seed: int, restored: bool
 ) -> None:
     story = Story(2, seed=seed)
@@ -224,7 +224,7 @@ def test_the_loss_can_be_accepted_on_a_restored_primary_after_a_reboot() -> None
 def test_a_long_recovery_after_a_power_cut_is_not_done_twice(
     monkeypatch: pytest.MonkeyPatch, settings: dict[str, bool]
 ) -> None:
-    """Unless the primary may not be appointed again: then it starts in place, as it was."""
+    """Unless the primary cannot be reelected: then it restarts in place."""
     story = Story(2)
     story.run(6.0)
     for name in ("n1", "n2"):
@@ -240,12 +240,12 @@ def test_a_long_recovery_after_a_power_cut_is_not_done_twice(
 
 @pytest.mark.parametrize("recovery", [0.0, 7.0])
 @pytest.mark.parametrize("seed", range(1, 4))
-def test_no_standby_opens_after_a_power_cut(
+def test_no_standby_accepts_connections_after_a_power_cut(
     monkeypatch: pytest.MonkeyPatch, seed: int, recovery: float
 ) -> None:
-    """A transaction with more than 64 subtransactions was open: PostgreSQL lets nobody into a
-    standby before it hears from a primary that it has ended. Where recovery takes long, the others
-    begin an election meanwhile, in which nobody can vote."""
+    """A transaction with more than 64 subtransactions was open, so a standby accepts no connections
+    until WAL shows its end. If recovery takes long, the others begin an election in which no member
+    can vote."""
     story = Story(seed=seed)
     story.run(6.0)
     for name in ("n1", "n2", "n3"):
@@ -260,8 +260,8 @@ def test_no_standby_opens_after_a_power_cut(
     assert story.register.term == 1
 
 
-def test_a_former_primary_that_does_not_open_follows() -> None:
-    """The same, where n1 alone had crashed, and another one has succeeded it."""
+def test_a_former_primary_follows_without_accepting_connections() -> None:
+    """The same, where only n1 had crashed, and another member has taken over."""
     story = Story()
     story["n1"].kill()
     story["n1"].disk.needed_lsn = story["n1"].disk.end + 1

@@ -18,7 +18,7 @@ def restore_in_place(story: Story, *, emptied: tuple[str, ...]) -> None:
         node.start_agent()
 
 
-def test_it_is_served_if_the_dcs_and_all_other_members_are_empty() -> None:
+def test_a_backup_becomes_primary_if_the_dcs_and_all_other_members_are_empty() -> None:
     story = Story(clients=False)
     story.dcs.forget()
     restore_in_place(story, emptied=("n2", "n3"))
@@ -28,7 +28,7 @@ def test_it_is_served_if_the_dcs_and_all_other_members_are_empty() -> None:
     assert story["n2"].disk.log[3].timeline == 2
 
 
-def test_it_waits_while_another_member_has_data() -> None:
+def test_a_backup_waits_while_another_member_has_data() -> None:
     story = Story(clients=False)
     story.dcs.forget()
     starts = story["n1"].starts
@@ -39,7 +39,7 @@ def test_it_waits_while_another_member_has_data() -> None:
     assert story["n1"].starts == starts and story.dcs.register is None
 
 
-def test_the_standbys_go_on_if_the_dcs_still_has_the_cluster() -> None:
+def test_the_standbys_take_over_if_the_dcs_still_has_the_cluster() -> None:
     story = Story(clients=False)
     restore_in_place(story, emptied=())
     story.until("n1 is given up", lambda: story["n1"].store.stage is Stage.CLONE, 10.0)

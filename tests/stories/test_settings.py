@@ -1,4 +1,4 @@
-"""What a member's file says, through the agent's own reading of it, in the life of a cluster."""
+"""The effect of each setting on a cluster, read from a file as the agent reads it."""
 
 from dataclasses import fields, replace
 from typing import Any
@@ -71,7 +71,7 @@ def test_synchronous_node_count_is_how_many_standbys_confirm() -> None:
 
 
 def test_member_tagged_nosync_never_enters_the_rule() -> None:
-    """Made anew with the tag, it streams like the others, and no commit waits for it."""
+    """Recreated with the tag, the member streams like the others, and no commit waits for it."""
     story = Story()
     node = story["n3"]
     node.lose_data(state_too=True)
@@ -122,7 +122,7 @@ def test_standby_grace_is_how_long_a_missing_standby_stays_in_the_rule() -> None
     story["n3"].kill()
     story.run(7.0)
     assert story.rule() == "ANY 1 (n2, n3)"
-    story.until("n3 leaves the rule", lambda: story.rule() == "ANY 1 (n2)", 2.0)
+    story.until("n3 leaves the sync set", lambda: story.rule() == "ANY 1 (n2)", 2.0)
 
 
 def test_synchronous_mode_strict_lets_the_primary_never_acknowledge_alone() -> None:
@@ -160,7 +160,7 @@ def test_use_pg_rewind_is_how_a_diverged_member_is_repaired(use_pg_rewind: str, 
     story["n1"].kill()
     story.run(0.02)  # WAL that was under way is dropped with its connection.
     story.heal()
-    story.until("a successor serves", lambda: story.serves("n2") or story.serves("n3"), 3.0)
+    story.until("a new primary serves", lambda: story.serves("n2") or story.serves("n3"), 3.0)
     story["n1"].start_agent()
     story.well()
     assert way in story.checker.ways

@@ -66,7 +66,7 @@ def plan(state: State) -> list[object]:
     return [effect for effect in state.out if isinstance(effect, Clone | Rewind | Start | Stop)]
 
 
-def test_a_server_that_waits_for_an_earlier_leader_is_started_again() -> None:
+def test_a_server_that_waits_for_an_earlier_leader_is_restarted() -> None:
     state = member(led_by(B, 5, 1, "7", "b leads"), Stage.REWOUND)
     state.postgres = Postgres(PgState.STOPPED, disk_timeline=1)
     hear(state, B)
@@ -83,8 +83,8 @@ def test_a_server_that_waits_for_an_earlier_leader_is_started_again() -> None:
 
 
 @pytest.mark.parametrize("leader", [PgState.STANDBY, PgState.STOPPED])
-def test_a_rewound_server_that_never_opens_is_cloned(leader: PgState) -> None:
-    """The members' leader may have come back with less WAL. Without a leader, nobody stops."""
+def test_a_rewound_server_that_never_accepts_connections_is_cloned(leader: PgState) -> None:
+    """The leader may have come back with less WAL. Without a leader, no member stops."""
     state = member(led_by(B, 5, 1, "7", "b leads"), Stage.REWOUND)
     state.postgres = Postgres(PgState.STARTING)
     hear(state, B, leader)
@@ -157,7 +157,7 @@ def test_a_silent_server_is_stopped_unless_the_cluster_is_paused(paused: bool) -
 
 @pytest.mark.parametrize("leader", [A, B])
 @pytest.mark.parametrize("reinit", [False, True])
-def test_a_server_runs_until_its_copy_is_complete(leader: Incarnation, reinit: bool) -> None:
+def test_a_server_runs_until_its_clone_is_complete(leader: Incarnation, reinit: bool) -> None:
     """A leader's copy is used even though another member takes the lead when the server stops."""
     state = member(led_by(leader, 5, 1, "7", ""))
     state.postgres = Postgres(
@@ -193,7 +193,7 @@ def test_a_leader_without_logical_slots_lets_an_equal_member_be_promoted(lacks_s
 
 
 @pytest.mark.parametrize("has_host", [True, False])
-def test_a_leader_that_cannot_stream_from_its_host_says_so(has_host: bool) -> None:
+def test_a_leader_that_cannot_stream_from_its_host_reports_it(has_host: bool) -> None:
     state = member(led_by(A, 5, 1, "7", ""))
     state.settings = replace(state.settings, follows_host=has_host)
     state.postgres = Postgres(PgState.STANDBY, Position(1, 100), has_restore_command=True)

@@ -1,4 +1,4 @@
-"""A switchover that the operator asks for: nobody rewinds, and a refusal says why."""
+"""A requested switchover needs no rewind, and a rejection gives its reason."""
 
 from dataclasses import replace
 
@@ -24,7 +24,7 @@ def ask(story: Story, of: str, candidate: str = "") -> str:
 
 
 @pytest.mark.parametrize("candidate", ["n2", "n3"])
-def test_to_the_one_that_was_asked_for(candidate: str) -> None:
+def test_switchover_to_the_requested_candidate(candidate: str) -> None:
     story = Story()
     story.checker.ways.clear()
     assert ask(story, "n1", candidate) == ""
@@ -36,7 +36,7 @@ def test_to_the_one_that_was_asked_for(candidate: str) -> None:
     assert not {"rewind", "clone"} & story.checker.ways
 
 
-def test_to_the_furthest_and_back() -> None:
+def test_switchover_to_the_most_advanced_standby_and_back() -> None:
     story = Story(nodes=2)
     assert ask(story, "n1") == ""
     story.primary_is("n2", within=8.0)
@@ -48,12 +48,12 @@ def test_to_the_furthest_and_back() -> None:
     story.silent("election", "rejoin")
 
 
-def test_an_asynchronous_standby_of_a_standby_takes_over() -> None:
+def test_an_asynchronous_cascading_standby_takes_over() -> None:
     story = Story(synchronous=False)
     node = story["n3"]
     assert node.agent is not None
     node.settings = node.agent.state.settings = replace(node.settings, replicate_from="n2")
-    story.until("n2 is alone in the rule", lambda: story.rule().endswith(" to n2"), 5.0)
+    story.until("n2 is alone in the sync set", lambda: story.rule().endswith(" to n2"), 5.0)
     assert ask(story, "n1", "n3") == ""
     story.primary_is("n3", within=8.0)
     story.silent("election", "refused")
@@ -85,12 +85,12 @@ def test_a_request_of_an_earlier_term_is_refused() -> None:
 
 
 def test_candidate_dies_meanwhile() -> None:
-    """The others succeed by an election, or the primary goes on."""
+    """The others elect a primary, or the old primary continues."""
     story = Story()
     assert ask(story, "n1", "n3") == ""
     story.until("n1 stops", lambda: story["n1"].server is None, 8.0)
     story["n3"].kill()
-    story.until("somebody serves", lambda: story.serves("n1") or story.serves("n2"), 15.0)
+    story.until("a member serves", lambda: story.serves("n1") or story.serves("n2"), 15.0)
     story["n3"].start_agent()
     story.well()
 
@@ -100,7 +100,7 @@ def test_agent_dies_in_the_middle() -> None:
     assert ask(story, "n1", "n2") == ""
     story.until("n1 stops", lambda: story["n1"].server is None, 8.0)
     story["n1"].kill_agent()
-    story.until("somebody serves", lambda: story.serves("n2") or story.serves("n3"), 15.0)
+    story.until("a member serves", lambda: story.serves("n2") or story.serves("n3"), 15.0)
     story["n1"].start_agent()
     story.well()
 
@@ -118,7 +118,7 @@ def slow_checkpoints(monkeypatch: pytest.MonkeyPatch, seconds: float) -> list[st
 
 
 def test_standby_dies_during_the_checkpoint(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The rule changes at once; it does not wait for the checkpoint."""
+    """The sync set changes at once; it does not wait for the checkpoint."""
     slow_checkpoints(monkeypatch, 60.0)
     story = Story(nodes=2)
     assert ask(story, "n1", "n2") == ""
@@ -148,7 +148,7 @@ def test_server_that_does_not_answer_during_the_checkpoint(monkeypatch: pytest.M
     story.well()
 
 
-def test_every_handover_has_a_checkpoint_of_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_every_switchover_has_its_own_checkpoint(monkeypatch: pytest.MonkeyPatch) -> None:
     asked = slow_checkpoints(monkeypatch, 0.01)
     story = Story(nodes=2)
     for of, to in (("n1", "n2"), ("n2", "n1")):
@@ -162,8 +162,8 @@ def test_every_handover_has_a_checkpoint_of_its_own(monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.parametrize("seed", range(1, 9))
-def test_no_handover_from_a_server_that_was_shut_down_in_recovery(seed: int) -> None:
-    """Its last checkpoint is not the end of its log."""
+def test_no_switchover_from_a_server_that_was_shut_down_in_recovery(seed: int) -> None:
+    """The server's last checkpoint is not the end of its WAL."""
     story = Story(seed=seed)
     n1, n3 = story["n1"], story["n3"]
     story.block("sql", "n1", "n2")
@@ -186,8 +186,8 @@ def test_no_handover_from_a_server_that_was_shut_down_in_recovery(seed: int) -> 
     assert story.register.primary.name != "n2"
 
 
-def test_dcs_is_away() -> None:
-    """Nobody could be appointed then, and the primary could not start again either."""
+def test_dcs_is_unavailable() -> None:
+    """No member could be elected then, and the primary could not restart either."""
     story = Story()
     story.dcs.away = True
     story.run(4.0)
@@ -204,7 +204,7 @@ def test_dcs_is_away() -> None:
     assert story.register.term == 1
 
 
-def test_dcs_goes_away_during_the_checkpoint(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dcs_fails_during_the_checkpoint(monkeypatch: pytest.MonkeyPatch) -> None:
     slow_checkpoints(monkeypatch, 6.0)
     story = Story()
     assert ask(story, "n1", "n2") == ""
@@ -218,7 +218,7 @@ def test_dcs_goes_away_during_the_checkpoint(monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_candidate_that_does_not_reach_the_dcs() -> None:
-    """It could be promoted, but not open."""
+    """The candidate could be promoted, but could not serve."""
     story = Story()
     story.isolate("n2", "dcs")
     story.run(4.0)

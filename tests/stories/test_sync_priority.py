@@ -16,14 +16,14 @@ def _tag(story: Story, member: str, **tags: Any) -> None:
     node.agent.state.settings = node.settings
 
 
-def _rule_becomes(story: Story, rule: str) -> None:
-    story.until(f"the rule is {rule}", lambda: story.rule() == rule, 10.0)
+def _sync_set_becomes(story: Story, rule: str) -> None:
+    story.until(f"the sync set is {rule}", lambda: story.rule() == rule, 10.0)
 
 
 def _preferring_n3(**settings: Any) -> Story:
     story = Story(**settings)
     _tag(story, "n3", sync_priority=2)
-    _rule_becomes(story, "ANY 1 (n3)")
+    _sync_set_becomes(story, "ANY 1 (n3)")
     return story
 
 
@@ -31,9 +31,9 @@ def test_another_standby_confirms_commits_while_the_preferred_one_is_away() -> N
     story = _preferring_n3(minimum_k=1)
     story["n3"].kill()
     story.acknowledges("n1", within=2.0)
-    _rule_becomes(story, "ANY 1 (n2)")
+    _sync_set_becomes(story, "ANY 1 (n2)")
     story["n3"].start_agent()
-    _rule_becomes(story, "ANY 1 (n3)")
+    _sync_set_becomes(story, "ANY 1 (n3)")
     story.well()
 
 
@@ -66,33 +66,33 @@ def test_the_next_primary_never_acknowledges_alone(planned: bool, seed: int) -> 
     assert story.register.sync_set.k == 1
 
 
-def test_a_standby_that_confirms_nothing_displaces_nobody() -> None:
+def test_a_standby_that_confirms_nothing_displaces_no_other() -> None:
     story = _preferring_n3()
     story.block("sql", "n1", "n3")
     story.acknowledges("n1", within=3.0)
 
 
-def test_a_standby_without_the_dcs_displaces_nobody() -> None:
+def test_a_standby_without_the_dcs_displaces_no_other() -> None:
     story = _preferring_n3()
     story.isolate("n3", "dcs")
-    _rule_becomes(story, "ANY 1 (n2, n3)")
+    _sync_set_becomes(story, "ANY 1 (n2, n3)")
 
 
 def test_lower_priorities_fill_the_count() -> None:
     story = Story(5, synchronous_node_count=2)
     for name, priority in {"n3": 2, "n4": 2, "n5": 3}.items():
         _tag(story, name, sync_priority=priority)
-    _rule_becomes(story, "ANY 2 (n3, n4, n5)")
+    _sync_set_becomes(story, "ANY 2 (n3, n4, n5)")
     story.well()
 
 
-def test_a_standby_that_cannot_be_promoted_displaces_nobody() -> None:
+def test_a_standby_that_cannot_be_promoted_displaces_no_other() -> None:
     story = _preferring_n3()
     _tag(story, "n3", nofailover=True)
-    _rule_becomes(story, "ANY 1 (n2, n3)")
+    _sync_set_becomes(story, "ANY 1 (n2, n3)")
 
 
-def test_a_switchover_adds_its_candidate_to_the_rule_first() -> None:
+def test_a_switchover_adds_its_candidate_to_the_sync_set_first() -> None:
     story = _preferring_n3()
     story.chapter()
     agent = story["n1"].agent

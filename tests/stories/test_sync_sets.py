@@ -1,4 +1,4 @@
-"""The durability rule follows the standbys, and is changed jointly."""
+"""The sync set follows the standbys; during a change, both the old and the new set hold."""
 
 from dataclasses import replace
 
@@ -8,7 +8,7 @@ from pgregent.core.synchronous_standbys import streaming_members
 from tests.stories.story import Story
 
 
-def test_created_from_nothing() -> None:
+def test_a_new_cluster_adds_its_standbys_to_the_sync_set() -> None:
     story = Story()
     assert story.register.term == 1
     assert story.rule() == "ANY 1 (n2, n3)"
@@ -19,13 +19,13 @@ def test_created_from_nothing() -> None:
 
 
 def test_standby_dies_and_writes_go_on() -> None:
-    """The rule can be met without it: it stays, so that a reboot does not disable failover."""
+    """Commits do not need the standby. It stays, so that a reboot does not disable failover."""
     story = Story(standby_grace=5.0)
     story["n3"].kill()
     story.acknowledges("n1")
     story.run(2.0)
     assert story.rule() == "ANY 1 (n2, n3)"
-    story.until("n3 leaves the rule", lambda: story.rule() == "ANY 1 (n2)", 6.0)
+    story.until("n3 leaves the sync set", lambda: story.rule() == "ANY 1 (n2)", 6.0)
     story["n3"].start_agent()
     story.well()
     assert story.rule() == "ANY 1 (n2, n3)"
@@ -33,7 +33,7 @@ def test_standby_dies_and_writes_go_on() -> None:
 
 
 def test_last_standby_dies() -> None:
-    """The rule cannot be met without it: it leaves at once on positive evidence."""
+    """Commits need the standby, so it is removed as soon as its failure is certain."""
     story = Story(2)
     story["n2"].kill()
     story.until("the primary is alone", lambda: story.rule() == "the primary alone", 1.0)
@@ -57,7 +57,7 @@ def test_last_standby_freezes() -> None:
 def test_both_standbys_die_one_after_the_other() -> None:
     story = Story(standby_grace=3.0)
     story["n2"].kill()
-    story.until("n2 leaves the rule", lambda: story.rule() == "ANY 1 (n3)", 6.0)
+    story.until("n2 leaves the sync set", lambda: story.rule() == "ANY 1 (n3)", 6.0)
     story["n3"].kill()
     story.until("the primary is alone", lambda: story.rule() == "the primary alone", 2.0)
     story["n1"].kill_server()
@@ -68,10 +68,10 @@ def test_both_standbys_die_one_after_the_other() -> None:
 
 
 def test_primary_dies_while_a_standby_is_down() -> None:
-    """The rule had shrunk, so the other one may succeed alone."""
+    """The sync set had shrunk, so the other standby may take over alone."""
     story = Story(standby_grace=2.0)
     story["n3"].kill()
-    story.until("n3 leaves the rule", lambda: story.rule() == "ANY 1 (n2)", 5.0)
+    story.until("n3 leaves the sync set", lambda: story.rule() == "ANY 1 (n2)", 5.0)
     story["n1"].kill()
     story.primary_is("n2", within=2.0)
     story["n1"].start_agent()
@@ -79,8 +79,8 @@ def test_primary_dies_while_a_standby_is_down() -> None:
     story.well()
 
 
-def test_primary_dies_before_the_rule_has_shrunk() -> None:
-    """n2 alone cannot know whether n3 has more: nobody is appointed until n1 or n3 is back."""
+def test_primary_dies_before_the_sync_set_has_shrunk() -> None:
+    """n2 cannot know whether n3 has more WAL, so the election waits for n1 or n3."""
     story = Story()
     story["n3"].kill()
     story.run(0.5)
@@ -89,12 +89,12 @@ def test_primary_dies_before_the_rule_has_shrunk() -> None:
     assert story.register.term == 1
     assert not story.serves("n2")
     story["n3"].start_agent()
-    story.until("somebody serves", lambda: story.serves("n2") or story.serves("n3"), 8.0)
+    story.until("a member serves", lambda: story.serves("n2") or story.serves("n3"), 8.0)
     story["n1"].start_agent()
     story.well()
 
 
-def test_change_whose_reply_is_lost_and_that_lands_later() -> None:
+def test_change_whose_reply_is_lost_is_stored_later() -> None:
     story = Story(standby_grace=1.0)
     story.world.rates.cas_unknown = 1.0
     story["n3"].kill()
@@ -116,7 +116,7 @@ def test_strict_mode_waits_for_a_standby() -> None:
 
 
 def test_two_standbys_have_to_confirm() -> None:
-    """ANY 2 of 3: any one of the standbys may then succeed, if two of them are there."""
+    """ANY 2 of 3: any standby may take over, if two of them vote."""
     story = Story(4, synchronous_node_count=2)
     assert story.rule() == "ANY 2 (n2, n3, n4)"
     story["n1"].kill()
@@ -127,12 +127,12 @@ def test_two_standbys_have_to_confirm() -> None:
     story.well()
 
 
-def test_a_mixture_of_two_rules_is_listed_while_k_changes() -> None:
+def test_a_mix_of_two_sync_sets_is_listed_while_k_changes() -> None:
     """While walsenders reload one by one, a commit may be let through by one of n2 and n3."""
     story = Story(3, synchronous_node_count=2, standby_grace=2.0)
     assert story.rule() == "ANY 2 (n2, n3)"
     story["n3"].kill()
-    story.until("n3 leaves the rule", lambda: story.rule() == "ANY 1 (n2)", 4.0)
+    story.until("n3 leaves the sync set", lambda: story.rule() == "ANY 1 (n2)", 4.0)
     story["n3"].start_agent()
     story.well()
     assert story.rule() == "ANY 2 (n2, n3)"
@@ -142,7 +142,7 @@ def test_a_mixture_of_two_rules_is_listed_while_k_changes() -> None:
     assert any("n1: ANY 1 (n2); n1: ANY 1 (n2, n3); n1: ANY 2 (n2, n3)" in what for what in listed)
 
 
-def test_a_rule_of_two_shrinks_to_who_is_left_and_grows_again() -> None:
+def test_a_sync_set_of_two_shrinks_and_grows_again() -> None:
     story = Story(5, synchronous_node_count=2, standby_grace=2.0)
     for name in ("n5", "n4", "n3"):
         story[name].kill()
@@ -157,7 +157,7 @@ def test_a_rule_of_two_shrinks_to_who_is_left_and_grows_again() -> None:
 
 
 def test_a_minimum_of_two_is_kept() -> None:
-    """Writes wait, and any two of the rule's members can elect."""
+    """Writes wait, and any two of the sync set's members can elect."""
     story = Story(4, synchronous_node_count=2, minimum_k=2, standby_grace=1.0)
     for name in ("n3", "n4"):
         story[name].kill()
@@ -171,7 +171,7 @@ def test_a_minimum_of_two_is_kept() -> None:
 
 
 def test_a_minimum_does_not_keep_a_restarted_primary_from_taking_a_new_member() -> None:
-    """The only standby is gone for good; the primary restarts, and a new one can clone."""
+    """The only standby is gone permanently; the primary restarts, and a new member can clone."""
     story = Story(2, minimum_k=1)
     story["n2"].kill()
     story["n2"].lose_data(state_too=True)
@@ -181,7 +181,7 @@ def test_a_minimum_does_not_keep_a_restarted_primary_from_taking_a_new_member() 
     story.well()
 
 
-def test_member_that_is_tagged_nosync_leaves_the_rule_at_once() -> None:
+def test_member_tagged_nosync_leaves_the_sync_set_at_once() -> None:
     story = Story(standby_grace=60.0)
     node = story["n3"]
     node.settings = replace(node.settings, nosync=True)
@@ -191,7 +191,7 @@ def test_member_that_is_tagged_nosync_leaves_the_rule_at_once() -> None:
     story.expect("n1 rule")
 
 
-def test_a_rule_that_cannot_be_stored_is_announced_once() -> None:
+def test_a_sync_set_that_cannot_be_stored_is_announced_once() -> None:
     story = Story(nodes=2)
     story.dcs.away = True
     story["n2"].kill()
@@ -205,16 +205,16 @@ def test_a_rule_that_cannot_be_stored_is_announced_once() -> None:
     story.well()
     story.chapter()
     story["n2"].kill()
-    story.until("the rule is changed", lambda: story.rule() == "the primary alone", 5.0)
+    story.until("the sync set is changed", lambda: story.rule() == "the primary alone", 5.0)
     story.expect("n1 rule")
 
 
 @pytest.mark.parametrize("seed", range(1, 6))
-def test_a_strict_new_primary_waits_for_standbys_that_are_slow_to_turn(seed: int) -> None:
-    """Under a rule without standbys, nobody could take over from it."""
+def test_a_strict_new_primary_waits_for_standbys_that_are_slow_to_follow(seed: int) -> None:
+    """With a sync set without standbys, no member could take over."""
     story = Story(4, minimum_k=1, synchronous_node_count=2, seed=seed)
     story["n1"].kill()
-    story.until("one is appointed", lambda: story.register.term == 2, 3.0)
+    story.until("a member is elected", lambda: story.register.term == 2, 3.0)
     successor = story.register.primary.name
     for name in story.cluster.nodes:
         if name != successor:

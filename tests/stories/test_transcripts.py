@@ -1,4 +1,4 @@
-"""Every story, with several seeds: the order of what happens at once may differ, the story not."""
+"""Run every story with several seeds, which change the order of concurrent events."""
 
 from pathlib import Path
 

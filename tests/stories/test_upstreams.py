@@ -1,4 +1,4 @@
-"""A standby streams from another standby, and what that one may do to it."""
+"""Cascading replication, and failures of the upstream standby."""
 
 from dataclasses import replace
 
@@ -24,11 +24,11 @@ def _streams_from(story: Story, member: str, source: str, within: float = 10.0) 
     story.until(what, lambda: _upstream(story, member) == source, within)
 
 
-def test_it_turns_to_the_primary_while_the_other_one_is_away() -> None:
+def test_a_downstream_switches_to_the_primary_while_its_upstream_is_down() -> None:
     story = Story(4)
     _relay(story, "n3", "n2")
     _streams_from(story, "n3", "n2")
-    story.until("n3 leaves the rule", lambda: "n3" not in story.rule(), 3.0)
+    story.until("n3 leaves the sync set", lambda: "n3" not in story.rule(), 3.0)
     story["n2"].kill()
     _streams_from(story, "n3", "n1")
     story["n2"].start_agent()
@@ -36,7 +36,7 @@ def test_it_turns_to_the_primary_while_the_other_one_is_away() -> None:
     story.well()
 
 
-def test_it_is_cloned_if_the_other_one_was_promoted_by_hand() -> None:
+def test_a_downstream_is_cloned_if_its_upstream_was_promoted_manually() -> None:
     """The next primary's timeline has the same number, and PostgreSQL could not tell them apart."""
     story = Story(4)
     _relay(story, "n3", "n2")
@@ -49,7 +49,7 @@ def test_it_is_cloned_if_the_other_one_was_promoted_by_hand() -> None:
     promoted.request_promotion()
     story.until("n3 has its timeline", lambda: story["n3"].disk.position.timeline == 2, 5.0)
     story["n3"].kill_agent()
-    story.until("n4 alone is in the rule", lambda: story.rule() == "ANY 1 (n4)", 15.0)
+    story.until("n4 alone is in the sync set", lambda: story.rule() == "ANY 1 (n4)", 15.0)
     story["n1"].kill()
     story.primary_is("n4", within=20.0)
     assert story.register.term == 2
@@ -59,7 +59,7 @@ def test_it_is_cloned_if_the_other_one_was_promoted_by_hand() -> None:
     story.expect("n3 refused", "n3 rejoin")
 
 
-def test_it_streams_from_the_primary_where_commits_need_it() -> None:
+def test_a_downstream_streams_from_the_primary_if_commits_need_it() -> None:
     story = Story(3, minimum_k=1)
     _relay(story, "n3", "n2")
     _streams_from(story, "n3", "n2")
@@ -71,7 +71,7 @@ def test_it_streams_from_the_primary_where_commits_need_it() -> None:
     story.acknowledges("n1", within=5.0)
 
 
-def test_without_synchronous_replication_it_has_its_plain_name() -> None:
+def test_a_downstream_has_its_plain_name_without_synchronous_replication() -> None:
     story = Story(3, synchronous=False)
     server = story["n1"].server
     assert server is not None
@@ -85,7 +85,7 @@ def test_without_synchronous_replication_it_has_its_plain_name() -> None:
     assert {link.label for link in server.senders} <= labels
 
 
-def test_who_has_the_logical_slots_wins_a_tie() -> None:
+def test_the_member_with_the_logical_slots_wins_a_tie() -> None:
     """At another one, their consumers would miss commits."""
     story = Story(clients=False)
     story.observes("n2", lacks_slots=True)

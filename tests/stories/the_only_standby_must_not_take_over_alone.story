@@ -1,4 +1,4 @@
-# The rule was shrunk to the primary: nobody can succeed it, it starts again in place.
+# The sync set has shrunk to the primary: no standby can take over, so it restarts in place.
 nodes 2
 kill node s1
   old rule commits wait for no standby

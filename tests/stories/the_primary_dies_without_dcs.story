@@ -1,4 +1,4 @@
-# The primary is killed while the DCS is away: it is succeeded once that is back.
+# The primary is killed while the DCS is down: the failover happens once the DCS is back.
 nodes 3
 dcs away
 wait 2

@@ -1,4 +1,4 @@
-# The primary is cut off from everybody: it is succeeded, and stops when its authority ends.
+# The primary is cut off completely: it is replaced, and stops when its lease expires.
 nodes 3
 cut off old
   any suspect no response from primary old

@@ -18,7 +18,7 @@ SECONDS = 90.0
 
 @dataclass
 class Played:
-    """What came of a story; empty `problem` if all went as told."""
+    """The result of a story; `problem` is empty if all expected events occurred."""
 
     problem: str
     transcript: str
