@@ -716,7 +716,7 @@ state.read_at = state.now
         asked_at = self._clock.now()
 """,
         why="The reply may be old when it arrives.",
-        caught_by=LOOP + "test_a_read_counts_from_when_it_was_asked",
+        caught_by=LOOP + "test_a_read_counts_from_the_time_of_the_request",
         says="assert 103.0 == 100.0",
     ),
     Mutant(

@@ -6,7 +6,7 @@ import pytest
 
 
 @pytest.fixture(autouse=True)
-def _no_snapshot_outlives_a_planted_mistake() -> Iterator[None]:
+def _no_snapshot_outlives_an_injected_bug() -> Iterator[None]:
     from tests.sim import snapshot
 
     yield

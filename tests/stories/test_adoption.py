@@ -120,7 +120,7 @@ def test_seq_and_round_exceed_those_before_an_earlier_release() -> None:
         ({"running": ("b",)}, {}, None, "Patroni still runs in this scope: found the keys of b"),
         ({"running": ("b",)}, {}, REGISTER, "Patroni still runs"),
         ({"system_id": ""}, {}, None, "the key `initialize` is missing"),
-        ({}, {"system_id": "8"}, None, "system identifier 8, the cluster in this scope 7"),
+        ({}, {"system_id": "8"}, None, "system identifier 8, and the cluster in this scope has 7"),
         ({}, {"system_id": "8"}, REGISTER, "system identifier 8"),
         ({"primary": "b"}, {"is_standby": True}, None, "adopt the primary first: it is b"),
         (
