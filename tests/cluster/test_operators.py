@@ -79,7 +79,7 @@ def test_failover_with_accepted_loss(pair: Pair) -> None:
 
     wait_for("the loss is shown", looked, timeout=ASK_AGAIN, every=1.0)
     assert f"{old} does not answer: at its last report" in said[-1].out
-    assert f"the synchronous standbys of {old}: the primary alone" in said[-1].out
+    assert f"{old} may be lost; they were confirmed by: the primary alone" in said[-1].out
     assert pair.writable([new]) == []
 
     [page] = [b for b in blocks(DOCS / "operations.md") if "--accept-loss" in b.text]

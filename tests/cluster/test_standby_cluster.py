@@ -172,7 +172,7 @@ def test_a_member_without_the_wal_that_it_needs_to_start(bin_dir: Path, archives
         second.start("b2").wait_for("/replica", "b2")
         _replay_all(first, second, "b2")
         log = (second.base / "b2/agent.log").read_text()
-        assert ("removed WAL that this standby needs; running clone" in log) is not archives
+        assert ("removed WAL that this standby needs; cloning" in log) is not archives
 
 
 def _write_segments(site: Site) -> None:

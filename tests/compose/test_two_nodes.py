@@ -100,4 +100,4 @@ def test_the_diverged_member_was_rewound(two: Project) -> None:
     lines = two("logs", "--no-color", "pg-master", "pg-slave").splitlines()
     assert any("rejoin" in line and "rewind from" in line for line in lines)
     assert not any("rewind: pg_rewind failed" in line for line in lines)
-    assert not any("is unusable; running clone" in line for line in lines)
+    assert not any("is unusable; cloning" in line for line in lines)

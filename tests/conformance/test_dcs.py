@@ -539,10 +539,10 @@ async def open_and_close(path: Path) -> None:
 @pytest.mark.parametrize(
     ("make", "message"),
     [
-        (make_text, "not a DCS file"),
-        (make_empty, "not a DCS file"),
+        (make_text, "is not pgregent's local DCS"),
+        (make_empty, "is not pgregent's local DCS"),
         (make_directory, "not a file"),
-        (make_foreign, "not a DCS file"),
+        (make_foreign, "is not pgregent's local DCS"),
         (make_other_format, "has format 99"),
         (make_orphaned_wal, "without dcs.sqlite"),
     ],

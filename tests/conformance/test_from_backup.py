@@ -133,7 +133,7 @@ async def fail_over(first: Agent, second: Agent) -> None:
         # /sync already answers 200 while the synchronous standbys change and no failover is
         # possible.
         status = await second.status()
-        return "would take over" in str(status and status["if_dies"].get("n1"))
+        return "would take over," in str(status and status["if_dies"].get("n1"))
 
     await pg.eventually("the second confirms commits", confirms, timeout=LIMIT)
     await run_query(first, "INSERT INTO public.t VALUES (4)")

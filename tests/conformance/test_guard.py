@@ -607,7 +607,7 @@ async def test_protocol_reports_versions_and_survives_invalid_requests(site: Sit
         b'{"id": 6, "command": "signal", "name": "KILL"}': "expected HUP or USR1",
         b"[" * 100_000: "not a JSON line",
         b"\xff": "not a JSON line",
-        b"[]": "expected a JSON object",
+        b"[]": "must be a JSON object",
     }
     for line, expected in nonsense.items():
         answer = new.ask(line)

@@ -1,6 +1,7 @@
 """Configuration files as text. test_postgres_sql.py checks that PostgreSQL reads them correctly."""
 
 import os
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -30,20 +31,10 @@ def test_upstream_conninfo_is_read_back_by_libpq_and_holds_no_password() -> None
     assert "password" not in options
 
 
-def test_quorum_names() -> None:
-    assert conf_format.quorum_names(1, ["n2", 'n"1']) == 'ANY 1 ("n""1", "n2")'
-
-
-@pytest.mark.parametrize(("k", "names"), [(0, ["a"]), (2, ["a"]), (2, ["a", "a"]), (1, [])])
-def test_impossible_quorum_is_a_bug(k: int, names: list[str]) -> None:
-    with pytest.raises(Bug):
-        conf_format.quorum_names(k, names)
-
-
 @pytest.mark.parametrize("name", ["", "*", "n" * 64, "узел"])
 def test_names_that_postgresql_would_mangle_are_refused(name: str) -> None:
     with pytest.raises(Refused, match="rename the member"):
-        conf_format.quorum_names(1, [name])
+        conf_format.upstream_conninfo(replace(UPSTREAM, application_name=name))
 
 
 def test_role_conf_names_every_role_parameter() -> None:

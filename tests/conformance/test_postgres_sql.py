@@ -368,7 +368,7 @@ async def test_failover_to_term_4_over_stubs(
     winner, follower = (b, c) if votes["b"] >= votes["c"] else (c, b)
     for pg in (b, c):
         assert ensure_history(pg.data_dir, {}, below=4, owner=servers.owner) == (2, 3)
-    sync_names = conf_format.quorum_names(1, [follower.name])
+    sync_names = f'ANY 1 ("{follower.name}")'
     winner.set_role(conf_format.Role(synchronous_standby_names=sync_names))
     async with winner.session() as conn:
         await config_queries.reload(conn)

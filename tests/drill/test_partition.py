@@ -5,12 +5,12 @@ import sys
 
 import pytest
 
-from pgregent.adapters.partition import addresses
+from pgregent.adapters.network_partition import addresses
 from pgregent.core.errors import Refused
 
 SCRIPT = """
 import socket, time
-from pgregent.adapters.partition import cut_off
+from pgregent.adapters.network_partition import cut_off
 
 server = socket.create_server(("127.0.0.2", 0))
 

@@ -2,6 +2,6 @@
 nodes 3
 lose data and state of s1
 start s1
-  s1 rejoin the data directory is empty; running clone
+  s1 rejoin the data directory is empty; cloning
   old rule s1 is streaming
 settle

@@ -273,7 +273,7 @@ def test_the_primary_of_an_asynchronous_cluster_has_standbys() -> None:
         (Durable(A), {}, WORD, None, "run `pgregent adopt` without --standalone"),
         (Durable(A), {}, RUNNING, None, "run `pgregent adopt` without --standalone"),
         (Durable(A), {}, NO_WORD, given_back(), "run `pgregent adopt` without --standalone"),
-        (AFTER, {}, NO_WORD, None, "belongs to a cluster whose register is not in this scope"),
+        (AFTER, {}, NO_WORD, None, "pgregent cluster, which is not in this DCS scope"),
         (Durable(A), {"is_standby": True}, NO_WORD, None, "is a standby's: run this on its prim"),
         (Durable(A), {"wal_end": 0}, NO_WORD, None, "neither running nor shut down cleanly"),
     ],

@@ -50,10 +50,8 @@ def _print_possible_loss(candidate: str, loss: Mapping[str, Any]) -> None:
     for member in loss["missing"]:
         click.echo(f"{member['name']} does not answer: {_describe_wal(member, candidate)}")
     for rule in loss["rules"]:
-        click.echo(
-            "all reachable members may lack commits confirmed by the synchronous standbys of "
-            f"{rule}"
-        )
+        primary, _, confirmed_by = rule.partition(": ")
+        click.echo(f"commits of {primary} may be lost; they were confirmed by: {confirmed_by}")
     click.echo(
         "Commits that exist only on unreachable members will be lost. If such a member returns, it "
         "is recloned, and its old data directory is kept under another name"

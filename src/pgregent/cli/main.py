@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from pgregent import __version__
-from pgregent.config.suggest import did_you_mean
+from pgregent.config.closest_name import did_you_mean
 from pgregent.core.errors import Refused, Unavailable
 
 COMMANDS = {

@@ -13,10 +13,10 @@ from typing import Any, cast, get_args, get_origin
 import yaml
 from pydantic import SecretStr
 
+from pgregent.config.closest_name import nearest
 from pgregent.config.ignored_keys import IGNORED_KEYS
 from pgregent.config.schema import ANY_OTHER, AgentConfig
 from pgregent.config.sections.base import NO_EFFECT, all_keys, plain_type, section_in, spellings
-from pgregent.config.suggest import nearest
 from pgregent.config.unsupported_keys import UNSUPPORTED_DCS, UNSUPPORTED_KEYS
 from pgregent.config.yaml_document import Document, Finding, Keys
 

@@ -2,9 +2,9 @@
 
 from functools import cache
 
+from pgregent.config.closest_name import nearest
 from pgregent.config.schema import ANY_OTHER, AgentConfig
 from pgregent.config.sections.base import all_keys
-from pgregent.config.suggest import nearest
 from pgregent.config.unsupported_keys import UNSUPPORTED_KEYS
 from pgregent.config.yaml_document import Keys
 

@@ -18,6 +18,7 @@ from pydantic import (
     model_validator,
 )
 
+from pgregent.config.closest_name import nearest
 from pgregent.config.dynamic import Dcs
 from pgregent.config.parameters import Parameters, RecoveryConf, merge
 from pgregent.config.sections.base import (
@@ -40,7 +41,6 @@ from pgregent.config.sections.log import Log
 from pgregent.config.sections.replica_methods import Methods
 from pgregent.config.sections.rest import Ctl, RestSecurity
 from pgregent.config.sections.zookeeper import Zookeeper
-from pgregent.config.suggest import nearest
 from pgregent.config.types import (
     INITDB,
     NAMESPACE,

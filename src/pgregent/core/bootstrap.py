@@ -68,8 +68,8 @@ def _claim_register(state: State) -> None:
         state.why = "checking the data directory"
     elif holder := _member_with_data(state):
         state.why = (
-            f"the DCS is empty, but {holder} has the cluster's data: waiting for {holder} to "
-            "restore the register"
+            f"the DCS is empty, but {holder} has the cluster's data: waiting for its agent to "
+            "restore the DCS keys"
         )
     elif state.postgres.state is not PgState.ABSENT or state.durable.stage is not Stage.NONE:
         state.why = (

@@ -16,8 +16,8 @@ tests/model/dcs_restore.py checks this argument.
 from dataclasses import replace
 
 from pgregent.core.effects import WriteRegister
+from pgregent.core.in_place_restore import is_restored, others_have_no_data, serving_backup
 from pgregent.core.requests import CAS_RETRY
-from pgregent.core.restored_backup import is_restored, others_have_no_data, serving_backup
 from pgregent.core.state import State
 from pgregent.core.types import NOBODY, Incarnation, Postgres, Register, Term
 

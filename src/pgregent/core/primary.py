@@ -27,6 +27,7 @@ from pgregent.core.failover.voting import (
     try_elect_winner,
 )
 from pgregent.core.health import has_healthy_candidate, lasting_fault
+from pgregent.core.in_place_restore import is_restored, why_not_served
 from pgregent.core.lease import has_lease, lease_end
 from pgregent.core.rejoin import loss_accepted_after
 from pgregent.core.requests import (
@@ -37,7 +38,6 @@ from pgregent.core.requests import (
     restart_if_sessions_fail,
     write_register,
 )
-from pgregent.core.restored_backup import is_restored, why_not_served
 from pgregent.core.slots import maintain_slots
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import (
@@ -100,7 +100,7 @@ def plan_primary(state: State) -> None:
         case PgState.STOPPED:
             _restart(state, register)
         case PgState.ABSENT:
-            state.why = "the data directory is missing: another member must take over"
+            state.why = "the data directory is missing: requesting a failover"
             _request_failover(state, register)
         case PgState.STARTING if (end := _wal_end_while_starting(state, register)) is not None:
             _restart_if_wal_complete(state, end)
@@ -268,7 +268,7 @@ def _promote(state: State, register: Register) -> None:
         return
     durable = state.durable
     if durable.stage is not Stage.NONE:
-        state.why = "the data directory is unusable: another member must take over"
+        state.why = "the data directory is unusable: requesting a failover"
         _request_failover(state, register)
         return
     if _may_be_promoted(state, register):
@@ -287,11 +287,11 @@ def _promote(state: State, register: Register) -> None:
         _request_failover(state, register)
         return
     if postgres.replay_paused:
-        state.why = "cannot promote while WAL replay is paused: another member must take over"
+        state.why = "cannot promote while WAL replay is paused: requesting a failover"
         _request_failover(state, register)
         return
     if cannot_be_promoted(state) and _others_could_take_over(state, register, state.me):
-        state.why = "the promotion failed: another member must take over"
+        state.why = "the promotion failed: requesting a failover"
         _request_failover(state, register)
         return
     if not has_lease(state):
@@ -349,7 +349,7 @@ def _restart_if_wal_complete(state: State, end: Position) -> None:
 
 def _restart(state: State, register: Register) -> None:
     if state.durable.stage is not Stage.NONE:
-        state.why = "the data directory is unusable: another member must take over"
+        state.why = "the data directory is unusable: requesting a failover"
         _request_failover(state, register)
         return
     at_once = state.restart_is_starting or state.settings.paused or state.wal_verified

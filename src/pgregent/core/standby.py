@@ -459,7 +459,8 @@ def _rewind_or_clone(state: State, register: Register, how: Rejoin, because: str
         state.durable = before
         return
     state.reinitializing, state.diverged_at, state.clone_failure = None, 0, ""
-    state.why = f"{because}; running {how.value} from {donor.name}"
+    action = "rewinding" if how is Rejoin.REWIND else "cloning"
+    state.why = f"{because}; {action} from {donor.name}"
     state.announce("rejoin", state.why, how=how.value)
 
 

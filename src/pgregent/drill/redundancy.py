@@ -32,7 +32,7 @@ def why_not_redundant(statuses: Statuses) -> str:
     standbys = {m["name"]: tags.get(m["name"], {}) for m in members if m["name"] != best["primary"]}
     named = {member["name"] for member in register["rules"][0]["members"]}
     if _lacks_a_standby(standbys, named):
-        return "a standby is not in the synchronous standby set yet"
+        return "waiting until all standbys are synchronous again"
     return "" if best["dcs"]["ok"] else f"the DCS: {best['dcs']['why']}"
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from pgregent.adapters.postgres.atomic_files import fsync_dir
-from pgregent.config.suggest import did_you_mean
+from pgregent.config.closest_name import did_you_mean
 from pgregent.core.errors import Refused
 
 FORMAT = 1

@@ -144,7 +144,7 @@ class ClusterSupervisor:
         """Stop the agents with PostgreSQL, then the gate, with timeouts. Return the exit code."""
         for agent in self._agents.values():
             agent.stop(signal.SIGINT)
-        self._progress("stopping: shutting down PostgreSQL and the agents")
+        self._progress("stopping the cluster: shutting down all members")
         deadline = time.monotonic() + _STOP_TIMEOUT_S
         signals_before, last = self._signals, ""
         while (

@@ -455,7 +455,8 @@ def _connect(path: Path, wait_s: float) -> sqlite3.Connection:
         if isinstance(error, sqlite3.OperationalError):
             raise
         raise Refused(
-            f"{path} is not a DCS file of pgregent ({error}): move it away or specify another file"
+            f"{path} is not pgregent's local DCS (local.path) ({error}): move it away or specify "
+            "another file"
         ) from None
     if application_id == APPLICATION_ID and user_version == FORMAT:
         return connection
@@ -466,8 +467,8 @@ def _connect(path: Path, wait_s: float) -> sqlite3.Connection:
             "use the version that created the file, or specify another file"
         )
     raise Refused(
-        f"{path} is not a DCS file of pgregent (a SQLite file of another application, or empty): "
-        "move it away or specify another file"
+        f"{path} is not pgregent's local DCS (local.path) (a SQLite file of another application, "
+        "or empty): move it away or specify another file"
     )
 
 

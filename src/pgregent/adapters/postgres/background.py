@@ -5,13 +5,13 @@ import contextlib
 import logging
 import math
 
+from pgregent.adapters.postgres.asyncio_tasks import cancel, has_ended
 from pgregent.adapters.postgres.atomic_files import FileRunner
 from pgregent.adapters.postgres.monitor import end_of_wal
 from pgregent.adapters.postgres.monitor.observer import Observer, now
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import catch_up_from_archive, divergence, upstream_archive
 from pgregent.adapters.postgres.standby.catch_up_from_archive import ArchiveRestorer
-from pgregent.adapters.postgres.tasks import cancel, has_ended
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import NEEDS_CLONE, Divergence, PgState, Position, Postgres, Problem
 from pgregent.ports.postgres import Upstream

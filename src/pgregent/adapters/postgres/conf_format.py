@@ -7,7 +7,7 @@ the server runs.
 """
 
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -194,14 +194,6 @@ def _check_member_name(name: str) -> str:
             "because it becomes an application_name; rename the member"
         )
     return name
-
-
-def quorum_names(k: int, names: Collection[str]) -> str:
-    """Render synchronous_standby_names as ANY `k` (1..len) of `names`, in a stable order."""
-    if not 1 <= k <= len(set(names)):
-        raise Bug(f"ANY {k} of {sorted(names)}")
-    quoted = (_check_member_name(name).replace('"', '""') for name in sorted(set(names)))
-    return f"ANY {k} (" + ", ".join(f'"{name}"' for name in quoted) + ")"
 
 
 def postgresql_conf(

@@ -7,7 +7,7 @@ import os
 from aiohttp import web
 
 from pgregent.adapters.faults import freeze, kill_at_once, victims
-from pgregent.adapters.partition import addresses, cut_off
+from pgregent.adapters.network_partition import addresses, cut_off
 from pgregent.api.body import read_signed
 from pgregent.api.node import Node
 from pgregent.api.server import json_errors, started_response

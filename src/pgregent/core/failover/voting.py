@@ -61,8 +61,7 @@ def seal_and_vote(state: State, register: Register) -> None:
             state.why = "the data directory must be recloned; stopping PostgreSQL"
             request(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if sealed and not verify_timeline(state, sealed):
-            cascade = state.durable.relayed.name
-            state.why = f"checking the timeline received from the cascading upstream {cascade}"
+            state.why = "election in progress: checking the WAL from a cascading upstream"
         case PgState.STANDBY if state.durable.promoting:
             state.why = "election in progress: stopping PostgreSQL to abort its promotion"
             request(state, Stop(immediate=True), preempt=True)

@@ -225,9 +225,9 @@ def first_member(
         )
     if own.register is not None:
         raise Refused(
-            "this member's state directory belongs to a cluster whose register is not in this "
-            "scope: correct scope or DCS; if that cluster no longer exists, move the state "
-            "directory away"
+            "this member already belongs to a pgregent cluster, which is not in this DCS scope: "
+            "check `scope` and the DCS address; if that cluster no longer exists, move the "
+            "directory DATA_DIR.pgregent away"
         )
     if data.is_standby:
         raise Refused(

@@ -9,13 +9,13 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.archive import archive_status, backlog, saved_state, standby_slot
 from pgregent.adapters.postgres.archive.old_timelines import OldTimelineArchiver
 from pgregent.adapters.postgres.archive.saved_state import ArchiveState
+from pgregent.adapters.postgres.asyncio_tasks import cancel
 from pgregent.adapters.postgres.atomic_files import FileRunner
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.process import archiver
 from pgregent.adapters.postgres.queries import archive as archive_queries
 from pgregent.adapters.postgres.queries.archive import Status
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.tasks import cancel
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.segment_files import extra_time
 from pgregent.adapters.postgres.wal.segments import segment_name, segment_number

@@ -14,6 +14,7 @@ from dataclasses import replace
 from typing import Any
 
 from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.asyncio_tasks import cancel, has_ended
 from pgregent.adapters.postgres.monitor.probe import cannot_connect_now, read_first_message
 from pgregent.adapters.postgres.postmaster import postmaster_status
 from pgregent.adapters.postgres.process import liveness
@@ -21,7 +22,6 @@ from pgregent.adapters.postgres.process.progress import Progress
 from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig, standby_minimums
-from pgregent.adapters.postgres.tasks import cancel, has_ended
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.records import last_complete_record_end, recent_record_end
 from pgregent.adapters.postgres.wal.timelines import newest_history, wal_timeline_at

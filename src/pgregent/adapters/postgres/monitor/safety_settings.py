@@ -9,12 +9,12 @@ from collections.abc import Awaitable, Callable
 from typing import LiteralString
 
 from pgregent.adapters.postgres import conf_format, sql
+from pgregent.adapters.postgres.asyncio_tasks import cancel, has_ended
 from pgregent.adapters.postgres.atomic_files import FileRunner
 from pgregent.adapters.postgres.conf import conf_files
 from pgregent.adapters.postgres.conf.auto_conf import read_owned_settings
 from pgregent.adapters.postgres.monitor.observer import Observer, now
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.tasks import cancel, has_ended
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import DURABILITY_REDUCED, MEMBER_UNFIT, PgState, Postgres, Problem
 

@@ -173,7 +173,7 @@ def parse(line: bytes) -> dict[str, Any]:
         raise RequestError(f"not a JSON line: {error}") from None
     kind: Any = message.__class__
     if kind is not dict:
-        raise RequestError(f"found {kind.__name__}, expected a JSON object")
+        raise RequestError(f"the request must be a JSON object, not {kind.__name__}")
     return message
 
 
@@ -583,7 +583,7 @@ class Guard:
             case "signal":
                 name = field_text(message, "name")
                 if name not in FORWARDED_SIGNALS:
-                    raise RequestError(f"name: found {name!r}, expected HUP or USR1")
+                    raise RequestError(f"unknown signal {name!r}, expected HUP or USR1")
                 self.signal_postmaster(FORWARDED_SIGNALS[name])
                 connection.send(answer)
             case "deadline":

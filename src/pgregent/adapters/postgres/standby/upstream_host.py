@@ -6,9 +6,9 @@ from collections.abc import AsyncGenerator
 from dataclasses import replace
 
 from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.asyncio_tasks import cancel
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.tasks import cancel
 from pgregent.core.errors import Unavailable
 from pgregent.ports.postgres import Upstream
 
