@@ -8,7 +8,7 @@ export function forMember(member, primary, settled) {
   if (member.silent) return null;
   const found = [button("Restart", `restart ${name}`, () => restart(member))];
   if (!member.primary && member.streams_from && settled) {
-    found.unshift(button("Switch over to this member", `promote ${name}`, () => switchover(primary, name)));
+    found.unshift(button("Switch over to it", `promote ${name}`, () => switchover(primary, name)));
     found.push(button("Reinitialize", `clone ${name}`, () => reinitialize(primary, name)));
   }
   return make("p", { class: "deeds" }, ...found);
