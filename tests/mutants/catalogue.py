@@ -405,10 +405,10 @@ to abort its promotion"
         name="superseded promotion left to complete",
         file="core/standby.py",
         old="""\
-this promotion; stopping"
+this promotion; stopping PostgreSQL"
             request(state, Stop(immediate=True), preempt=True)""",
         new="""\
-this promotion; stopping"
+this promotion; stopping PostgreSQL"
             _follow(state, register)""",
         why="A standby of the new term becomes a primary of the old one.",
         caught_by=PROMOTIONS + "test_a_server_that_may_still_promote_follows_no_primary",

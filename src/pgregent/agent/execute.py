@@ -212,7 +212,9 @@ class Executor:
             await self._server.set_deadline(at)
             self._post(DeadlineConfirmed(at, asked_at))
         except Exception as error:
-            log.warning("could not send the lease deadline to the guard: %s", error)
+            log.warning(
+                "could not extend the primary's lease, so it may be stopped soon: %s", error
+            )
 
     async def _probe(self, effect: Probe) -> None:
         asked_at = self._clock.now()

@@ -53,7 +53,7 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "dcs": {
             "ok": state.dcs_ok,
             "why": state.dcs_error,
-            "lost": (state.restore_blocker or "restoring the register")
+            "lost": (state.restore_blocker or "restoring the DCS keys")
             if state.register_lost
             else "",
         },

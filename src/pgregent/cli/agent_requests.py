@@ -30,7 +30,9 @@ def call_agent(
     """POST `payload` to `path` on the agent of member `name`, and return its answer within `limit`
     seconds. Raises Refused with the agent's reason, and Unavailable."""
     if name not in target.agents:
-        raise Unavailable(f"agent {name}", "neither the DCS nor another agent knows its address")
+        raise Unavailable(
+            f"agent {name}", "neither the DCS nor another agent knows its address; start it"
+        )
     body = json.dumps(payload).encode()
     header = f"{HEADER}: {sign(target.key(), path, body)}\r\n"
     host, port = target.agents[name]

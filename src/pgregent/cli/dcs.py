@@ -37,14 +37,14 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
     status = statuses.by_node[chosen]
     register: dict[str, Any] | None = status.get("register") if status else None
     if status is None or register is None:
-        raise Refused(f"{chosen} has no copy of the register; choose another member with --member")
+        raise Refused(f"{chosen} has no saved cluster state; choose another member with --member")
     if not status["dcs"].get("lost"):
         raise Refused(f"nothing to restore: {chosen} has detected no data loss in the DCS")
     _print_possible_loss(chosen, status, _unreachable_members(register, statuses))
     if not accept_loss:
         raise Refused("nothing was changed; add --accept-loss to restore this copy")
     call_agent(target, chosen, RESTORE_DCS, {"seq": register["seq"]})
-    click.echo(f"{chosen} is restoring the register; check with `pgregent list`")
+    click.echo(f"{chosen} is restoring the DCS keys; check with `pgregent list`")
 
 
 def _unreachable_members(register: Any, statuses: Statuses) -> list[str]:
@@ -60,7 +60,7 @@ def _unreachable_members(register: Any, statuses: Statuses) -> list[str]:
 def _print_possible_loss(chosen: str, status: Any, unreachable: list[str]) -> None:
     register = status["register"]
     primary = register["primary"]["name"]
-    click.echo(f"register saved on {chosen}: term {register['term']}, primary {primary}")
+    click.echo(f"cluster state saved on {chosen}: term {register['term']}, primary {primary}")
     click.echo(f"the agents have not restored it automatically: {status['dcs']['lost']}")
     if unreachable:
         names = " or ".join(unreachable)

@@ -105,10 +105,7 @@ def _member_with_data(state: State) -> str:
 
 
 def _why_not_created(holder: str) -> str:
-    return (
-        f"not creating a cluster: {holder} already has one, and must restore its register "
-        "in the DCS"
-    )
+    return f"not creating a cluster: {holder} already has one, and must restore its DCS keys"
 
 
 def _create(state: State, register: Register) -> None:

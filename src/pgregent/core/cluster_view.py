@@ -114,7 +114,7 @@ def is_foreign_register(known: Register | None, shown: Register) -> bool:
 
 def _note_register_lost(state: State, shown: int) -> None:
     if not state.register_lost:
-        state.announce("dcs_lost", "the DCS lost data: the register is missing or outdated")
+        state.announce("dcs_lost", "the DCS lost data: the cluster state is missing or outdated")
         state.lost_beat = state.beat + 1
     state.register_lost, state.lost_seq = True, shown
 

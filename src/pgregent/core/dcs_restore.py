@@ -47,7 +47,7 @@ def plan_restore(state: State) -> None:
         state.cas = WriteRegister(state.lost_seq, register)
         state.out.append(state.cas)
     elif not state.restore_blocker:
-        why = "the DCS lost data; the register was restored from the members' copies"
+        why = "the DCS lost data; its keys were restored from the members' copies"
         _write(state, register, why)
 
 
@@ -57,7 +57,7 @@ def restore_by_operator(state: State, seq: int) -> None:
     register = state.register
     if register is None or register.seq != seq or not state.register_lost or state.cas is not None:
         return
-    why = "the DCS lost data; the register was restored by `pgregent dcs restore`"
+    why = "the DCS lost data; its keys were restored by `pgregent dcs restore`"
     newest = max([register.term, *(t.term for t in register.terms)])
     # A primary that is missing may have acknowledged commits alone: its WAL must not be rewound.
     primary, end = state.recent_record(register.primary.name), state.postgres.position
@@ -86,7 +86,7 @@ def _restore_blocker(state: State, register: Register) -> str:
     if state.durable.handing == register.seq:
         return "a switchover was in progress, and its result is unknown: run `pgregent dcs restore`"
     if primary != state.me:
-        return f"waiting for the primary {primary.name} to restore the register"
+        return f"waiting for the agent of primary {primary.name} to write the DCS keys again"
     absent = register.named - _members_confirming_loss(state, register)
     if not register.sync_set.can_elect(absent):
         return ""

@@ -91,7 +91,7 @@ def run_standby(state: State, register: Register) -> None:
                 state.why = "a standby cluster has no primary"
             request(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if state.durable.promoting:
-            state.why = "another member became the primary during this promotion; stopping"
+            state.why = "another member became primary during this promotion; stopping PostgreSQL"
             request(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if restart_if_sessions_fail(state):
             pass

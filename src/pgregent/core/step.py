@@ -124,7 +124,7 @@ def _decide(state: State) -> None:
     plan_accepted_loss(state)
     plan_removal(state)
     if state.register_lost:
-        lost, blocker = "the DCS lost data", state.restore_blocker or "restoring the register"
+        lost, blocker = "the DCS lost data", state.restore_blocker or "restoring the DCS keys"
         state.why = f"{lost}: {blocker}; meanwhile: {state.why}"
     if state.postgres.login_error:
         state.why += f"; the agent cannot log in to PostgreSQL: {state.postgres.login_error}"

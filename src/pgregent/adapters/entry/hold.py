@@ -107,7 +107,7 @@ class Holder:
                     if loop.time() >= deadline:
                         raise HoldTimeout from None
                 client.drop_server()
-            raise ConnectionResetError("the client disconnected while it was held")
+            raise ConnectionResetError("the client disconnected while waiting for a server")
         finally:
             client.scope = None
             loop.remove_reader(client.sock)

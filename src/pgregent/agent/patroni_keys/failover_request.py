@@ -62,7 +62,7 @@ def _is_due(state: State, request: Mapping[str, Any]) -> bool:
     if late < 0 or state.settings.paused:
         return False
     if late > MAX_OVERDUE_S:
-        raise Refused(f"the switchover was scheduled for {value} and is {late:.0f} s overdue")
+        raise Refused(f"the switchover was due at {value} and is {late:.0f} s overdue; dropping it")
     return True
 
 

@@ -37,7 +37,7 @@ class Drill:
             raise web.HTTPBadRequest(reason=f"expected one of {', '.join(FAULTS)} as the fault")
         if not self._node.drill:
             raise Refused(
-                "drills are disabled; set `pgregent.drill: true` in the member's configuration file"
+                "drills are disabled; set `pgregent.drill: true` to allow killing this member"
             )
         if body["started_at"] != run_id(self._node.state):
             raise Refused("the agent or PostgreSQL has restarted in the meantime")

@@ -46,7 +46,7 @@ async def adopt_standalone(config: AgentConfig) -> None:
         # Saved last: once the register is on disk, a repeated command has nothing to do.
         scope.store.save(replace(plan.durable, register=plan.register))
     click.echo(f"{config.name} is the first member of the cluster {config.scope}")
-    click.echo("now start its agent, which restarts PostgreSQL, and then the other members' agents")
+    click.echo("now start this host's agent, which restarts PostgreSQL, and then the others")
 
 
 async def _inspect_data_dir(server: ServerConfig) -> DataDir:
