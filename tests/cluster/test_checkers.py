@@ -35,8 +35,8 @@ def test_rows_in_order(keys: list[int]) -> None:
     ("keys", "anomaly"),
     [
         ([1], "acknowledged and lost"),
-        ([1, 4, 4], "there more than once"),
-        ([1, 4, 2, 2], "there more than once"),
+        ([1, 4, 4], "duplicated"),
+        ([1, 4, 2, 2], "duplicated"),
         ([1, 4, 3], "reported as failed"),
         ([1, 4, 99], "never written: 99"),
     ],

@@ -35,7 +35,7 @@ def without_a_standby(answer: dict[str, Any]) -> None:
         (lambda a: a["members"][1].update(state="crashed"), "n2 is crashed, not streaming"),
         (lambda a: a["members"][2].update(timeline=2), "different timelines"),
         (lambda a: a["register"].update(electing=True), "synchronous standby set is changing"),
-        (without_a_standby, "a standby is not in the synchronous standby set"),
+        (without_a_standby, "waiting until all standbys are synchronous again"),
         (lambda a: a["dcs"].update(ok=False), "the DCS"),
     ],
 )
