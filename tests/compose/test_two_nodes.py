@@ -98,6 +98,6 @@ def test_the_primary_fails(two: Project, number: int, fault: Callable[[str], Und
 def test_the_diverged_member_was_rewound(two: Project) -> None:
     """Not cloned: with the seed's socket in the data directory, pg_rewind would have failed."""
     lines = two("logs", "--no-color", "pg-master", "pg-slave").splitlines()
-    assert any("rejoin" in line and "rewind from" in line for line in lines)
+    assert any("rejoin" in line and "rewinding from" in line for line in lines)
     assert not any("rewind: pg_rewind failed" in line for line in lines)
     assert not any("is unusable; cloning" in line for line in lines)
