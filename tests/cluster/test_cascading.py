@@ -28,7 +28,7 @@ def site(bin_dir: Path) -> Iterator[Site]:
             "failing": {"command": f"sh -c 'echo >>{archive}/asked; false'", "no_params": True},
         }
         found.start("n1").wait_for("/primary")
-        found.start("n2").wait_for("/replica", "n2")
+        found.start("n2").wait_for("/sync", "n2")
         found.start("n3", "n4").wait_for("/health", *found.names)
         yield found
 

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from tests.stories.story import Story
 
 
@@ -92,3 +94,25 @@ def test_the_member_with_the_logical_slots_wins_a_tie() -> None:
     story.run(2.0)
     story["n1"].kill()
     story.primary_is("n3", within=3.0)
+
+
+@pytest.mark.parametrize(("unreachable_for", "donor"), [(1.0, "n2"), (10.0, "n1")])
+def test_a_new_member_waits_briefly_for_the_standby_tagged_clonefrom(
+    unreachable_for: float, donor: str
+) -> None:
+    """The primary's heartbeat may arrive first, and the standby's DCS key may be outdated."""
+    story = Story(clients=False)
+    tagged = story["n2"]
+    assert tagged.agent is not None
+    tagged.settings = tagged.agent.state.settings = replace(tagged.settings, clone_source=True)
+    story.observes("n2", streaming=False)
+    story.run(6.0)
+    story.observes("n2")
+    story.block("peers", "n2", "n3")
+    story.isolate("n2", "dcs")
+    story["n3"].lose_data(state_too=True)
+    story["n3"].start_agent()
+    story.run(unreachable_for)
+    story.heal()
+    story.until("n3 is cloned", lambda: "; cloning from" in story.transcript(), 5.0)
+    assert f"; cloning from {donor}" in story.transcript()

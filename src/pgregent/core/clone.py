@@ -9,6 +9,8 @@ from pgregent.core.upstream import clone_upstream
 
 CLONE_RETRY = 5.0
 """Seconds before a failed base backup is retried."""
+DONOR_WAIT = 2.0
+"""Seconds after its start for which an agent waits to hear from a standby tagged clonefrom."""
 
 
 def ensure_clone(state: State, register: Register) -> bool:
@@ -34,6 +36,14 @@ def clone_donor(state: State, register: Register) -> Incarnation:
         if record is not None and record.clone_source and can_be_upstream(record, register):
             return record.incarnation
     return register.primary
+
+
+def awaits_donor(state: State) -> bool:
+    """Whether a standby tagged clonefrom has yet to send this new agent a heartbeat. Its key in the
+    DCS may be from before it began to stream."""
+    unheard = (peer.record for peer in state.peers.values() if peer.heard_at < state.started_at)
+    is_new = state.now - state.started_at < DONOR_WAIT
+    return is_new and any(record is not None and record.clone_source for record in unheard)
 
 
 def handle_clone_result(state: State, answer: Done | Failed) -> None:

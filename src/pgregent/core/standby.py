@@ -13,7 +13,7 @@ from pgregent.core.cascading import (
     ensure_timeline_verified,
     verify_timeline,
 )
-from pgregent.core.clone import clone_donor, ensure_clone
+from pgregent.core.clone import awaits_donor, clone_donor, ensure_clone
 from pgregent.core.divergence import diverged_at
 from pgregent.core.effects import Checkpoint, Clone, Follow, Rewind, Start, Stop
 from pgregent.core.failover.detection import watch_primary
@@ -437,6 +437,7 @@ def _rewind_or_clone(state: State, register: Register, how: Rejoin, because: str
     else:
         state.why = f"{because}; will {how.value} once {source.name} accepts writes in term {term}"
         ready = can_be_spared(state, register) and primary_serves(state, register)
+        ready = ready and not (how is Rejoin.CLONE and awaits_donor(state))
     if not ready or state.leaving is not None or state.pg is not None:
         return
     before = state.durable
