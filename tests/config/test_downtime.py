@@ -55,6 +55,8 @@ def test_losing_the_dcs_costs_nothing() -> None:
 
 
 def test_an_asynchronous_takeover_waits_for_the_lease() -> None:
-    found = bounds(Pgregent(suspect_after=1, lease=4), Dcs())
-    assert found["primary's host crashes, freezes or is cut off"] == pytest.approx(5.95)
+    fault = "primary's host crashes, freezes or is cut off"
+    assert bounds(Pgregent(lease=4), Dcs())[fault] == pytest.approx(1.8)
+    found = bounds(Pgregent(lease=4, short_lease=False), Dcs())
+    assert found[fault] == pytest.approx(5.95)
     assert found["a standby fails"] == 0

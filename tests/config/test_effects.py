@@ -211,6 +211,8 @@ EFFECTS = {
     "test_silence_is_suspicious_after_suspect_after",
     "pgregent.lease": "stories/test_settings.py::"
     "test_lease_bounds_how_long_a_primary_that_is_cut_off_serves",
+    "pgregent.short_lease": "stories/test_short_lease.py::"
+    "test_short_lease_off_on_one_member_restores_the_full_lease",
     "pgregent.standby_grace": "stories/test_settings.py::"
     "test_standby_grace_is_how_long_a_missing_standby_stays_in_the_rule",
     "pgregent.hold_timeout": "cli/test_hold_timeout.py::"

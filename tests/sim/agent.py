@@ -32,6 +32,7 @@ from pgregent.core.effects import (
     Slots,
     Start,
     Stop,
+    Suspend,
     WriteRegister,
 )
 from pgregent.core.errors import Unavailable
@@ -50,6 +51,7 @@ from pgregent.core.events import (
     PostgresExited,
     Probed,
     RegisterRead,
+    SuspendConfirmed,
     Tick,
 )
 from pgregent.core.heartbeat import serving
@@ -208,6 +210,11 @@ class SimAgent:
                 self._spawn(
                     self.port.set_deadline(number, at),
                     lambda r, e: None if e else self.post(DeadlineConfirmed(at, asked_at)),
+                )
+            case Suspend(at):
+                self._spawn(
+                    self.port.suspend_at(self.node.starts, at),
+                    lambda r, e: None if e else self.post(SuspendConfirmed(effect, r)),
                 )
             case _ if isinstance(effect, PostgresEffect):
                 self._postgres(effect)

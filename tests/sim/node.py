@@ -32,6 +32,23 @@ class Guard:
         self.deadline: float | None = None
         self.heard = 0
         """The last deadline that the guard received from an agent."""
+        self.suspend_at: float | None = None
+        self.suspend_number = 0
+        self.suspended_since: float | None = None
+
+    def set_suspend_at(self, at: float | None) -> float:
+        """Suspend the server from this time on; return the length of a suspension that ends."""
+        node = self.node
+        self.check()
+        self.suspend_at, since = at, self.suspended_since
+        if at is not None:
+            node.world.call((at - node.clock()) / node.clock_rate, self.proc, self.check)
+        if since is None or node.server is None or (at is not None and at <= node.clock()):
+            return 0.0
+        node.say("postgres is resumed")
+        self.suspended_since = None
+        node.world.thaw(node.server.proc)
+        return node.clock() - since
 
     def set_deadline(self, at: float | None) -> None:
         """Stop the server that runs now at this time."""
@@ -41,11 +58,16 @@ class Guard:
             self.node.world.call(after, self.proc, self.check)
 
     def check(self) -> None:
-        """Kill a server whose time has passed."""
+        """Kill or suspend a server whose time has passed."""
         server = self.node.server
         if self.deadline is not None and self.node.clock() >= self.deadline - 1e-9 and server:
             self.deadline = None
             server.die("the lease has expired")
+        due = self.suspend_at is not None and self.node.clock() >= self.suspend_at - 1e-9
+        if due and server and self.suspended_since is None:
+            self.node.say("postgres is suspended")
+            self.suspended_since = self.node.clock()
+            server.proc.frozen += 1
 
 
 class Node:
@@ -61,7 +83,7 @@ class Node:
         self.guard: Guard | None = None
         self.server: Server | None = None
         self.agent: SimAgent | None = None
-        self.starts = self.deadlines = 0
+        self.starts = self.deadlines = self.suspends = 0
         self.paused = False
         self.frozen = False
         self.silent = False
@@ -149,7 +171,7 @@ class Node:
         """The guard reaps it and tells the agent, if there is one."""
         self.server = None
         if self.guard is not None:
-            self.guard.deadline = None
+            self.guard.deadline = self.guard.suspend_at = self.guard.suspended_since = None
             if not server.told:
                 self.world.call(
                     self.world.between(0.0005, REAPED), self.guard.proc, self._reaped, why

@@ -180,7 +180,10 @@ class Port:
             yield self.world.between(0.0005, 0.005)
             server = self.node.server
             if server is not None and not immediate and server.state is not PgState.STARTING:
-                yield server.shut_down()
+                while server.alive and server.proc.frozen:
+                    yield POLL
+                if server.alive:
+                    yield server.shut_down()
             elif server is not None:
                 server.die("killed by its guard")
             # The guard tells of the exit before it answers.
@@ -199,6 +202,20 @@ class Port:
         if order > self.node.guard.heard:  # What is sent through a socket keeps its order.
             self.node.guard.heard = order
             self.node.guard.set_deadline(at)
+
+    def suspend_at(self, start: int, at: float | None) -> Work:
+        self.node.suspends += 1
+        number = self.node.suspends
+        yield self.world.between(0.0002, 0.002)
+        server, guard = self.node.server, self.node.guard
+        if server is None and at is None:
+            return 0.0
+        if server is None or server.number != start or guard is None:
+            raise Unavailable("guard", "another server runs")
+        if number < guard.suspend_number:  # What is sent through a socket keeps its order.
+            return 0.0
+        guard.suspend_number = number
+        return guard.set_suspend_at(at)
 
     # --- a running standby ---------------------------------------------------------------------
 
@@ -327,7 +344,8 @@ class Port:
             raise Unavailable("postgres", f"a new session works under {server.names_text!r}")
         yield self.world.between(0.0, 0.005)
         done = Signal()
-        if not server.alive or not server.commit(self.node.checker.new_write(), done.fire):
+        runs = server.alive and not server.proc.frozen
+        if not runs or not server.commit(self.node.checker.new_write(), done.fire):
             raise Unavailable("postgres", "not a primary")
         until = self.world.now + 10.0
         while not done.fired:

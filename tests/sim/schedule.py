@@ -186,6 +186,7 @@ class Schedule:
             "suspect_after": tape.choose("suspect_after", 1.0, 0.7),
             "use_pg_rewind": tape.choose("use_pg_rewind", True, True, False),
         }
+        settings["short_lease"] = tape.choose("short_lease", True, True, True, False)
         if follows:
             # A rewound member whose source has failed over meanwhile is cloned only after this.
             settings["primary_start_timeout"] = HEAL_LIMIT / 2

@@ -41,7 +41,7 @@ def lag(story: Story, name: str, records: int = 20) -> None:
 
 
 def test_a_host_crash_fails_over_after_the_lease() -> None:
-    story = Story(3, synchronous=False, lease=2.0)
+    story = Story(3, synchronous=False, lease=2.0, short_lease=False)
     assert story.rule() == "asynchronous replication to n2, n3"
     story["n1"].kill(silently=True)
     took = story.until("n2 or n3 serves", lambda: story.serves("n2") or story.serves("n3"), 6.0)
@@ -109,7 +109,7 @@ def test_the_wal_of_an_earlier_primary_hides_no_lag() -> None:
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_reading_the_election_does_not_renew_the_primarys_lease(seed: int) -> None:
     """n1 is cut off from its peers, and also from the DCS once it has read about the election."""
-    story = Story(3, seed=seed, synchronous=False, lease=5.0)
+    story = Story(3, seed=seed, synchronous=False, lease=5.0, short_lease=False)
     story.isolate("n1")
     story.run(4.2)
     story.world.net.blocked -= {("dcs", "n1", "dcs"), ("dcs", "dcs", "n1")}

@@ -25,6 +25,7 @@ from pgregent.core.effects import (
     Slots,
     Start,
     Stop,
+    Suspend,
 )
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import (
@@ -36,6 +37,7 @@ from pgregent.core.events import (
     Probed,
     Promoted,
     Sealed,
+    SuspendConfirmed,
 )
 from pgregent.core.synchronous_standbys import placeholder_names, synchronous_standby_names
 from pgregent.core.types import Incarnation, Record, SyncSet
@@ -72,14 +74,16 @@ class Executor:
         self._others: set[asyncio.Task[None]] = set()
 
     def start(
-        self, effect: PostgresEffect | Barrier | PrepareClone | Slots | Deadline | Probe
+        self, effect: PostgresEffect | Barrier | PrepareClone | Slots | Deadline | Suspend | Probe
     ) -> None:
-        """Start an effect. If Slots or Deadline fails, the core requests it again."""
+        """Start an effect. If Slots, Deadline or Suspend fails, the core requests it again."""
         match effect:
             case Slots():
                 spawn(self._others, self._update_slots(effect))
             case Deadline(at):
                 spawn(self._others, self._set_deadline(at))
+            case Suspend():
+                spawn(self._others, self._suspend(effect))
             case Probe():
                 spawn(self._others, self._probe(effect))
             case _:
@@ -215,6 +219,15 @@ class Executor:
             log.warning(
                 "could not extend the primary's lease, so it may be stopped soon: %s", error
             )
+
+    async def _suspend(self, effect: Suspend) -> None:
+        try:
+            suspended_for = await self._server.suspend_at(effect.at)
+        except Exception as error:
+            log.warning("could not renew the primary's short lease: %s", error)
+            return
+        if suspended_for is not None:
+            self._post(SuspendConfirmed(effect, suspended_for))
 
     async def _probe(self, effect: Probe) -> None:
         asked_at = self._clock.now()

@@ -142,6 +142,8 @@ def build_settings(config: AgentConfig, dynamic: Dcs) -> Settings:
         name=config.name,
         suspect_after=own.suspect_after,
         lease=own.lease,
+        # A watchdog protects against a hanging guard, but only at the end of the full lease.
+        short_lease=own.short_lease and config.watchdog.mode != "required",
         standby_grace=own.standby_grace,
         synchronous_node_count=count,
         minimum_k=1 if dynamic.synchronous_mode_strict and synchronous else 0,

@@ -135,6 +135,9 @@ def _own(node: Node) -> Iterator[Metric]:
     yield "pgregent_up", "gauge", "1 if the agent's main loop is running.", node.alive
     yield "pgregent_serving", "gauge", "1 if this member accepts writes.", node.serving
     yield "pgregent_authority_seconds", "gauge", "Seconds left on the primary's lease.", left
+    holders = len(state.published.short_lease_for) if state.published else 0
+    help_text = "Standbys that could replace this asynchronous primary after its short lease."
+    yield "pgregent_short_lease_standbys", "gauge", help_text, holders
     yield "pgregent_dcs_up", "gauge", "1 if the last DCS request succeeded.", state.dcs_ok
     if register is None:
         return

@@ -5,10 +5,12 @@ from dataclasses import dataclass
 
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import Pgregent
-from pgregent.core.failover.asynchronous import DRIFT, GUARD_TIME
+from pgregent.core.failover.asynchronous import GUARD_TIME
 from pgregent.core.failover.election import STUCK_LIMIT
 from pgregent.core.health import FAULT_LIMIT
+from pgregent.core.lease import DRIFT
 from pgregent.core.primary import FAILOVER_WAIT, UNANSWERED_LIMIT
+from pgregent.core.state import MIN_SHORT_LEASE
 
 PROBE_S = 0.2
 """Seconds to probe a server that has closed its connections."""
@@ -101,6 +103,15 @@ def estimate_downtime(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
 def _asynchronous(own: Pgregent) -> tuple[Downtime, ...]:
     """Return the downtime with asynchronous replication. To prevent split brain, a failover waits
     until the old primary is known to have stopped."""
+    silence = own.suspect_after
+    if own.short_lease:
+        seconds = max(MIN_SHORT_LEASE, silence)
+        lease = lost = f"max(suspect_after, {MIN_SHORT_LEASE:g} s) + {GUARD_TIME:g} s"
+        silence = 0.0
+    else:
+        seconds, lease = own.lease, f"lease {own.lease:g} s"
+        lost = f"suspect_after {silence:g} s + {lease}"
+    stopped_after = seconds * DRIFT + GUARD_TIME
     return (
         Downtime(
             "primary's PostgreSQL crashes, its agent still runs",
@@ -109,23 +120,22 @@ def _asynchronous(own: Pgregent) -> tuple[Downtime, ...]:
         ),
         Downtime(
             "primary's host crashes, freezes or is cut off",
-            f"suspect_after {own.suspect_after:g} s + lease {own.lease:g} s + takeover",
-            own.suspect_after + own.lease * DRIFT + GUARD_TIME + TAKEOVER_S,
+            f"{lost} + takeover",
+            silence + stopped_after + TAKEOVER_S,
         ),
-        _disk_hang(own, asynchronous=True),
+        _disk_hang(own, f" + {lease}", stopped_after),
         Downtime("a standby fails", "commits do not wait for standbys", 0),
         _SWITCHOVER,
         Downtime("DCS is unavailable", "writes continue while all standbys respond", 0),
     )
 
 
-def _disk_hang(own: Pgregent, *, asynchronous: bool = False) -> Downtime:
+def _disk_hang(own: Pgregent, lease: str = "", lease_seconds: float = 0.0) -> Downtime:
     limit = DISK_PROBE_S + FAULT_LIMIT * max(1.0, own.suspect_after)
-    lease = f" + lease {own.lease:g} s" if asynchronous else ""
     return Downtime(
         "primary's disk hangs",
         f"probe {DISK_PROBE_S:g} s + {FAULT_LIMIT:g} × max(suspect_after, 1 s){lease} + takeover",
-        limit + (own.lease * DRIFT + GUARD_TIME if asynchronous else 0) + TAKEOVER_S,
+        limit + lease_seconds + TAKEOVER_S,
     )
 
 

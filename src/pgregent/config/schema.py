@@ -396,6 +396,12 @@ class Pgregent(Section):
         description="seconds that a primary may keep serving without contact to its standbys or "
         "the DCS (prevents split brain); must exceed suspect_after",
     )
+    short_lease: Annotated[Flag, RELOADED] = Field(
+        default=True,
+        description="in asynchronous mode, suspend a primary that has lost contact for "
+        "suspect_after (at least 1 s), so that a failover need not wait for `lease`; off on any "
+        "member, or a required watchdog, turns it off for the cluster",
+    )
     standby_grace: Annotated[float, seconds(0, 86400), RELOADED] = Field(
         default=5.0,
         description="seconds that an absent standby stays in synchronous_standby_names while "

@@ -31,11 +31,24 @@ def awaited_term(state: State) -> int:
     return register.term if awaited else 0
 
 
+def may_be_suspended(state: State) -> bool:
+    """Whether an asynchronous primary has lost only its agent: its PostgreSQL has responded since
+    the last heartbeat. If that server falls silent too, its short lease has probably expired."""
+    register = state.register
+    if register is None or not register.rules or register.electing or state.is_primary:
+        return False
+    peer = state.peer(register.primary.name)
+    in_use = register.sync_set.asynchronous and state.settings.short_lease
+    return in_use and peer.probed_ok_at > peer.heard_at
+
+
 def suspicion_timeouts(state: State) -> tuple[float, float]:
     """The seconds after which a primary is suspected: without any response from its agent or its
     PostgreSQL; and without a heartbeat from its agent."""
     if awaited_term(state):
         return max(ANSWER_LIMIT, state.settings.suspect_after), AGENT_RESTART_LIMIT
+    if may_be_suspended(state):
+        return state.settings.lease, state.settings.lease
     return state.settings.suspect_after, state.settings.lease
 
 

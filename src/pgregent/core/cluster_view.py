@@ -2,12 +2,13 @@
 
 from dataclasses import replace
 
-from pgregent.core.agent_restart import awaited_term
+from pgregent.core.agent_restart import awaited_term, may_be_suspended
 from pgregent.core.cascading import streams_from_primary
 from pgregent.core.events import CasAnswer, PeerClosed, Probed
 from pgregent.core.failover.asynchronous import note_reported_wal_ends
 from pgregent.core.operations.removal import forget_removed
 from pgregent.core.rejoin import MAX_TERMS
+from pgregent.core.short_lease import note_promise
 from pgregent.core.state import Peer, State
 from pgregent.core.types import PgState, Record, Register, Stage
 from pgregent.core.wal_high_water import note_high_water
@@ -236,6 +237,7 @@ def handle_peer_record(state: State, record: Record) -> None:
         state.served_at = state.now
     sent = state.sent_at.get(record.heard.get(state.me.name, -1))
     if sent is not None and record.grant:
+        note_promise(state, peer, record, sent)
         if peer.granted_term != record.grant:
             peer.granted_at, peer.awaited_at = sent, float("-inf")
         if record.awaits == record.grant:
@@ -243,8 +245,11 @@ def handle_peer_record(state: State, record: Record) -> None:
         peer.granted_at, peer.granted_term = max(peer.granted_at, sent), record.grant
 
 
-def _receives_wal(state: State) -> bool:
-    return state.register is not None and streams_from_primary(state, state.register)
+def _is_silence_harmless(state: State) -> bool:
+    """Whether an unanswered probe is no evidence against the primary: WAL still comes from it, or
+    only its agent is away."""
+    receives_wal = state.register is not None and streams_from_primary(state, state.register)
+    return receives_wal or bool(awaited_term(state)) or may_be_suspended(state)
 
 
 def handle_peer_evidence(state: State, event: PeerClosed | Probed) -> None:
@@ -258,8 +263,7 @@ def handle_peer_evidence(state: State, event: PeerClosed | Probed) -> None:
             if answered:
                 peer.probed_ok_at = asked_at
                 _note_serving_without_agent(state, peer, asked_at)
-            elif refused or not (_receives_wal(state) or awaited_term(state)):
-                # Mere slowness is no evidence against a server that WAL still comes from.
+            elif refused or not _is_silence_harmless(state):
                 peer.probed_bad_at = asked_at
 
 

@@ -203,6 +203,16 @@ class Deadline:
 
 
 @dataclass(frozen=True, slots=True)
+class Suspend:
+    """Have the guard suspend PostgreSQL from `at` on (None: never), and let it run until then.
+    Answer: SuspendConfirmed, unless the guard is of an older release. `number` distinguishes it
+    from an earlier effect with the same time."""
+
+    at: float | None
+    number: int
+
+
+@dataclass(frozen=True, slots=True)
 class Publish:
     """Send the record to every peer."""
 
@@ -273,6 +283,7 @@ Effect = (
     | Slots
     | Probe
     | Deadline
+    | Suspend
     | Publish
     | PutMember
     | RemoveMember

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from pgregent.core.effects import Barrier, PostgresEffect, PrepareClone, WriteRegister
+from pgregent.core.effects import Barrier, PostgresEffect, PrepareClone, Suspend, WriteRegister
 from pgregent.core.types import Position, Postgres, Record, Register
 
 
@@ -77,6 +77,15 @@ class DeadlineConfirmed:
 
     at: float | None
     asked_at: float
+
+
+@dataclass(frozen=True, slots=True)
+class SuspendConfirmed:
+    """Answer to Suspend. If it has resumed the server, `suspended_for` is the length of that
+    suspension."""
+
+    effect: Suspend
+    suspended_for: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -214,6 +223,7 @@ Event = (
     | PeerClosed
     | Probed
     | DeadlineConfirmed
+    | SuspendConfirmed
     | Observed
     | PostgresExited
     | Done

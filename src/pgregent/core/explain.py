@@ -113,7 +113,9 @@ def explain_failures(state: State, own: Record) -> dict[str, str]:
             if _is_durability_reduced(state, own):
                 lost = "but a setting allows commits to be lost: see the warnings"
             if register.sync_set.asynchronous:
-                lost = f"after {register.sync_set.lease:.0f} s, and the last commits could be lost"
+                primary = all_records(state, own)[name]
+                lease = primary.short_lease or register.sync_set.lease
+                lost = f"after {lease:.0f} s, and the last commits could be lost"
             found[name] = (
                 f"{' or '.join(able)} would take over, {lost}"
                 if able

@@ -50,7 +50,7 @@ def serving(state: State) -> bool:
 
 def record_of(state: State) -> Record:
     """This member's record as it is now (without a heartbeat of its own)."""
-    settings, postgres = state.settings, state.postgres
+    settings, postgres, short_lease = state.settings, state.postgres, state.server.short_lease
     heard = {
         name: peer.record.beat
         for name, peer in state.peers.items()
@@ -108,6 +108,9 @@ def record_of(state: State) -> Record:
         flushed_lsn=postgres.flushed_lsn,
         promotion_steps=postgres.promotion_steps,
         restarts=_starts_after_planned_stop(state),
+        knows_short_lease=settings.short_lease,
+        short_lease=short_lease.seconds if short_lease.holders else 0.0,
+        short_lease_for=short_lease.holders,
     )
 
 
@@ -207,6 +210,8 @@ def _is_equivalent(stored: Record | None, record: Record) -> bool:
         why=record.why,
         problems=record.problems,
         stalled=record.stalled,
+        short_lease=record.short_lease,
+        short_lease_for=record.short_lease_for,
     )
 
 

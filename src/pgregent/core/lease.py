@@ -2,8 +2,10 @@
 
 from pgregent.core.effects import Deadline, Promote, Start
 from pgregent.core.state import State
-from pgregent.core.types import PgState, Register
+from pgregent.core.types import Incarnation, PgState, Register
 
+DRIFT = 1.05
+"""An upper bound for the ratio of two machines' clock speeds."""
 DEADLINE_STEP = 0.25
 DEADLINE_EVERY = 1.0
 """Seconds. The guard gets a new deadline once it has moved by DEADLINE_STEP. It gets the same one
@@ -36,7 +38,7 @@ def lease_end(state: State) -> float | None:
     # In asynchronous mode others rely on the lease, so a read that shows an election renews none.
     relied_on = any(sync_set.asynchronous for sync_set in register.rules)
     read_at = state.confirmed_at if relied_on else state.read_at
-    return max(read_at, _granted_at(state, register)) + _lease_duration(state, register)
+    return max(read_at, _renewed_by_standbys_at(state, register)) + _lease_duration(state, register)
 
 
 def _lease_duration(state: State, register: Register) -> float:
@@ -58,24 +60,31 @@ def guard_deadline(state: State) -> float | None:
         return until
     if register.sync_set.asynchronous:
         return until
-    awaited = _granted_at(state, register, awaited=True)
+    awaited = _renewed_by_standbys_at(state, register, awaited=True)
     return max(until, awaited + AGENT_RESTART_LIMIT)
 
 
-def _granted_at(state: State, register: Register, *, awaited: bool = False) -> float:
+def _renewed_by_standbys_at(state: State, register: Register, *, awaited: bool = False) -> float:
     sync_set = register.sync_set
     needed = len(sync_set.members) if sync_set.asynchronous else sync_set.k
     if needed == 0 or sync_set.writer != state.me:
         return float("-inf")
-    granted: list[float] = []
-    for member in sync_set.members:
-        peer = state.peers.get(member.name)
-        if peer is None or peer.record is None or peer.record.incarnation != member:
-            continue
-        if peer.granted_term == register.term:
-            granted.append(peer.awaited_at if awaited else peer.granted_at)
-    granted.sort(reverse=True)
+    times = (granted_at(state, register, m, awaited=awaited) for m in sync_set.members)
+    granted = sorted(times, reverse=True)
     return granted[needed - 1] if len(granted) >= needed else float("-inf")
+
+
+def granted_at(
+    state: State, register: Register, member: Incarnation, *, awaited: bool = False
+) -> float:
+    """When this primary sent the newest heartbeat that `member` has granted; with `awaited`, the
+    newest that announced a restart of the agent."""
+    peer = state.peers.get(member.name)
+    if peer is None or peer.record is None or peer.record.incarnation != member:
+        return float("-inf")
+    if peer.granted_term != register.term:
+        return float("-inf")
+    return peer.awaited_at if awaited else peer.granted_at
 
 
 def has_lease(state: State) -> bool:

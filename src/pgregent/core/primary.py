@@ -38,6 +38,7 @@ from pgregent.core.requests import (
     restart_if_sessions_fail,
     write_register,
 )
+from pgregent.core.short_lease import has_short_lease_expired, is_suspended
 from pgregent.core.slots import maintain_slots
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import (
@@ -173,6 +174,11 @@ def _run_primary(state: State, register: Register) -> None:
             state.why = (
                 "the lease has expired: this primary reaches neither the DCS nor its standbys, "
                 "and is being stopped"
+            )
+        elif has_short_lease_expired(state):
+            state.why = (
+                "the short lease has expired: PostgreSQL is suspended until all standbys respond, "
+                "or the DCS accepts a write"
             )
     for member in sync_set.members:
         if state.peer(member.name).closed:
@@ -446,7 +452,7 @@ def _plan_during_election(state: State, register: Register) -> None:
         state.why = "this primary is healthy: cancelling the election that was started against it"
         if state.server.applied is None:
             _apply(state, register)
-        elif postgres.answered_at > state.register_seen_at:
+        elif postgres.answered_at > state.register_seen_at or is_suspended(state):
             # Another barrier re-arms it, and shows that acknowledgements still come.
             state.reclaim_armed, state.reclaim_round = False, register.round
             state.server.confirmed = state.server.barrier = None

@@ -8,6 +8,7 @@ from pgregent.core.effects import (
     Effect,
     PostgresEffect,
     PrepareClone,
+    Suspend,
     WriteRegister,
 )
 from pgregent.core.events import Promoted
@@ -38,6 +39,49 @@ from pgregent.core.types import (
 BEATS_PER_RUN = 1 << 32
 DCS_RECORD_TTL = 1.5
 """Seconds for which a member's record from the DCS counts as current."""
+MIN_SHORT_LEASE = 1.0
+"""Seconds. Ten heartbeats a second could not keep a shorter lease renewed."""
+
+
+@dataclass(frozen=True, slots=True)
+class Promise:
+    """A primary's promise of a short lease of `seconds`. It holds for an election that replaces
+    register `seq`, and that this member sees by `until`."""
+
+    seq: int
+    seconds: float
+    until: float
+
+
+@dataclass(slots=True)
+class ShortLease:
+    """The short lease of this primary; see core/short_lease.py."""
+
+    seconds: float = MIN_SHORT_LEASE
+    seq: int = 0
+    promised_at: dict[Incarnation, float] = field(default_factory=dict[Incarnation, float])
+    """When each standby may last have got a promise under register `seq`."""
+    holders: tuple[str, ...] = ()
+    """The ids of the standbys that the next heartbeat makes a promise to."""
+    suspend_at: float | None = None
+    """The time that the guard was last sent; None: never; -inf: an earlier agent may have sent
+    one."""
+    pending: Suspend | None = None
+    """The last command, until the guard has confirmed it."""
+    confirmed: bool = False
+    """Whether the guard certainly has a time."""
+    sent_at: float = float("-inf")
+    revoked_at: float = float("-inf")
+    resumed_at: float = float("-inf")
+
+    @classmethod
+    def inherited(cls, durable: Durable, now: float) -> "ShortLease":
+        """The short lease of a new agent, whose predecessor may have made any promise."""
+        lease, register = cls(suspend_at=float("-inf")), durable.register
+        if register is not None and register.rules and register.primary == durable.incarnation:
+            members = register.sync_set.members if register.sync_set.asynchronous else ()
+            lease.seq, lease.promised_at = register.seq, dict.fromkeys(members, now)
+        return lease
 
 
 @dataclass(slots=True)
@@ -59,6 +103,7 @@ class Peer:
     probe_asked_at: float = float("-inf")
     granted_at: float = float("-inf")
     granted_term: int = 0
+    promise: Promise | None = None
     agent_restarts: int = 0
     """The term in which the peer's agent announced its restart; 0 if it did not, or if the next
     agent has been heard over the channel."""
@@ -129,6 +174,7 @@ class ServerRun:
     """The newest seq that a CAS of this agent produced during this run."""
     confirmed_deadline: float | None = None
     """The last deadline that the guard has confirmed."""
+    short_lease: ShortLease = field(default_factory=ShortLease)
     vote: Vote | None = None
     archive_read: bool = False
     """Whether the Seal behind the vote first took all WAL from the upstream cluster's archive."""
@@ -218,6 +264,7 @@ class State:
     """How many observations in a row showed names other than those of the applied sync set."""
     names_were_empty: bool = True
     barriers: int = 0
+    suspends: int = 0
     fenced_on: int = -1
     """The other timeline on which this primary's server was found running, and was stopped."""
     restarted: bool = False
@@ -326,6 +373,7 @@ class State:
         # An earlier agent may have had the server take WAL from another voter.
         electing = durable.register is not None and durable.register.electing
         server = ServerRun(requested_term=durable.told, catching_up=electing)
+        server.short_lease = ShortLease.inherited(durable, now)
         state = cls(settings, durable, started_at=now, now=now, beat=beat, server=server)
         if electing:
             state.register_seen_at = now
@@ -416,7 +464,8 @@ class State:
     @property
     def observing_since(self) -> float:
         """Since when this agent could have received a response from its server."""
-        return max(self.started_at, self.exited_at, self.awake_since)
+        resumed_at = self.server.short_lease.resumed_at
+        return max(self.started_at, self.exited_at, self.awake_since, resumed_at)
 
     @property
     def running(self) -> bool:

@@ -50,6 +50,7 @@ from pgregent.core.events import (
     Restart,
     RestartAgent,
     RestoreDcs,
+    SuspendConfirmed,
     Switchover,
     Tick,
 )
@@ -67,6 +68,7 @@ from pgregent.core.operations.switchover import (
 )
 from pgregent.core.primary import plan_primary
 from pgregent.core.problems import note_problems
+from pgregent.core.short_lease import handle_suspend_confirmed, is_suspended, renew_short_lease
 from pgregent.core.standby import plan_standby
 from pgregent.core.standby_cluster import STAYS_STOPPED, plan_demotion, plan_standby_cluster
 from pgregent.core.state import State
@@ -89,6 +91,7 @@ def step(state: State, event: Event, now: float, epoch: float = 0.0) -> list[Eff
     _note_standby(state)
     if not state.exiting:
         _decide(state)
+    renew_short_lease(state)
     set_deadline(state)
     publish(state)
     plan_agent_restart(state)
@@ -158,6 +161,8 @@ def _apply_event(state: State, event: Event) -> None:
         case DeadlineConfirmed(at, asked_at):
             if asked_at >= max(state.exited_at, state.server_started_at):
                 state.server.confirmed_deadline = at
+        case SuspendConfirmed():
+            handle_suspend_confirmed(state, event)
         case Observed(postgres, effects_done):
             _apply_observation(state, postgres, effects_done)
         case PostgresExited(why, data_at_fault):
@@ -217,6 +222,9 @@ def _apply_observation(state: State, postgres: Postgres, effects_done: int) -> N
     if effects_done != state.effects_done or isinstance(
         state.pg, Start | Stop | Initdb | Rewind | Clone | Promote | Seal | CatchUp | CompleteWal
     ):
+        return
+    falls_silent = postgres.state is PgState.UNKNOWN and state.postgres.state is PgState.PRIMARY
+    if falls_silent and is_suspended(state):
         return
     was_running = state.running
     if was_running and postgres.state in (PgState.STOPPED, PgState.ABSENT):

@@ -458,6 +458,11 @@ class Record:
     """See Postgres."""
     restarts: bool = False
     """Whether this primary is starting its server after a planned stop."""
+    knows_short_lease: bool = False
+    """Whether its release has the short lease, and its settings allow it."""
+    short_lease: float = 0.0
+    short_lease_for: tuple[str, ...] = ()
+    """The seconds of this primary's short lease, and the ids of the standbys it promises that."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -467,6 +472,7 @@ class Settings:
     name: str
     suspect_after: float = 1.0
     lease: float = 5.0
+    short_lease: bool = True
     standby_grace: float = 5.0
     synchronous_node_count: int = 1
     minimum_k: int = 0

@@ -240,6 +240,11 @@ class PostgresServer(Protocol):
         """Have the guard stop the server that runs now at `at` (CLOCK_BOOTTIME; None: never)."""
         ...
 
+    async def suspend_at(self, at: float | None) -> float | None:
+        """Have the guard suspend the server that runs now from `at` on (None: never). Return the
+        seconds of the suspension that this ends, or 0; None if the guard cannot suspend it."""
+        ...
+
     async def probe(self, host: str, port: int) -> Answer:
         """Tell how another member's server answers a new connection within 200 ms."""
         ...

@@ -223,6 +223,9 @@ class LocalServer:
     async def set_deadline(self, at: float | None) -> None:
         await self._supervisor.set_deadline(at)
 
+    async def suspend_at(self, at: float | None) -> float | None:
+        return await self._supervisor.suspend_at(at)
+
     async def quit(self) -> None:
         self._supervisor.closing = True
         await (await self._supervisor.connect()).quit()

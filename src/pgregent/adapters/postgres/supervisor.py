@@ -217,6 +217,13 @@ class Supervisor:
         if self._observer.postmaster is not None:
             await guard.set_deadline(self._start_number, self.watchdog.guard_deadline(at))
 
+    async def suspend_at(self, at: float | None) -> float | None:
+        """See ports.postgres.PostgresServer."""
+        guard = await self.connect()
+        if guard.can_suspend and self._observer.postmaster is not None:
+            return await guard.suspend_at(self._start_number, at)
+        return 0.0 if at is None else None
+
     async def close(self) -> None:
         """Disconnect from the guard, which keeps running."""
         if self._guard is not None:

@@ -4,20 +4,23 @@ Seals do not stop an asynchronous primary: it may keep acknowledging commits tha
 member that lacks commits is promoted only after the old primary's lease has expired. That lease is
 renewed by the DCS, or by all members of its sync set together, and a member that has voted no
 longer renews it (tests/model/lease.py). If the old primary's agent responds, the members wait
-for its vote instead, and nothing is lost.
+for its vote instead, and nothing is lost. The short lease (core/short_lease.py) usually ends the
+wait much earlier.
 """
 
 from collections.abc import Mapping
 from dataclasses import replace
 
+from pgregent.core.lease import DRIFT
 from pgregent.core.requests import probe
+from pgregent.core.short_lease import promised_suspension
 from pgregent.core.state import State
 from pgregent.core.types import Incarnation, PgState, Record, Register, Stage, SyncSet, Vote
 
-DRIFT = 1.05
-"""An upper bound for the ratio of two machines' clock speeds."""
 GUARD_TIME = 0.25
-"""Seconds within which a guard has killed every process of a server whose lease has expired."""
+"""Seconds within which a guard has killed or suspended every process of a server."""
+PROBE_AGE = 0.5
+"""Seconds before the end of a lease from which a failed probe shows that the server is down."""
 VOTE_LIMIT = 20.0
 """Seconds for which the members wait for a former primary that answers, but does not start."""
 DISK_VOTE_LIMIT = 5.0
@@ -84,7 +87,7 @@ def required_sync_sets(
         )
     if began == float("inf"):
         return register, ""
-    if why := _why_wait_for_primary(state, lost, max(began, state.register_seen_at)):
+    if why := _why_wait_for_primary(state, register, lost, max(began, state.register_seen_at)):
         return register, why
     behind = missing_wal_bytes(state, register, cast)
     if behind > state.settings.maximum_lag:
@@ -126,7 +129,9 @@ def _voted_at(state: State, sync_set: SyncSet, cast: Mapping[Incarnation, Vote])
     return min(times, default=float("inf"))
 
 
-def _why_wait_for_primary(state: State, lost: tuple[SyncSet, ...], began: float) -> str:
+def _why_wait_for_primary(
+    state: State, register: Register, lost: tuple[SyncSet, ...], began: float
+) -> str:
     """Why a primary of these sync sets may still acknowledge commits, or is to be waited for; empty
     if neither is so."""
     for writer in (sync_set.writer for sync_set in lost):
@@ -139,13 +144,16 @@ def _why_wait_for_primary(state: State, lost: tuple[SyncSet, ...], began: float)
         limit = state.settings.primary_start_timeout if recovers else VOTE_LIMIT
         if state.now - began < limit:
             return f"waiting for the vote of {writer.name}, which has all commits"
-    over = began + max(sync_set.lease for sync_set in lost) * DRIFT + GUARD_TIME
+    over = began + max(sync_set.lease for sync_set in lost) * DRIFT
+    over = min(over, promised_suspension(state, register)) + GUARD_TIME
+    probes = (why for r in lost if (why := _probe_old_primary(state, r.writer, over)))
+    why = next(probes, "") if state.now >= over - PROBE_AGE else ""
     if state.now < over:
         return (
             f"waiting for the lease of {_names(lost)} to expire, to prevent split brain "
             "(asynchronous replication)"
         )
-    return next((why for r in lost if (why := _probe_old_primary(state, r.writer, over))), "")
+    return why
 
 
 def _probe_old_primary(state: State, writer: Incarnation, over: float) -> str:
@@ -155,14 +163,14 @@ def _probe_old_primary(state: State, writer: Incarnation, over: float) -> str:
     if record is not None and record.incarnation != writer:
         return ""
     probe(state, writer.name)
-    if max(peer.probed_ok_at, peer.probed_bad_at) < over:
+    if peer.probed_bad_at >= max(over - PROBE_AGE, peer.probed_ok_at):
+        return ""
+    if peer.probed_ok_at < over:
         return f"checking whether PostgreSQL still runs on {writer.name}"
-    if peer.probed_ok_at > peer.probed_bad_at:
-        return (
-            f"failover is blocked: PostgreSQL still runs on the old primary {writer.name}; stop "
-            "it, or start its agent"
-        )
-    return ""
+    return (
+        f"failover is blocked: PostgreSQL still runs on the old primary {writer.name}; stop it, "
+        "or start its agent"
+    )
 
 
 def _names(lost: tuple[SyncSet, ...]) -> str:

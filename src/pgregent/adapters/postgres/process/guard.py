@@ -1,4 +1,5 @@
 """The guard: the process that owns one PostgreSQL server and kills it at the agent's deadline.
+Before that, it can suspend the server with SIGSTOP, which keeps the sessions.
 
 Run as a script (`python -I -S guard.py --state-dir DIR --data-dir DATA [--user NAME]`); it imports
 nothing of pgregent. The guard is the postmaster's parent and a subreaper, so every orphan of the
@@ -106,20 +107,19 @@ def count_descendants() -> int:
     return len(seen)
 
 
-def kill_descendants() -> None:
-    # Parents first, and their children are read after the kill: a killed parent reaps no child, so
-    # no pid that is read here can belong to a new process by then.
+def signal_descendants(number: int) -> None:
+    # Parents first, and their children are read after the signal: a killed or stopped parent forks
+    # and reaps no child, so no process is missed, and no pid that is read here can belong to a new
+    # process by then. Reading is the slow part, so a whole generation is signalled before it.
     seen: set[int] = set()
-    queue = children(os.getpid())
-    while queue:
-        pid = queue.pop(0)
-        if pid in seen:
-            continue
-        seen.add(pid)
-        # The process is gone, or the guard may not kill it and will never report "empty".
-        with contextlib.suppress(OSError):
-            os.kill(pid, signal.SIGKILL)
-        queue += children(pid)
+    generation = set(children(os.getpid()))
+    while generation:
+        for pid in generation:
+            # The process is gone, or the guard may not kill it and will never report "empty".
+            with contextlib.suppress(OSError):
+                os.kill(pid, number)
+        seen |= generation
+        generation = {child for pid in generation for child in children(pid)} - seen
 
 
 def ignore_signal(number: int, frame: object) -> None:
@@ -314,6 +314,8 @@ class Guard:
         self.sweep_at = 0.0
         self.sweep_delay_s = SWEEP_FIRST_S
         self.deadline: float | None = None
+        self.suspend_at: float | None = None
+        self.suspended_since: float | None = None
         self.device: tuple[str, int] | None = None  # what Watchdog gets while there is a deadline
         self.watchdog: Watchdog | None = None
         self.stop_by: float | None = None
@@ -352,7 +354,9 @@ class Guard:
         now = boottime()
         due = [self.sweep_at] if self.killing else []
         if not self.killing:
-            due += [at for at in (self.deadline, self.stop_by) if at is not None]
+            due += [
+                at for at in (self.deadline, self.next_suspend(), self.stop_by) if at is not None
+            ]
         if due:
             return max(0.0, min(*due, now + WAKE_AT_LEAST_S) - now)
         if self.empty and not self.connections:
@@ -373,6 +377,8 @@ class Guard:
             self.broadcast("deadline", deadline=self.deadline)
         elif self.stop_by is not None and now >= self.stop_by:
             self.kill_all("stop timeout")
+        elif (suspend_at := self.next_suspend()) is not None and now >= suspend_at:
+            self.suspend()
         if self.connections or not self.empty:
             self.idle_since = now
         elif now >= self.idle_since + IDLE_QUIT_S:
@@ -455,7 +461,7 @@ class Guard:
 
     def on_empty(self) -> None:
         self.empty, self.killing = True, False
-        self.stop_by = None
+        self.stop_by = self.suspend_at = self.suspended_since = None
         self.set_deadline(None)
         self.broadcast("empty")
         self.answer_stopping()
@@ -474,9 +480,26 @@ class Guard:
         self.sweep()
 
     def sweep(self) -> None:
-        kill_descendants()
+        signal_descendants(signal.SIGKILL)
         self.sweep_at = boottime() + self.sweep_delay_s
         self.sweep_delay_s = min(2 * self.sweep_delay_s, SWEEP_MAX_S)
+
+    def next_suspend(self) -> float | None:
+        """Return when SIGSTOP is due. It is repeated, since somebody else may send SIGCONT."""
+        return self.suspend_at if self.suspended_since is None else self.sweep_at
+
+    def suspend(self) -> None:
+        self.suspended_since = self.suspended_since or boottime()
+        signal_descendants(signal.SIGSTOP)
+        self.sweep_at = boottime() + SWEEP_MAX_S
+
+    def resume(self) -> float:
+        """Resume a suspended server, and return for how many seconds it was suspended."""
+        since, self.suspended_since = self.suspended_since, None
+        if since is None:
+            return 0.0
+        signal_descendants(signal.SIGCONT)
+        return boottime() - since
 
     def begin_stop(self, mode: str, timeout_s: float) -> None:
         if self.empty or self.killing:
@@ -505,7 +528,7 @@ class Guard:
         self.connections.add(connection)
         self.selector.register(sock, selectors.EVENT_READ, connection)
         hello = {"version": VERSION, "min_version": MIN_VERSION, "pid": os.getpid()}
-        connection.send(hello)
+        connection.send(hello | {"can_suspend": True})
 
     def serve(self, connection: Connection, mask: int) -> None:
         if mask & selectors.EVENT_WRITE:
@@ -589,12 +612,10 @@ class Guard:
             case "deadline":
                 self.command_deadline(message)
                 connection.send(answer)
+            case "suspend":
+                connection.send(answer | {"suspended_for": self.command_suspend(message)})
             case "watchdog":
-                timeout_s = int(field_seconds(message, "timeout_s", STOP_TIMEOUT_MAX_S))
-                device = (field_text(message, "device"), timeout_s)
-                if self.watchdog is None:
-                    Watchdog(*device).close()
-                self.device = device
+                self.command_watchdog(message)
                 connection.send(answer)
             case "quit":
                 if not self.empty:
@@ -632,11 +653,29 @@ class Guard:
             raise
 
     def command_deadline(self, message: dict[str, Any]) -> None:
+        self.require_running(message)
+        self.set_deadline(self.deadline_of(message))
+
+    def command_suspend(self, message: dict[str, Any]) -> float:
+        """Set the time from which the server is suspended. Only this command resumes a server, so
+        an agent of an older release cannot break the promises of its predecessor."""
+        self.require_running(message)
+        at = None if message.get("at") is None else field_seconds(message, "at", 1e12)
+        self.suspend_at = at
+        return self.resume() if at is None or at > boottime() else 0.0
+
+    def command_watchdog(self, message: dict[str, Any]) -> None:
+        timeout_s = int(field_seconds(message, "timeout_s", STOP_TIMEOUT_MAX_S))
+        device = (field_text(message, "device"), timeout_s)
+        if self.watchdog is None:
+            Watchdog(*device).close()
+        self.device = device
+
+    def require_running(self, message: dict[str, Any]) -> None:
         start = message.get("start")
         if self.empty or self.killing or start != self.start:
             running = None if self.empty or self.killing else self.start
             raise RequestError(f"start: found {start!r}, but the running server is {running!r}")
-        self.set_deadline(self.deadline_of(message))
 
     def set_deadline(self, deadline: float | None) -> None:
         """Set the deadline. The watchdog device, if any, is armed as long as there is one."""

@@ -126,6 +126,7 @@ class Guard:
         on_event: Callable[[GuardEvent], None],
     ) -> None:
         self.pid = 0
+        self.can_suspend = False
         self.closed = asyncio.Event()
         self._reader, self._writer, self._on_event = reader, writer, on_event
         self._numbers = itertools.count(1)
@@ -256,6 +257,11 @@ class Guard:
         server `start` is running: an expired or foreign deadline must not be extended."""
         await self._request("deadline", {"start": start, "deadline": boottime})
 
+    async def suspend_at(self, start: int, boottime: float | None) -> float:
+        """Make the guard suspend server `start` from `boottime` on (None: never). If that resumes
+        the server, return the seconds for which it was suspended; else 0."""
+        return (await self._request("suspend", {"start": start, "at": boottime}))["suspended_for"]
+
     async def set_watchdog(self, device: Path, timeout_s: int) -> None:
         """Make the guard feed this watchdog device while the server has a deadline, and reject
         deadlines if it cannot. Raises Unavailable if the device is unusable now."""
@@ -288,7 +294,7 @@ class Guard:
                 f"this pgregent {MIN_VERSION} to {VERSION}: stop the server with the pgregent that "
                 "started it"
             )
-        self.pid = theirs["pid"]
+        self.pid, self.can_suspend = theirs["pid"], theirs.get("can_suspend") is True
 
     async def _read(self) -> None:
         reason = "the guard closed the connection"

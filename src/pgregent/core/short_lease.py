@@ -1,0 +1,176 @@
+"""The short lease, which lets an asynchronous failover begin without waiting for `lease`.
+
+In its heartbeats, an asynchronous primary promises each responsive standby that the guard suspends
+PostgreSQL `suspect_after` seconds after the last heartbeat that this standby has granted. By the
+time the standby detects a failure, the old primary has therefore stopped acknowledging commits.
+A suspended server keeps its sessions, and resumes once the lease is renewed.
+
+A promise holds only for an election that replaces the register it was made under. So when a standby
+falls silent, the primary writes the register, and goes on without that standby. In case the DCS
+rejects writes, promises also expire. A standby without a valid promise waits for the full lease.
+
+tests/model/short_lease.py checks this argument.
+"""
+
+from dataclasses import replace
+
+from pgregent.core.effects import Suspend
+from pgregent.core.events import SuspendConfirmed
+from pgregent.core.lease import DRIFT, granted_at
+from pgregent.core.requests import write_register
+from pgregent.core.state import MIN_SHORT_LEASE, Peer, Promise, ShortLease, State
+from pgregent.core.types import Incarnation, PgState, Record, Register, Settings
+
+VALID_BEYOND_LEASE = 2.0
+"""A promise is valid for `lease` and this many seconds: the election that follows the loss of only
+the primary's agent begins after `lease`."""
+PROMISE_AGAIN_AFTER = 5.0
+"""Seconds after a revocation before a standby gets a new promise. This limits DCS writes."""
+SUSPEND_STEP = 0.2
+RESEND_AFTER = 1.0
+"""Seconds. The guard gets a new time once it has moved by SUSPEND_STEP, and the same one again if
+it has not confirmed it after RESEND_AFTER."""
+RESPONSE_GAP = 2.0
+"""Seconds within which the agent notes a response from a healthy server."""
+
+
+def short_lease_seconds(settings: Settings) -> float:
+    """How long a renewal lasts with these settings."""
+    return max(MIN_SHORT_LEASE, settings.suspect_after)
+
+
+# --- the primary -------------------------------------------------------------------------------
+
+
+def renew_short_lease(state: State) -> None:
+    """Make and revoke promises, and tell the guard when to suspend PostgreSQL. A primary that has
+    been replaced keeps its last time, and so stays suspended until it is stopped."""
+    lease, register = state.server.short_lease, state.register
+    lease.holders = ()
+    if register is None or not state.is_primary:
+        return
+    if state.postgres.state not in (PgState.PRIMARY, PgState.UNKNOWN):
+        return
+    if lease.suspend_at is None:
+        lease.seconds = short_lease_seconds(state.settings)
+    responsive = _responsive_standbys(state, register, lease)
+    _forget_void_promises(state, register, lease)
+    _instruct_guard(state, register, lease, {*responsive, *lease.promised_at})
+    if lease.confirmed:
+        lease.holders = tuple(member.id for member in responsive)
+        lease.promised_at.update(dict.fromkeys(responsive, state.now))
+    if lease.promised_at.keys() - responsive and state.dcs_ok and not register.electing:
+        lease.revoked_at = state.now
+        write_register(state, replace(register, seq=register.seq + 1))
+
+
+def _responsive_standbys(state: State, register: Register, lease: ShortLease) -> list[Incarnation]:
+    """The standbys that get a promise now."""
+    settings = state.settings
+    if len(register.rules) != 1 or not register.sync_set.asynchronous or register.electing:
+        return []
+    if not settings.short_lease or lease.seconds != short_lease_seconds(settings):
+        return []
+    restarts = state.now >= state.agent_restart_since
+    if settings.paused or restarts or not state.dcs_ok or state.register_lost:
+        return []
+    members = register.sync_set.members
+    # Any other member would take a suspension for a failure.
+    if not all((r := state.peer(m.name).record) and r.knows_short_lease for m in members):
+        return []
+    may_join = state.now - lease.revoked_at >= PROMISE_AGAIN_AFTER
+    return [
+        member
+        for member in members
+        if (may_join or member in lease.promised_at)
+        and not state.peer(member.name).closed
+        and state.now - granted_at(state, register, member) <= lease.seconds / 2
+    ]
+
+
+def _forget_void_promises(state: State, register: Register, lease: ShortLease) -> None:
+    """Forget the promises of an earlier register, and those that expired before any election."""
+    if lease.seq != register.seq and not register.electing:
+        lease.seq, lease.promised_at = register.seq, {}
+    for member, promised_at in list(lease.promised_at.items()):
+        no_election_at = max(state.confirmed_at, granted_at(state, register, member))
+        if no_election_at > promised_at + _valid_for(register) * DRIFT:
+            del lease.promised_at[member]
+
+
+def _valid_for(register: Register) -> float:
+    return register.sync_set.lease + VALID_BEYOND_LEASE
+
+
+def _instruct_guard(
+    state: State, register: Register, lease: ShortLease, standbys: set[Incarnation]
+) -> None:
+    """Send the time of the suspension, which all of `standbys` have to renew. It need not move back
+    for one that joins: that standby counts from a heartbeat that is yet to be sent."""
+    sent = lease.suspend_at
+    at = min((granted_at(state, register, m) + lease.seconds for m in standbys), default=None)
+    if at is None or sent is None:
+        changed = at != sent
+    else:
+        ends_soon = sent - state.now < lease.seconds / 2
+        changed = at >= sent + SUSPEND_STEP or (at > sent and ends_soon)
+    resend = lease.pending is not None and state.now - lease.sent_at >= RESEND_AFTER
+    if (changed or resend) and (at is None or at > state.now):
+        state.suspends += 1
+        lease.suspend_at, lease.sent_at = at, state.now
+        lease.confirmed = lease.confirmed and at is not None
+        lease.pending = Suspend(at, state.suspends)
+        state.out.append(lease.pending)
+
+
+def handle_suspend_confirmed(state: State, event: SuspendConfirmed) -> None:
+    """Note the guard's reply. Only the reply to the last command shows which time it has now."""
+    lease = state.server.short_lease
+    if event.effect == lease.pending:
+        lease.pending, lease.confirmed = None, event.effect.at is not None
+    if event.suspended_for:
+        lease.resumed_at = state.now
+        state.announce(
+            "suspended",
+            f"PostgreSQL was suspended for {event.suspended_for:.2f} s to prevent split brain, "
+            "because the short lease was not renewed in time",
+        )
+
+
+def has_short_lease_expired(state: State) -> bool:
+    """Whether the last time that this agent sent its guard has passed."""
+    at = state.server.short_lease.suspend_at
+    return at is not None and float("-inf") < at <= state.now
+
+
+def is_suspended(state: State) -> bool:
+    """Whether a suspension explains why this primary's server does not respond."""
+    lease = state.server.short_lease
+    if state.now - lease.resumed_at < RESPONSE_GAP:
+        return True
+    if lease.suspend_at is None or state.now < lease.suspend_at:
+        return False
+    return state.postgres.answered_at >= lease.suspend_at - lease.seconds - RESPONSE_GAP
+
+
+# --- a standby ---------------------------------------------------------------------------------
+
+
+def note_promise(state: State, peer: Peer, record: Record, echo_sent_at: float) -> None:
+    """Keep the promise in a heartbeat. Its validity counts from the heartbeat of this member that
+    it echoes, which was certainly sent before the promise."""
+    register = record.register
+    if register is not None and state.me.id in record.short_lease_for:
+        until = echo_sent_at + _valid_for(register)
+        peer.promise = Promise(register.seq, record.short_lease, until)
+
+
+def promised_suspension(state: State, register: Register) -> float:
+    """By when the guard of the primary that this election replaces has begun to suspend it; inf if
+    this member has no valid promise. It has granted nothing since it saw the election."""
+    peer = state.peer(register.primary.name)
+    promise = peer.promise
+    if promise is None or promise.seq != register.seq - 1 or state.register_seen_at > promise.until:
+        return float("inf")
+    granted = min(max(peer.heard_at, peer.beat_changed_at), state.register_seen_at)
+    return granted + promise.seconds * DRIFT
