@@ -54,6 +54,7 @@ HEALTH = "tests/stories/test_health.py::"
 RESTORED = "tests/stories/test_restored.py::"
 RESTART = "tests/stories/test_restart.py::"
 ASYNCHRONOUS = "tests/stories/test_asynchronous.py::"
+SHORT_LEASE = "tests/stories/test_short_lease.py::"
 
 MUTANTS: tuple[Mutant, ...] = (
     # Synchronous standby sets and their changes
@@ -435,7 +436,7 @@ this promotion; stopping PostgreSQL"
     Mutant(
         name="election canceled without a fresh reply",
         file="core/primary.py",
-        old="elif postgres.answered_at > state.register_seen_at:",
+        old="elif postgres.answered_at > state.register_seen_at or is_suspended(state):",
         new="else:",
         why="The primary's server may have frozen since its last reply.",
         caught_by=ELECTIONS + "test_a_primary_cancels_no_election_without_a_reply_from_its_server",
@@ -967,7 +968,7 @@ state.read_at = state.now
     Mutant(
         name="asynchronous primary replaced before its lease expires",
         file="core/failover/asynchronous.py",
-        old="over = began + max(sync_set.lease for sync_set in lost) * DRIFT + GUARD_TIME",
+        old="over = began + max(sync_set.lease for sync_set in lost) * DRIFT",
         new="over = began",
         why="Two nodes acknowledge commits.",
         caught_by=ASYNCHRONOUS + "test_a_host_crash_fails_over_after_the_lease",
@@ -1062,5 +1063,68 @@ state.read_at = state.now
         why="A restored primary starts behind a standby whose replay is held back.",
         caught_by=RESTORED + "test_wal_that_was_flushed_and_not_replayed_shows_a_restored_primary",
         says="S1: ",
+    ),
+    Mutant(
+        name="short lease promised before the guard confirms",
+        file="core/short_lease.py",
+        old="    if lease.confirmed:\n",
+        new="    if True:\n",
+        why="Two nodes acknowledge commits.",
+        caught_by=SHORT_LEASE + "test_a_guard_that_cannot_suspend_gets_the_full_lease",
+        says="S2: ",
+    ),
+    Mutant(
+        name="revoked promise used",
+        file="core/short_lease.py",
+        old=" or promise.seq != register.seq - 1",
+        new="",
+        why="Two nodes acknowledge commits.",
+        caught_by=SHORT_LEASE + "test_a_standby_cannot_use_a_revoked_promise",
+        says="S2: ",
+    ),
+    Mutant(
+        name="expired promise used",
+        file="core/short_lease.py",
+        old=" or state.register_seen_at > promise.until",
+        new="",
+        why="Two nodes acknowledge commits.",
+        caught_by=SHORT_LEASE + "test_a_standby_cannot_use_an_expired_promise",
+        says="S2: ",
+    ),
+    Mutant(
+        name="promise forgotten without a write",
+        file="core/short_lease.py",
+        old="if lease.seq != register.seq and not register.electing:",
+        new="if True:",
+        why="Two nodes acknowledge commits.",
+        caught_by=SHORT_LEASE + "test_a_primary_that_is_cut_off_is_suspended_first[3]",
+        says="S2: ",
+    ),
+    Mutant(
+        name="promises forgotten by the next agent",
+        file="core/state.py",
+        old="register.seq, dict.fromkeys(members, now)",
+        new="register.seq, {}",
+        why="Two nodes acknowledge commits.",
+        caught_by=SHORT_LEASE + "test_a_new_agent_keeps_the_promises_of_its_predecessor",
+        says="S2: ",
+    ),
+    Mutant(
+        name="short lease not waited for",
+        file="core/short_lease.py",
+        old="return granted + promise.seconds * DRIFT",
+        new="return granted",
+        why="Two nodes acknowledge commits.",
+        caught_by=SHORT_LEASE + "test_a_hanging_disk_does_not_wait_for_the_full_lease",
+        says="S2: ",
+    ),
+    Mutant(
+        name="suspension taken for a failure",
+        file="core/agent_restart.py",
+        old="    if may_be_suspended(state):\n",
+        new="    if False:\n",
+        why="A crash of the agent causes a failover, which can lose commits.",
+        caught_by=SHORT_LEASE + "test_a_killed_agent_that_returns_keeps_its_server[3]",
+        says="[election]",
     ),
 )

@@ -31,6 +31,8 @@ _DCS = ("DCS away", "DCS full", "DCS slow", "cut the DCS", "DCS emptied", "DCS s
 
 LOSSES = "accepted losses"
 """The theme in which the operator accepts a loss once all missing members are surely stopped."""
+SHORT_LEASES = "short leases"
+"""The theme in which replication is asynchronous, and the primary often loses contact."""
 THEMES: Mapping[str, tuple[str, ...]] = {
     "crashes": _CRASHES,
     "false alarms": _ALARMS,
@@ -72,6 +74,7 @@ THEMES: Mapping[str, tuple[str, ...]] = {
     "snapshots": ("restored from a snapshot", "restored from a snapshot", "kill server"),
     "slow DCS": ("DCS slow", "mute agent", "isolate node", "freeze agent"),
     LOSSES: ("accept a loss", "DCS slow", "mute agent"),
+    SHORT_LEASES: (*_ALARMS, *_DCS[:4], "isolate node", "isolate node", "freeze node"),
 }
 SITES = "standby cluster"
 """The theme of a cluster that follows another one, is promoted, and is demoted again."""
@@ -87,7 +90,7 @@ _AT_SITES = (
     "reinitialize",
     "switchover",
 )
-_SLOW = ("false alarms", "slow DCS", "hanging disks")
+_SLOW = ("false alarms", "slow DCS", "hanging disks", SHORT_LEASES)
 """Here a primary that is given up goes on for as long as it can."""
 ONE_FAULT = "one fault"
 """The theme in which there is one, and at most one failover."""
@@ -145,6 +148,8 @@ class Schedule:
         if "theme" not in tape.choices and tape.choose(SITES, *[False] * 19, True):
             tape.choices["theme"] = SITES
         self.theme: str = tape.choose("theme", *THEMES, ONE_FAULT, *["anything"] * 4)
+        if self.theme == SHORT_LEASES:
+            tape.choices.update(synchronous=False, short_lease=True)
         self.is_long: bool = tape.choose("long", *[False] * 15, True)
         self.cluster = self._cluster(tape, self.is_long, self.theme == SITES)
         self.world = self.cluster.world

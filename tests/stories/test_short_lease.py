@@ -234,3 +234,13 @@ def test_the_short_lease_follows_suspect_after(before: float, after: float) -> N
     story.run(0.1)
     story.isolate("n1")
     assert after < failover_time(story) < after + 1.0
+
+
+def test_a_standby_counts_from_the_last_heartbeat_without_a_promise() -> None:
+    """n1 has lost the DCS, so it makes no more promises, but its standbys still renew its lease."""
+    story = asynchronous()
+    story.isolate("n1", "dcs")
+    story.until("the promises stop", lambda: not holders(story), 6.0)
+    story.run(1.0)
+    story.isolate("n1")
+    assert 1.0 < failover_time(story) < FAST
