@@ -536,8 +536,8 @@ this promotion; stopping PostgreSQL"
     Mutant(
         name="grant of another term accepted",
         file="core/lease.py",
-        old="if peer.granted_term == register.term:",
-        new="if peer.granted_term:",
+        old="if peer.granted_term != register.term:",
+        new="if not peer.granted_term:",
         why="The grant was meant for another primary.",
         caught_by=LEASE + "test_a_grant_is_valid_for_one_term",
         says="-inf",
@@ -825,7 +825,7 @@ state.read_at = state.now
         name="deadline stops only the postmaster",
         file="adapters/postgres/process/guard.py",
         old="""\
-        kill_descendants()
+        signal_descendants(signal.SIGKILL)
         self.sweep_at""",
         new="""\
         if self.postmaster:
@@ -899,8 +899,8 @@ state.read_at = state.now
     Mutant(
         name="vote outlives its server",
         file="core/effect_results.py",
-        old="state.server = ServerRun()",
-        new="state.server = ServerRun(vote=state.server.vote)",
+        old="state.server = ServerRun(",
+        new="state.server = ServerRun(vote=state.server.vote, ",
         why="The others may elect a member whose server is dead.",
         caught_by=READER + "test_a_voter_whose_server_dies_votes_again",
         says="a dead server votes",
@@ -928,7 +928,6 @@ state.read_at = state.now
         name="newest grant used where two have to grant",
         file="core/lease.py",
         old="""\
-    granted.sort(reverse=True)
     return granted[needed - 1] if len(granted) >= needed else float("-inf")""",
         new="""\
     return max(granted) if len(granted) >= needed else float("-inf")""",
@@ -1071,7 +1070,7 @@ state.read_at = state.now
         new="    if True:\n",
         why="Two nodes acknowledge commits.",
         caught_by=SHORT_LEASE + "test_a_guard_that_cannot_suspend_gets_the_full_lease",
-        says="S2: ",
+        says="S1: ",
     ),
     Mutant(
         name="revoked promise used",
@@ -1080,7 +1079,7 @@ state.read_at = state.now
         new="",
         why="Two nodes acknowledge commits.",
         caught_by=SHORT_LEASE + "test_a_standby_cannot_use_a_revoked_promise",
-        says="S2: ",
+        says="S1: ",
     ),
     Mutant(
         name="expired promise used",
@@ -1089,7 +1088,7 @@ state.read_at = state.now
         new="",
         why="Two nodes acknowledge commits.",
         caught_by=SHORT_LEASE + "test_a_standby_cannot_use_an_expired_promise",
-        says="S2: ",
+        says="S1: ",
     ),
     Mutant(
         name="promise forgotten without a write",
@@ -1098,7 +1097,7 @@ state.read_at = state.now
         new="if True:",
         why="Two nodes acknowledge commits.",
         caught_by=SHORT_LEASE + "test_a_primary_that_is_cut_off_is_suspended_first[3]",
-        says="S2: ",
+        says="S1: ",
     ),
     Mutant(
         name="promises forgotten by the next agent",
@@ -1107,7 +1106,7 @@ state.read_at = state.now
         new="register.seq, {}",
         why="Two nodes acknowledge commits.",
         caught_by=SHORT_LEASE + "test_a_new_agent_keeps_the_promises_of_its_predecessor",
-        says="S2: ",
+        says="S1: ",
     ),
     Mutant(
         name="short lease not waited for",
@@ -1115,8 +1114,8 @@ state.read_at = state.now
         old="return granted + promise.seconds * DRIFT",
         new="return granted",
         why="Two nodes acknowledge commits.",
-        caught_by=SHORT_LEASE + "test_a_hanging_disk_does_not_wait_for_the_full_lease",
-        says="S2: ",
+        caught_by=SHORT_LEASE + "test_an_early_election_still_waits_for_the_short_lease",
+        says="S1: ",
     ),
     Mutant(
         name="suspension taken for a failure",

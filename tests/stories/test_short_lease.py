@@ -110,7 +110,7 @@ def test_a_standby_cannot_use_a_revoked_promise() -> None:
     assert failover_time(story) > SLOW
 
 
-def test_a_flapping_standby_causes_few_writes() -> None:
+def test_a_flapping_standby_causes_one_write() -> None:
     story = asynchronous()
     seq = story.register.seq
     for _ in range(20):
@@ -118,7 +118,7 @@ def test_a_flapping_standby_causes_few_writes() -> None:
         story.run(0.7)
         story.heal()
         story.run(0.3)
-    assert story.register.seq - seq <= 4
+    assert story.register.seq == seq + 1
 
 
 @sizes
@@ -244,3 +244,51 @@ def test_a_standby_counts_from_the_last_heartbeat_without_a_promise() -> None:
     story.run(1.0)
     story.isolate("n1")
     assert 1.0 < failover_time(story) < FAST
+
+
+def test_an_early_election_still_waits_for_the_short_lease() -> None:
+    story = asynchronous(suspect_after=0.3)
+    story.isolate("n1")
+    assert 1.0 < failover_time(story) < FAST
+
+
+def test_an_agent_ends_the_short_lease_before_an_announced_restart() -> None:
+    """With this lease, the guard's deadline is already late enough for the restart."""
+    story = asynchronous(lease=60.0)
+    story["n1"].restart_agent(after=10.0)
+    story.run(8.0)
+    story.acknowledges("n1")
+
+
+def test_a_standby_that_cannot_take_over_gets_no_promise() -> None:
+    story = asynchronous()
+    state = state_of(story, "n3")
+    state.settings = replace(state.settings, nofailover=True)
+    story.run(1.0)
+    story.dcs.away = True
+    story["n3"].kill(silently=True)
+    story.run(2.0)
+    story.acknowledges("n1")
+
+
+def test_one_heartbeat_between_two_stalls_causes_no_failover() -> None:
+    story = asynchronous(seed=0)
+    agent = story["n1"].agent
+    assert agent is not None
+    for stalled, awake in ((1.2, 0.001), (2.0, 0.0)):
+        agent.proc.frozen += 1
+        story.run(stalled)
+        story.world.thaw(agent.proc)
+        story.run(awake)
+    keeps_its_primary(story)
+
+
+def test_a_new_agent_without_the_short_lease_suspends_nothing() -> None:
+    story = asynchronous(short_lease=False)
+    story.dcs.full = True
+    story["n1"].kill_agent()
+    story["n1"].start_agent()
+    story.run(1.0)
+    story["n2"].kill_agent()
+    story.run(2.0)
+    story.acknowledges("n1")

@@ -59,6 +59,10 @@ _SWITCHOVER = Downtime(
     "planned switchover", "takeover, after a checkpoint and a clean shutdown", TAKEOVER_S
 )
 
+_STANDBY_AND_DCS = Downtime(
+    "a standby fails while the DCS is unavailable", "until one of them responds again", None
+)
+
 
 def estimate_downtime(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
     """Return the downtime of each single fault, assuming that an up-to-date standby exists."""
@@ -125,6 +129,7 @@ def _asynchronous(own: Pgregent) -> tuple[Downtime, ...]:
         ),
         _disk_hang(own, f" + {lease}", stopped_after),
         Downtime("a standby fails", "commits do not wait for standbys", 0),
+        *((_STANDBY_AND_DCS,) if own.short_lease else ()),
         _SWITCHOVER,
         Downtime("DCS is unavailable", "writes continue while all standbys respond", 0),
     )

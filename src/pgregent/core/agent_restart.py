@@ -33,13 +33,14 @@ def awaited_term(state: State) -> int:
 
 def may_be_suspended(state: State) -> bool:
     """Whether an asynchronous primary has lost only its agent: its PostgreSQL has responded since
-    the last heartbeat. If that server falls silent too, its short lease has probably expired."""
+    the last heartbeat, or was suspended by then. The short lease explains that server's silence."""
     register = state.register
     if register is None or not register.rules or register.electing or state.is_primary:
         return False
     peer = state.peer(register.primary.name)
     in_use = register.sync_set.asynchronous and state.settings.short_lease
-    return in_use and peer.probed_ok_at > peer.heard_at
+    reported = peer.record is not None and peer.record.suspended
+    return in_use and (reported or peer.probed_ok_at > peer.heard_at)
 
 
 def suspicion_timeouts(state: State) -> tuple[float, float]:
@@ -59,6 +60,8 @@ def plan_agent_restart(state: State) -> None:
         return
     kept = state.server.confirmed_deadline
     has_time = kept is not None and kept >= since + AGENT_RESTART_LIMIT
+    short_lease = state.server.short_lease
+    has_time = has_time and short_lease.suspend_at is None and short_lease.pending is None
     if not has_time and _needs_time(state) and state.now - since < ANNOUNCE_LIMIT:
         return
     state.exiting = True

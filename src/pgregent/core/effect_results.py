@@ -27,7 +27,7 @@ from pgregent.core.effects import (
 from pgregent.core.events import Created, Done, Failed, Promoted, Sealed
 from pgregent.core.failover.election import vote_is_eligible
 from pgregent.core.operations.restart import end_restart
-from pgregent.core.state import ServerRun, State
+from pgregent.core.state import ServerRun, ShortLease, State
 from pgregent.core.synchronous_standbys import synchronous_standby_names
 from pgregent.core.types import PgState, Position, Postgres, Stage, SyncSet, Vote
 
@@ -65,7 +65,8 @@ def _note_failed_promotion(state: State) -> None:
 
 def _forget_server(state: State) -> None:
     state.effects_done += 1
-    state.server = ServerRun()
+    # If only the connection to the guard was lost, the server is still running.
+    state.server = ServerRun(short_lease=ShortLease.inherited(state.durable, state.now))
     state.durable = replace(state.durable, promoting=0)
 
 

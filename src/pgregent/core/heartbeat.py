@@ -7,6 +7,7 @@ from pgregent.core.effects import Publish, PutMember, Start
 from pgregent.core.health import is_eligible, is_stalled
 from pgregent.core.lease import grant_for, has_lease
 from pgregent.core.problems import problems
+from pgregent.core.short_lease import has_short_lease_expired
 from pgregent.core.state import State
 from pgregent.core.types import NOBODY, PgState, Position, Record, Register
 
@@ -111,6 +112,7 @@ def record_of(state: State) -> Record:
         knows_short_lease=settings.short_lease,
         short_lease=short_lease.seconds if short_lease.holders else 0.0,
         short_lease_for=short_lease.holders,
+        suspended=has_short_lease_expired(state),
     )
 
 

@@ -25,7 +25,8 @@ VALID_BEYOND_LEASE = 2.0
 """A promise is valid for `lease` and this many seconds: the election that follows the loss of only
 the primary's agent begins after `lease`."""
 PROMISE_AGAIN_AFTER = 5.0
-"""Seconds after a revocation before a standby gets a new promise. This limits DCS writes."""
+"""Seconds for which a standby whose promise was revoked must respond without a break, before it
+gets a new one. This limits DCS writes."""
 SUSPEND_STEP = 0.2
 RESEND_AFTER = 1.0
 """Seconds. The guard gets a new time once it has moved by SUSPEND_STEP, and the same one again if
@@ -59,8 +60,9 @@ def renew_short_lease(state: State) -> None:
     if lease.confirmed:
         lease.holders = tuple(member.id for member in responsive)
         lease.promised_at.update(dict.fromkeys(responsive, state.now))
-    if lease.promised_at.keys() - responsive and state.dcs_ok and not register.electing:
-        lease.revoked_at = state.now
+    to_revoke = lease.promised_at.keys() - responsive
+    if to_revoke and state.dcs_ok and not register.electing:
+        lease.silent_at.update({member.name: state.now for member in to_revoke})
         write_register(state, replace(register, seq=register.seq + 1))
 
 
@@ -78,14 +80,15 @@ def _responsive_standbys(state: State, register: Register, lease: ShortLease) ->
     # Any other member would take a suspension for a failure.
     if not all((r := state.peer(m.name).record) and r.knows_short_lease for m in members):
         return []
-    may_join = state.now - lease.revoked_at >= PROMISE_AGAIN_AFTER
-    return [
-        member
-        for member in members
-        if (may_join or member in lease.promised_at)
-        and not state.peer(member.name).closed
-        and state.now - granted_at(state, register, member) <= lease.seconds / 2
-    ]
+    found: list[Incarnation] = []
+    for member in members:
+        peer, silent_at = state.peer(member.name), lease.silent_at.get(member.name, float("-inf"))
+        if peer.closed or state.now - granted_at(state, register, member) > lease.seconds / 2:
+            if state.now - silent_at < PROMISE_AGAIN_AFTER:
+                lease.silent_at[member.name] = state.now
+        elif peer.record and peer.record.eligible and state.now - silent_at >= PROMISE_AGAIN_AFTER:
+            found.append(member)
+    return found
 
 
 def _forget_void_promises(state: State, register: Register, lease: ShortLease) -> None:
@@ -109,6 +112,8 @@ def _instruct_guard(
     for one that joins: that standby counts from a heartbeat that is yet to be sent."""
     sent = lease.suspend_at
     at = min((granted_at(state, register, m) + lease.seconds for m in standbys), default=None)
+    if at is not None and sent == float("-inf") and not state.settings.short_lease:
+        return  # The previous agent probably had this setting too, and sent the guard no time.
     if at is None or sent is None:
         changed = at != sent
     else:

@@ -71,12 +71,14 @@ class ShortLease:
     confirmed: bool = False
     """Whether the guard certainly has a time."""
     sent_at: float = float("-inf")
-    revoked_at: float = float("-inf")
+    silent_at: dict[str, float] = field(default_factory=dict[str, float])
+    """When each standby's promise was revoked, or when it was last silent after that."""
     resumed_at: float = float("-inf")
 
     @classmethod
     def inherited(cls, durable: Durable, now: float) -> "ShortLease":
-        """The short lease of a new agent, whose predecessor may have made any promise."""
+        """The short lease of a server that may be running, and for which any promise may have been
+        made, for example by the previous agent."""
         lease, register = cls(suspend_at=float("-inf")), durable.register
         if register is not None and register.rules and register.primary == durable.incarnation:
             members = register.sync_set.members if register.sync_set.asynchronous else ()

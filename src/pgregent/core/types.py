@@ -463,6 +463,8 @@ class Record:
     short_lease: float = 0.0
     short_lease_for: tuple[str, ...] = ()
     """The seconds of this primary's short lease, and the ids of the standbys it promises that."""
+    suspended: bool = False
+    """Whether this primary's short lease has expired."""
 
 
 @dataclass(frozen=True, slots=True)
