@@ -193,16 +193,13 @@ class Nodes(ABC):
 
     def postgres_processes(self, name: str) -> set[int]:
         """Return every process of the member's server, postmaster or none, by /proc alone."""
-        found = working_in(self.members[name].data_dir)
-        for pid in list(found):
-            found |= descendants(pid)
-        return found
+        return descendants(*working_in(self.members[name].data_dir))
 
     def all_processes_of(self, name: str) -> set[int]:
         """Return agent, guard and every process of the member's server."""
         node = self.node(name)
         roots = {pid for pid in (node.agent, node.guard, node.postmaster) if pid}
-        return roots.union(self.postgres_processes(name), *(descendants(pid) for pid in roots))
+        return roots.union(self.postgres_processes(name), descendants(*roots))
 
     def direct(self, name: str) -> str:
         """Return the application's connection string for one member, past the entry point."""
@@ -276,7 +273,7 @@ class Nodes(ABC):
             return f"not all others streaming on its timeline: {members}"
         return ""
 
-    def wait_healthy(self, timeout: float = 60.0) -> str:
+    def wait_healthy(self, timeout: float = 60.0, every: float = 0.25) -> str:
         """Wait until agents and SQL agree on one primary and all others streaming; return it."""
         reasons = ["not asked yet"]
 
@@ -285,7 +282,7 @@ class Nodes(ABC):
             return not reasons[-1]
 
         try:
-            wait_for("one primary, all others streaming", healthy, timeout=timeout, every=0.25)
+            wait_for("one primary, all others streaming", healthy, timeout=timeout, every=every)
         except AssertionError as error:
             raise AssertionError(f"{error}: {reasons[-1]}\n{self.tail()}") from None
         return self.primary()

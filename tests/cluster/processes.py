@@ -5,12 +5,14 @@ import re
 import signal
 import time
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
 T = TypeVar("T")
 _CLOCK_TICKS = os.sysconf("SC_CLK_TCK")
+_SHARED_MEMORY_FILE = re.compile(r" (/dev/shm/PostgreSQL\.\d+)$", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,10 +63,10 @@ def all_processes() -> dict[int, Process]:
     return {found.pid: found for found in map(read_process, pids) if found}
 
 
-def descendants(root: int) -> set[int]:
-    """Return `root`, if alive, and everything below it."""
+def descendants(*roots: int) -> set[int]:
+    """Return those of `roots` that are alive, and everything below them."""
     processes = all_processes()
-    found = {root} & processes.keys()
+    found = set(roots) & processes.keys()
     while True:
         more = {pid for pid, p in processes.items() if p.parent in found} - found
         if not more:
@@ -129,15 +131,30 @@ def send(pids: Iterable[int], number: signal.Signals) -> None:
             continue
 
 
+def shared_memory_files(pids: Iterable[int]) -> set[Path]:
+    """Return PostgreSQL's files in /dev/shm that these processes have mapped."""
+    found: set[Path] = set()
+    for pid in pids:
+        with suppress(OSError):
+            maps = Path(f"/proc/{pid}/maps").read_text(errors="replace")
+            found.update(map(Path, _SHARED_MEMORY_FILE.findall(maps)))
+    return found
+
+
 def kill_all_of(directory: Path, timeout: float = 10.0) -> None:
-    """SIGKILL until nothing belongs to `directory`; AssertionError if something stays."""
+    """SIGKILL until nothing belongs to `directory`; AssertionError if something stays. Remove the
+    servers' shared memory files, as only a start in the same data directory would."""
+    files: set[Path] = set()
 
     def empty() -> bool:
         rest = belonging_to(directory)
+        files.update(shared_memory_files(rest))
         send(rest, signal.SIGKILL)
         return not rest
 
     wait_for(f"no process left of {directory}", empty, timeout=timeout)
+    for file in files:
+        file.unlink(missing_ok=True)
 
 
 def pss_bytes(pid: int) -> int:

@@ -22,7 +22,15 @@ from tests.cluster.cluster import Cluster, password_in
 from tests.cluster.faults import CONT, STOP, HeldSession
 from tests.cluster.nodes import Events
 from tests.cluster.plain import PlainCluster, PlainServer, require
-from tests.cluster.processes import alive, belonging_to, kill_all_of, send, titled, wait_for
+from tests.cluster.processes import (
+    alive,
+    belonging_to,
+    kill_all_of,
+    send,
+    shared_memory_files,
+    titled,
+    wait_for,
+)
 from tests.cluster.writers import CREATE, TABLE, Writers
 from tests.places import make_directory
 
@@ -217,3 +225,11 @@ def test_password_of_a_passfile(tmp_path: Path) -> None:
     assert password_in(path, "other") == "c\\d"
     with pytest.raises(AssertionError, match="nobody"):
         password_in(path, "nobody")
+
+
+def test_killed_servers_leave_no_shared_memory_files(bin_dir: Path, plain: PlainCluster) -> None:
+    others = shared_memory_files(plain.servers[0].processes())
+    with PlainCluster(bin_dir, nodes=1) as killed:
+        files = shared_memory_files(killed.servers[0].processes())
+    assert files and not any(file.exists() for file in files)
+    assert others and all(file.exists() for file in others)
