@@ -11,7 +11,7 @@ help:
 	@echo "make test           run the tests that need no system packages"
 	@echo "make test-all       install the Debian packages for all tests, and run them (needs root or sudo)"
 	@echo "make check          check lint, types, import rules, and the manual's links, commands and words"
-	@echo "make bench          measure failover times"
+	@echo "make bench          measure failover times beside those of a script (ROUNDS=10; BENCH=--help)"
 	@echo "make race           compare failover times with Patroni, pg_auto_failover and repmgr, as root (ROUNDS=3)"
 	@echo "make sim            run the failover logic in the simulator, with random faults (SEEDS=1-500)"
 	@echo "make sim-nightly    run the simulator up to SCHEDULES=300000 runs; resumes after Ctrl-C"
@@ -93,8 +93,9 @@ sim-nightly: dev
 mutants: dev
 	$(BIN)/python -m tests.mutants.run --jobs 2 $(MUTANTS)
 
+bench: ROUNDS = 10
 bench: dev
-	$(BIN)/python -m bench
+	$(BIN)/python -m bench --rounds $(ROUNDS) $(BENCH)
 
 race: ROUNDS = 3
 race: dev

@@ -1,37 +1,92 @@
-"""Run the benchmarks of docs/benchmarks.md, and print their tables as Markdown.
-
-python -m bench --rounds 10
-"""
+"""Run the benchmarks of docs/benchmarks.md, and print their tables as Markdown."""
 
 import argparse
+import signal
 import sys
+from collections.abc import Callable, Sequence
+from datetime import UTC, datetime
 from pathlib import Path
 
-from bench import failover, idle, soak, throughput, two_members
+from bench import failover, idle, soak, throughput, two_members, workloads
 from bench.tables import describe_machine
+from bench.targets import results, table
+from bench.targets.cases import CASES
+from bench.targets.run import Run, schedule
 from tests.cluster import servers
+from tests.page import PAGE, fill
 
-PARTS = ("failover", "two_members", "throughput", "idle", "soak")
+PARTS = ("targets", "other_faults", "two_members", "throughput", "idle", "soak")
+_OTHER_FAULTS = {"c", "e", "f", "f2"}
+_ROUNDS = 10
+
+
+def _any_of(known: Sequence[str]) -> Callable[[str], list[str]]:
+    def parse(given: str) -> list[str]:
+        if unknown := sorted(set(given.split(",")) - set(known)):
+            why = f"unknown {', '.join(unknown)}: choose from {', '.join(known)}"
+            raise argparse.ArgumentTypeError(why)
+        return [name for name in known if name in given.split(",")]
+
+    return parse
+
+
+def _positive(given: str) -> int:
+    if not given.isdecimal() or int(given) < 1:
+        raise argparse.ArgumentTypeError(f"found {given!r}, expected a number of at least 1")
+    return int(given)
+
+
+def _rounds(given: str) -> dict[str, int]:
+    """Parse "10,bulk-load=5". The key of the general number is ""."""
+    found = {"": _ROUNDS}
+    for item in given.split(","):
+        name, _, count = item.rpartition("=")
+        if name:
+            _any_of(workloads.NAMES)(name)
+        found[name] = _positive(count)
+    return found
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
+    add = parser.add_argument
+    add("--parts", type=_any_of(PARTS), default="targets,throughput,idle",
+        help=f"any of {','.join(PARTS)} (default: %(default)s)")  # fmt: skip
+    add("--rounds", type=_rounds, default=str(_ROUNDS),
+        help="rounds per fault, such as 10 or 10,bulk-load=5")  # fmt: skip
+    add("--soak-minutes", type=float, default=soak.MINUTES)
+    add("--bin-dir", type=Path, default=servers.preferred())
+    add = parser.add_argument_group("the part `targets`").add_argument
+    for option, known in (("--workloads", workloads.NAMES), ("--cases", [c.name for c in CASES])):
+        add(option, type=_any_of(known), default=",".join(known), help="any of %(default)s")
+    add("--scale", type=_positive, default=workloads.SCALE, help="pgbench's scale")
+    add("--json", type=Path, default=results.FILE, help="where the results are stored")
+    add("--resume", action="store_true", help="add only the rounds that the stored results lack")
+    add("--report", action="store_true", help="only write the stored results into the manual")
+    return parser
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=10, help="rounds per fault")
-    parser.add_argument("--parts", default=",".join(PARTS), help="any of %(default)s")
-    parser.add_argument("--soak-minutes", type=float, default=10)
-    parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
+    parser = _parser()
     options = parser.parse_args()
-    wanted = options.parts.split(",")
-    unknown = set(wanted) - set(PARTS)
-    if unknown:
-        parser.error(f"unknown parts {', '.join(sorted(unknown))}: choose from {', '.join(PARTS)}")
+    if (options.report or options.resume) and not options.json.exists():
+        parser.exit(2, f"{options.json} does not exist: `make bench` writes it\n")
+    if not options.json.parent.is_dir():
+        parser.exit(2, f"directory {options.json.parent} does not exist\n")
+    if options.report:
+        fill(PAGE, "targets", table.text(results.read(options.json)))
+        return
+    # Exit as on Ctrl-C, so that every cluster is stopped.
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    bin_dir, rounds, wanted = options.bin_dir, options.rounds[""], options.parts
     command = " ".join(["python -m bench", *sys.argv[1:]])
-    emit(f"# Benchmarks\n\nMade by `{command}` on: {describe_machine(options.bin_dir)}.\n")
-    bin_dir, rounds = options.bin_dir, options.rounds
-    if "failover" in wanted:
-        faults = {fault.name for fault in failover.FAULTS}
+    emit(f"# Benchmarks\n\nMade by `{command}` on: {describe_machine(bin_dir)}.\n")
+    if "targets" in wanted:
         emit("## Write downtime\n")
-        emit(failover.report(failover.run(bin_dir, rounds, faults)))
+        emit(table.text(_measure_targets(options)))
+    if "other_faults" in wanted:
+        emit("## Other faults\n")
+        emit(failover.report(failover.run(bin_dir, rounds, _OTHER_FAULTS)))
     if "two_members" in wanted:
         emit("## Two members on ZooKeeper\n")
         faults = {fault.name for fault in two_members.FAULTS}
@@ -44,8 +99,19 @@ def main() -> None:
         emit(idle.report(idle.run(bin_dir, 20.0)))
     if "soak" in wanted:
         emit("## Under load\n")
-        clients = 32
-        emit(soak.report(soak.run(bin_dir, options.soak_minutes, clients)))
+        emit(soak.report(soak.run(bin_dir, options.soak_minutes)))
+
+
+def _measure_targets(options: argparse.Namespace) -> results.Results:
+    if options.resume:
+        found = results.read(options.json)
+    else:
+        date = datetime.now(UTC).strftime("%Y-%m-%d")
+        found = results.Results(date, describe_machine(options.bin_dir), options.scale)
+    rounds = {name: options.rounds.get(name, options.rounds[""]) for name in options.workloads}
+    cases = [case for case in CASES if case.name in options.cases]
+    Run(options.bin_dir, found, options.json).play(schedule(found, rounds, cases))
+    return found
 
 
 def emit(text: str) -> None:

@@ -4,15 +4,13 @@ python -m bench.agent_restarts --rounds 50 --load 15
 """
 
 import argparse
-import multiprocessing
 import statistics
 import sys
 import time
-from collections.abc import Generator
-from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from bench.cpu_load import BusyProcesses, running_processes
 from bench.tables import markdown, print_progress, show_logs_on_failure
 from tests.cluster import servers
 from tests.cluster.cluster import Cluster
@@ -33,43 +31,14 @@ class Round:
     sessions_lost: int
 
 
-def running_processes(seconds: float = 1.0) -> float:
-    """Return the average number of runnable processes on this machine."""
-    seen: list[int] = []
-    until = time.monotonic() + seconds
-    while time.monotonic() < until:
-        lines = Path("/proc/stat").read_text().splitlines()
-        seen.append(next(int(line.split()[1]) for line in lines if line.startswith("procs_run")))
-        time.sleep(0.02)
-    return statistics.mean(seen) - 1
-
-
-def _spin() -> None:
-    while True:
-        pass
-
-
-@contextmanager
-def add_cpu_load(load: float) -> Generator[float]:
-    """Start busy processes until the machine has this load, and yield the measured load."""
-    missing = max(0, round(load - running_processes()))
-    spinning = [multiprocessing.Process(target=_spin, daemon=True) for _ in range(missing)]
-    for process in spinning:
-        process.start()
-    try:
-        yield running_processes()
-    finally:
-        for process in spinning:
-            process.kill()
-            process.join()
-
-
 def restart(cluster: Cluster, load: float) -> Round:
     """Restart the primary's agent under this load, with a direct and a proxied session open."""
     primary = cluster.wait_healthy(timeout=TIMEOUT_S)
     mark = cluster.events.mark()
     with HeldSession(cluster.dsn) as entry, HeldSession(cluster.direct(primary)) as direct:
-        with add_cpu_load(load) as loaded:
+        with BusyProcesses() as busy:
+            busy.top_up(load)
+            loaded = running_processes()
             began = time.monotonic()
             done = cluster.cli("agent-restart", primary, timeout=TIMEOUT_S)
             took = time.monotonic() - began

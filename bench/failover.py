@@ -13,7 +13,8 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Generic
 
-from bench.floor import FailoverTimes, Floor
+from bench.floor import Floor, Script
+from bench.measurement import Measurement
 from bench.tables import Figures, markdown, print_progress, show_logs_on_failure
 from pgregent.adapters.faults import frozen, kill_at_once
 from pgregent.drill.verdict import LOST
@@ -158,7 +159,7 @@ class Result:
     """All rounds of a run, and the lower bound (`floor`) measured between them."""
 
     rounds: list[Round]
-    floor: list[FailoverTimes]
+    floor: list[Measurement]
 
 
 def run(bin_dir: Path, rounds: int, wanted: set[str]) -> Result:
@@ -172,8 +173,11 @@ def run(bin_dir: Path, rounds: int, wanted: set[str]) -> Result:
             trials = Trials(cluster, strict=False)
             floor = stack.enter_context(Floor(bin_dir))
             for number in range(1, rounds + 1):
-                found.floor.append(floor.run_round())
-                print_progress(f"{number}/{rounds} lower bound: {found.floor[-1].total:.0f} ms")
+                found.floor.append(floor.measure(Script.SYNCHRONOUS_KILL))
+                floor.restore()
+                print_progress(
+                    f"{number}/{rounds} lower bound: {found.floor[-1].downtime_ms:.0f} ms"
+                )
                 for fault in (f for f in faults if f.nodes == nodes):
                     found.rounds.append(measure(trials, fault))
                     print_progress(
@@ -190,7 +194,7 @@ HEADER = (
 
 def report(result: Result, faults: Sequence[Fault[Any]] = FAULTS) -> str:
     """Return the Markdown table."""
-    totals = [handover.total for handover in result.floor]
+    totals = [handover.downtime_ms for handover in result.floor]
     acked = sum(handover.acknowledged for handover in result.floor)
     lost = sum(handover.lost for handover in result.floor)
     title = "lower bound: plain PostgreSQL, promoted by a script"

@@ -1,173 +1,197 @@
-"""Measure the lower bound of a failover: a script that expects the failure promotes PostgreSQL.
+"""The floor of write downtime: plain PostgreSQL, promoted by a script that causes the fault itself.
 
-python -m bench.floor --rounds 20
+The script detects nothing, asks no DCS and syncs no file. Its sessions are open beforehand, and it
+tells the clients when and where to connect, so they need neither an entry point nor retries.
 """
 
-import argparse
 import signal
-import sys
 import time
-from dataclasses import dataclass
+from collections.abc import Mapping
+from contextlib import ExitStack
+from enum import StrEnum
 from pathlib import Path
-from typing import Any
+from typing import Self
 
 import psycopg
 
-from bench.tables import Figures, markdown, print_progress
-from pgregent.drill.history import acknowledged
-from pgregent.drill.verdict import lost_or_repeated
+from bench.measurement import (
+    TIMEOUT_S,
+    Measurement,
+    Window,
+    checkpoint,
+    empty_table,
+    wait_commits,
+    wait_replayed,
+)
+from bench.tables import print_progress
+from bench.workloads import EMPTY, Application, Workload, value
+from pgregent.adapters.faults import kill_at_once
 from pgregent.drill.writers import Pace
-from tests.cluster import servers
-from tests.cluster.plain import PlainCluster, PlainServer, names, reap, require
-from tests.cluster.processes import send, titled, wait_for
-from tests.cluster.writers import CREATE, TABLE, Writers
+from tests.cluster.plain import PlainCluster, PlainServer, names
+from tests.cluster.processes import send, wait_for
+from tests.cluster.writers import Writers
 
-# The writers only keep the server busy until the kill; afterwards they retry rarely.
-_PACE = Pace(connect_timeout=1.0, query_timeout=2.0, pause_when_refused=0.1)
+_PARAMETERS = {
+    "shared_buffers": "128MB",
+    "max_connections": "200",
+    "max_wal_senders": "20",
+    "max_replication_slots": "20",
+    "wal_keep_size": "128MB",
+    "wal_log_hints": "on",
+}
+"""As under `pgregent up`."""
+_NO_RETRY = Pace(query_timeout=TIMEOUT_S, pause_when_refused=TIMEOUT_S)
+_NO_LOAD = Workload(EMPTY)
+_POLL_S = 0.002
+_POSITIONS = "SELECT pg_last_wal_receive_lsn() - '0/0', pg_last_wal_replay_lsn() - '0/0'"
 
-
-@dataclass(frozen=True, slots=True)
-class FailoverTimes:
-    """Milliseconds from the first SIGKILL to each step; rows acknowledged before, and lost."""
-
-    sealed: float
-    promoted: float
-    total: float
-    acknowledged: int
-    lost: int
-
-
-def _value(conn: psycopg.Connection, query: str) -> Any:
-    row = conn.execute(query.encode()).fetchone()
-    assert row
-    return row[0]
+Sessions = Mapping[PlainServer, psycopg.Connection]
 
 
-def _set(conn: psycopg.Connection, name: str, value: str) -> None:
-    conn.execute(f"ALTER SYSTEM SET {name} = '{value}'".encode())
-    conn.execute("SELECT pg_reload_conf()")
+class Script(StrEnum):
+    """How the primary ends, and whether its commits wait for a standby."""
+
+    SYNCHRONOUS_KILL = "synchronous kill"
+    ASYNCHRONOUS_KILL = "asynchronous kill"
+    SWITCHOVER = "clean shutdown"
+
+    @property
+    def synchronous(self) -> bool:
+        return self is not Script.ASYNCHRONOUS_KILL
 
 
-def _seal(sessions: dict[PlainServer, psycopg.Connection]) -> None:
-    gone = "SELECT count(*) = 0 FROM pg_stat_wal_receiver"
-    for conn in sessions.values():
-        _set(conn, "primary_conninfo", "")
-    for server, conn in sessions.items():
-        wait_for(f"{server.name} sealed", lambda c=conn: _value(c, gone), timeout=10, every=0.001)
+def _wait_until(conn: psycopg.Connection, query: str) -> None:
+    wait_for(query, lambda: value(conn, query), timeout=TIMEOUT_S, every=_POLL_S)
 
 
-def _promote(sessions: dict[PlainServer, psycopg.Connection]) -> PlainServer:
-    received = "SELECT pg_wal_lsn_diff(pg_last_wal_receive_lsn(), '0/0')"
-    best = max(sessions, key=lambda server: _value(sessions[server], received))
-    others = [server for server in sessions if server != best]
-    if others:
-        _set(sessions[best], "synchronous_standby_names", names(others))
-    _value(sessions[best], "SELECT pg_promote(false)")
-    for server in others:
-        upstream = f"{best.upstream} application_name={server.name}"
-        _set(sessions[server], "primary_conninfo", upstream)
-    writable = "SELECT NOT pg_is_in_recovery()"
-    wait_for("promotion", lambda: _value(sessions[best], writable), timeout=10, every=0.001)
+def _follow(standbys: Sessions, primary: PlainServer) -> None:
+    for server, conn in standbys.items():
+        if server != primary:
+            server.follow(primary)
+            conn.execute("SELECT pg_reload_conf()")
+
+
+def _promote(standbys: Sessions, synchronous: bool) -> PlainServer:
+    """Promote the standby with the most WAL. If no commit may be lost, all WAL has to arrive first,
+    and the first commit needs the other standby."""
+    if synchronous:
+        for conn in standbys.values():
+            _wait_until(conn, "SELECT count(*) = 0 FROM pg_stat_wal_receiver")
+    best = max(standbys, key=lambda server: standbys[server].execute(_POSITIONS).fetchall())
+    standbys[best].execute("SELECT pg_promote(false)")
+    if synchronous:
+        _follow(standbys, best)
+    _wait_until(standbys[best], "SELECT NOT pg_is_in_recovery()")
     return best
 
 
-def _kill_order(primary: PlainServer) -> list[int]:
-    """Return the postmaster first, so that nothing new is started."""
-    pids = primary.processes()
-    postmaster = int((primary.data_dir / "postmaster.pid").read_text().split()[0])
-    receivers = titled(pids, "walsender")
-    return [postmaster, *sorted(pids - {postmaster} - receivers), *receivers]
-
-
-def fail_over(
-    primary: PlainServer, standbys: list[PlainServer]
-) -> tuple[PlainServer, FailoverTimes]:
-    """Kill the primary under load and promote the best standby; return it and the times."""
+def _shut_down(primary: PlainServer, standbys: Sessions) -> float:
+    """Shorten the shutdown checkpoint and the replay beforehand, then request a fast shutdown."""
+    began = time.monotonic()
     with primary.connect() as conn:
-        conn.execute(CREATE.encode())
-        conn.execute(f"TRUNCATE {TABLE}".encode())
-    sessions = {server: server.connect() for server in standbys}
-    with Writers(primary.conninfo, pace=_PACE) as writers:
-        busy = lambda: len(acknowledged(writers.history)) >= 200  # noqa: E731
-        wait_for("200 rows are acknowledged", busy, timeout=20)
-        pids = _kill_order(primary)
-        start = time.monotonic()
-        send(pids, signal.SIGKILL)
-        _seal(sessions)
-        sealed = time.monotonic()
-        best = _promote(sessions)
-        promoted = time.monotonic()
-        with best.connect() as conn:
-            conn.execute(f"INSERT INTO {TABLE} VALUES (-1, 'handover')".encode())
-            end = time.monotonic()
-    primary.kill()
-    reap()
-    with best.connect() as conn:
-        keys = [row[0] for row in conn.execute(f"SELECT key FROM {TABLE} WHERE key >= 0".encode())]
-    for session in sessions.values():
-        session.close()
-    times = [(moment - start) * 1000 for moment in (sealed, promoted, end)]
-    history = writers.history
-    lost = len(lost_or_repeated(history, keys))
-    return best, FailoverTimes(times[0], times[1], times[2], len(acknowledged(history)), lost)
+        conn.execute("CHECKPOINT")
+        end = value(conn, "SELECT pg_current_wal_flush_lsn()")
+    replayed = f"SELECT pg_last_wal_replay_lsn() >= '{end}'"
+    caught_up = lambda: any(value(conn, replayed) for conn in standbys.values())  # noqa: E731
+    wait_for("a standby has caught up", caught_up, timeout=TIMEOUT_S, every=_POLL_S)
+    send([primary.postmaster()], signal.SIGINT)
+    return began
+
+
+def _kill(primary: PlainServer) -> float:
+    postmaster = primary.postmaster()
+    return kill_at_once([postmaster, *(primary.processes() - {postmaster})])
 
 
 class Floor:
-    """A plain cluster that fails over once per round. Use as a context manager."""
+    """A plain cluster with the tables and parameters of a workload. Use as a context manager."""
 
-    def __init__(self, bin_dir: Path, nodes: int = 3) -> None:
-        self._cluster = PlainCluster(bin_dir, nodes)
+    def __init__(self, bin_dir: Path, nodes: int = 3, data: Workload = _NO_LOAD) -> None:
+        self._bin_dir, self._data = bin_dir, data
+        self._cluster = PlainCluster(bin_dir, nodes, _PARAMETERS | data.parameters)
         self._primary = self._cluster.servers[0]
+        self._stopped: list[PlainServer] = []
 
-    def __enter__(self) -> "Floor":
-        self._cluster.__enter__()
+    def __enter__(self) -> Self:
+        with ExitStack() as stack:
+            stack.enter_context(self._cluster)
+            self._data.create_tables(self._bin_dir, self._primary.conninfo)
+            stack.pop_all()
         return self
 
     def __exit__(self, *_: object) -> None:
         self._cluster.__exit__()
 
-    def run_round(self) -> FailoverTimes:
-        """Measure one failover, then clone the old primary from the new one."""
+    @property
+    def _standbys(self) -> list[PlainServer]:
+        return [server for server in self._cluster.servers if server != self._primary]
+
+    def measure(self, script: Script, workload: Workload = _NO_LOAD) -> Measurement:
+        """Replace the primary once. The cluster is idle afterwards; `restore` completes it."""
+        self.restore()
+        self._prepare(script.synchronous)
         old = self._primary
-        standbys = [server for server in self._cluster.servers if server != old]
-        self._primary, measured = fail_over(old, standbys)
-        old.clone_of(self._primary)
-        old.start()
-        require(self._primary, [s for s in self._cluster.servers if s != self._primary])
+        with ExitStack() as sessions:
+            standbys = {s: sessions.enter_context(s.connect()) for s in self._standbys}
+            with ExitStack() as clients:
+                before = clients.enter_context(Writers(old.conninfo, pace=_NO_RETRY))
+                load = clients.enter_context(workload.running(self._bin_dir, old.conninfo))
+                wait_commits(before)
+                fault = _shut_down(old, standbys) if script is Script.SWITCHOVER else _kill(old)
+                if load.application:
+                    load.application.stop()
+                self._primary = _promote(standbys, script.synchronous)
+                dsn = self._primary.conninfo
+                after = clients.enter_context(Writers(dsn, first_number=before.next_number))
+                if load.application:
+                    clients.enter_context(Application(self._bin_dir, dsn))
+                wait_commits(after)
+                window = Window.ending_now(fault, load)
+            measured = window.evaluate(before.history + after.history, dsn)
+            workload.clear(dsn)
+            self._stopped.append(old)
+            self._regroup(standbys)
         return measured
 
+    def _prepare(self, synchronous: bool) -> None:
+        """Set synchronous_standby_names everywhere, so that a promotion needs no reload."""
+        empty_table(self._primary.conninfo)
+        with ExitStack() as stack:
+            sessions = {s: stack.enter_context(s.connect()) for s in self._cluster.servers}
+            for server, conn in sessions.items():
+                # A promoted server waits for a standby only if one is left.
+                waits = synchronous and (server == self._primary or len(sessions) > 2)
+                setting = names(self._cluster.servers) if waits else ""
+                conn.execute(f"ALTER SYSTEM SET synchronous_standby_names = '{setting}'".encode())
+                conn.execute("SELECT pg_reload_conf()")
+                conn.execute("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
+            checkpoint(self._primary.conninfo, [server.conninfo for server in self._standbys])
+            # A lagging standby and pg_rewind need the WAL since this checkpoint.
+            for conn in sessions.values():
+                conn.execute("SELECT pg_create_physical_replication_slot('round', true)")
 
-def rows(rounds: list[FailoverTimes]) -> list[list[str]]:
-    """Return one table row per step."""
-    steps = {
-        "both standbys sealed": [r.sealed for r in rounds],
-        "promoted": [r.promoted for r in rounds],
-        "first synchronous commit": [r.total for r in rounds],
-    }
-    acked, lost = sum(r.acknowledged for r in rounds), sum(r.lost for r in rounds)
-    return [[step, *Figures(ms).cells(), str(acked), str(lost)] for step, ms in steps.items()]
+    def _regroup(self, standbys: Sessions) -> None:
+        """Let the other standbys follow the new primary, or stop those that cannot."""
+        _follow(standbys, self._primary)
+        standbys[self._primary].execute("CHECKPOINT")
+        for server in standbys.keys() - {self._primary}:
+            try:
+                wait_replayed(self._primary.conninfo, server.conninfo)
+            except AssertionError:
+                send([server.postmaster()], signal.SIGINT)
+                self._stopped.append(server)
 
-
-HEADER = ["SIGKILL of the primary to", "rounds", "median ms", "95th ms", "worst ms"]
-
-
-def report(rounds: list[FailoverTimes]) -> str:
-    """Return the Markdown table."""
-    return markdown([*HEADER, "rows acknowledged", "anomalies"], rows(rounds))
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=10)
-    parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
-    options = parser.parse_args()
-    measured: list[FailoverTimes] = []
-    with Floor(options.bin_dir) as floor:
-        for number in range(1, options.rounds + 1):
-            measured.append(floor.run_round())
-            print_progress(f"lower bound {number}/{options.rounds}: {measured[-1].total:.0f} ms")
-    sys.stdout.write(report(measured))
-
-
-if __name__ == "__main__":
-    main()
+    def restore(self) -> None:
+        """Bring the stopped servers back as standbys."""
+        while self._stopped:
+            server = self._stopped.pop()
+            server.wait_stopped()
+            try:
+                server.rewind_to(self._primary)
+                server.start()
+                wait_replayed(self._primary.conninfo, server.conninfo)
+            except (AssertionError, RuntimeError) as error:
+                print_progress(f"cloning {server.name} of the floor, after: {error}")
+                server.kill()
+                server.clone_of(self._primary)
+                server.start()

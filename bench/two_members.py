@@ -15,7 +15,7 @@ from statistics import median
 
 from bench.failover import COMMITS_AFTER_FAULT, Fault, Result, freeze, measure, wait_without_fault
 from bench.failover import report as table
-from bench.floor import Floor
+from bench.floor import Floor, Script
 from bench.tables import Figures, markdown, print_progress, show_logs_on_failure
 from tests.cluster import servers
 from tests.cluster.faults import TERM, kill_node, some
@@ -94,8 +94,9 @@ def run(bin_dir: Path, rounds: int, wanted: set[str]) -> Result:
         trials = Trials(pair, strict=False)
         floor = stack.enter_context(Floor(bin_dir, nodes=2))
         for number in range(1, rounds + 1):
-            found.floor.append(floor.run_round())
-            print_progress(f"{number}/{rounds} lower bound: {found.floor[-1].total:.0f} ms")
+            found.floor.append(floor.measure(Script.SYNCHRONOUS_KILL))
+            floor.restore()
+            print_progress(f"{number}/{rounds} lower bound: {found.floor[-1].downtime_ms:.0f} ms")
             for fault in (f for f in FAULTS if f.name in wanted | {"none"}):
                 found.rounds.append(measure(trials, fault))
                 last = found.rounds[-1]

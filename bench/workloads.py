@@ -129,7 +129,7 @@ class Workload:
             errors = process.communicate()[1]
         if process.returncode:
             raise RuntimeError(f"pgbench could not create its tables: {errors}")
-        with _connect(dsn) as conn:
+        with connect(dsn) as conn:
             # A crash during CREATE TABLE AS would leave the table's files behind in every round.
             conn.execute(f"CREATE TABLE IF NOT EXISTS {_COPY} (LIKE pgbench_accounts)".encode())
 
@@ -137,7 +137,7 @@ class Workload:
         """Remove the rows that a round has added. `running` does so too, but a checkpoint has less
         to write if this comes first."""
         if self.name != EMPTY:
-            with _connect(dsn) as conn:
+            with connect(dsn) as conn:
                 conn.execute(f"TRUNCATE pgbench_history, {_COPY}".encode())
 
     @contextmanager
@@ -148,11 +148,11 @@ class Workload:
         with ExitStack() as stack:
             if self.name != EMPTY:
                 self.clear(dsn)
-                with _connect(dsn) as conn:
+                with connect(dsn) as conn:
                     load.application = stack.enter_context(Application(bin_dir, dsn))
                     load.rate = _warm_up(conn, load.application)
                     if self.name == BULK_LOAD:
-                        load.copier = stack.enter_context(closing(_connect(dsn)))
+                        load.copier = stack.enter_context(closing(connect(dsn)))
                         self._start_copy(load.copier, conn)
             yield load
 
@@ -164,7 +164,8 @@ class Workload:
         wait_for("the bulk load is under way", lambda: value(conn, enough), timeout=60, every=0.02)
 
 
-def _connect(dsn: str) -> psycopg.Connection:
+def connect(dsn: str) -> psycopg.Connection:
+    """Return a session in autocommit mode."""
     return psycopg.connect(dsn, autocommit=True, connect_timeout=10)
 
 

@@ -5,7 +5,8 @@ import secrets
 import shutil
 import signal
 import subprocess
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import psycopg
@@ -61,6 +62,7 @@ class PlainServer:
     port: int
     bin_dir: Path
     password: str
+    parameters: Mapping[str, str] = field(default_factory=dict[str, str], compare=False)
 
     @property
     def data_dir(self) -> Path:
@@ -119,9 +121,24 @@ class PlainServer:
             "pg_basebackup", "-D", str(self.data_dir), "-d", source.upstream, "-X", "stream",
             "--checkpoint=fast", "--no-sync",
         )  # fmt: skip
+        self._make_standby_of(source)
+
+    def rewind_to(self, source: "PlainServer") -> None:
+        """Make this stopped server a standby of `source`, which has run a checkpoint since its
+        promotion."""
+        self.run(
+            "pg_rewind", "-D", str(self.data_dir), "--source-server", source.conninfo, "--no-sync"
+        )
+        self._make_standby_of(source)
+
+    def _make_standby_of(self, source: "PlainServer") -> None:
         (self.data_dir / "postgresql.auto.conf").write_text("")
         (self.data_dir / "standby.signal").touch(0o600)
         own(self.data_dir / "standby.signal")
+        self.follow(source)
+
+    def follow(self, source: "PlainServer") -> None:
+        """Write the settings of a standby of `source`. A running server needs a reload."""
         self.configure(primary_conninfo=f"{source.upstream} application_name={self.name}")
 
     def configure(self, **settings: str) -> None:
@@ -137,7 +154,8 @@ class PlainServer:
             "restart_after_crash": "off",
             "logging_collector": "off",
         }
-        lines = [f"{key} = '{value}'\n" for key, value in (base | settings).items()]
+        merged = {**base, **self.parameters, **settings}
+        lines = [f"{key} = '{value}'\n" for key, value in merged.items()]
         (self.data_dir / "postgresql.conf").write_text("".join(lines))
 
     def start(self) -> None:
@@ -172,10 +190,16 @@ class PlainServer:
 
     def processes(self) -> set[int]:
         """Return the postmaster and everything it started, orphans too."""
-        found = working_in(self.data_dir)
-        for pid in list(found):
-            found |= descendants(pid)
-        return found
+        return descendants(*working_in(self.data_dir))
+
+    def postmaster(self) -> int:
+        """Return the pid in postmaster.pid."""
+        return int((self.data_dir / "postmaster.pid").read_text().split()[0])
+
+    def wait_stopped(self) -> None:
+        """Wait until every process has exited, and reap the postmaster."""
+        wait_for(f"{self.name} has stopped", lambda: not self.processes(), timeout=60)
+        reap()
 
     def kill(self) -> None:
         """SIGKILL everything and reap it."""
@@ -197,12 +221,16 @@ def reap() -> None:
 class PlainCluster:
     """A primary and standbys under ANY 1, set up manually. Use as a context manager."""
 
-    def __init__(self, bin_dir: Path, nodes: int = 3) -> None:
+    def __init__(
+        self, bin_dir: Path, nodes: int = 3, parameters: Mapping[str, str] | None = None
+    ) -> None:
         self.root = make_directory("pgregent-plain-")
         own(self.root)
         password = secrets.token_urlsafe(24)
         self.servers = [
-            PlainServer(self.root, f"plain{number}", free_port(), bin_dir, password)
+            PlainServer(
+                self.root, f"plain{number}", free_port(), bin_dir, password, parameters or {}
+            )
             for number in range(1, nodes + 1)
         ]
 

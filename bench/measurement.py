@@ -1,0 +1,101 @@
+"""The steps of a round that pgregent and the floor share, so that both are measured alike."""
+
+import math
+import os
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+import psycopg
+
+from bench.workloads import Load, connect, value
+from pgregent.drill.downtime import measure_downtime
+from pgregent.drill.history import Attempt, acknowledged
+from pgregent.drill.verdict import LOST, lost_or_repeated
+from pgregent.drill.writers import ENTRY
+from tests.cluster.processes import wait_for
+from tests.cluster.writers import CREATE, TABLE, Writers
+
+TIMEOUT_S = 30.0
+_COMMITS = 100
+_STALLED_S = 3.0
+
+
+@dataclass(frozen=True, slots=True)
+class Measurement:
+    """One fault. `downtime_ms` is the longest time without an acknowledged commit."""
+
+    downtime_ms: float
+    acknowledged: int
+    lost: int
+    rate: float = 0.0
+    """pgbench's transactions per second before the fault."""
+    copy_committed: bool = False
+    """Whether the bulk load ended before writes stopped."""
+    phases_ms: dict[str, int] = field(default_factory=dict[str, int])
+    """pgregent's own record of the failover."""
+
+
+def empty_table(dsn: str) -> None:
+    """Create or truncate the table of the measuring clients."""
+    with connect(dsn) as conn:
+        conn.execute(f"{CREATE}; TRUNCATE {TABLE}".encode())
+
+
+def checkpoint(primary: str, standbys: Sequence[str]) -> None:
+    """Start a round from a checkpoint that all standbys have replayed, with no pending writes."""
+    with connect(primary) as conn:
+        conn.execute("CHECKPOINT")
+    for standby in standbys:
+        wait_replayed(primary, standby)
+    os.sync()
+
+
+def wait_replayed(primary: str, standby: str) -> None:
+    """Wait until the standby has replayed what the primary has flushed by now. Raises
+    AssertionError if its replay makes no progress."""
+    with connect(primary) as conn:
+        end = value(conn, "SELECT pg_current_wal_flush_lsn() - '0/0'")
+    with connect(standby) as conn:
+        while (replayed := _replayed(conn)) < end:
+            wait_for(
+                f"the standby on port {conn.info.port} replays WAL",
+                lambda before=replayed: _replayed(conn) > before,
+                timeout=_STALLED_S,
+                every=0.02,
+            )
+
+
+def _replayed(conn: psycopg.Connection) -> int:
+    return int(value(conn, "SELECT pg_last_wal_replay_lsn() - '0/0'"))
+
+
+def wait_commits(writers: Writers, since: float = -math.inf) -> None:
+    """Wait until enough inserts that began after `since` are acknowledged."""
+    enough = lambda: writers.acknowledged_since(since) >= _COMMITS  # noqa: E731
+    wait_for(f"{_COMMITS} commits are acknowledged", enough, timeout=TIMEOUT_S)
+
+
+@dataclass(frozen=True, slots=True)
+class Window:
+    """From the fault until writes have resumed, in time.monotonic() seconds."""
+
+    fault: float
+    until: float
+    rate: float
+    copy_committed: bool
+
+    @staticmethod
+    def ending_now(fault: float, load: Load) -> "Window":
+        return Window(fault, time.monotonic(), load.rate, load.copy_has_committed())
+
+    def evaluate(self, history: Sequence[Attempt], dsn: str) -> Measurement:
+        """Compare the clients' history with the rows on the new primary."""
+        with connect(dsn) as conn:
+            keys = [key for (key,) in conn.execute(f"SELECT key FROM {TABLE}".encode())]
+        lost = sum(found.kind == LOST for found in lost_or_repeated(history, keys))
+        # Later commits compete with the old primary's return, and with the end of the load.
+        early = [attempt for attempt in history if attempt.end <= self.until]
+        gap = measure_downtime(early, ENTRY, self.fault, self.until).gap
+        count = len(acknowledged(history))
+        return Measurement(round(gap * 1000, 1), count, lost, round(self.rate), self.copy_committed)

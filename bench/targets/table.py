@@ -1,0 +1,82 @@
+"""The results as Markdown: each case beside its floor and its target, and the phases."""
+
+from collections.abc import Callable, Sequence
+from statistics import median
+
+from bench.measurement import Measurement
+from bench.tables import markdown
+from bench.targets.cases import CASES, Case
+from bench.targets.results import Results
+from bench.workloads import BULK_LOAD, EMPTY, IN_USE
+from pgregent.agent.downtime import PHASES
+
+_TITLES = {EMPTY: "empty", IN_USE: "in use", BULK_LOAD: "in use, with a bulk load"}
+_DOWNTIME = ("rounds", "median", "worst", "floor", "target", "result", "lost rows")
+
+Cells = Callable[[Results, str, Case], list[str]]
+
+
+def text(results: Results) -> str:
+    """Return the part of the page that `make bench` writes."""
+    paragraphs = [
+        f"Measured on {results.date} at pgbench scale {results.scale}: {results.machine}.\n",
+        _table(results, "write downtime, ms", _DOWNTIME, _downtime),
+        *_notes(results),
+        _table(results, "median of each phase, ms", PHASES, _phases),
+    ]
+    return "\n".join(paragraphs) + "\n"
+
+
+def _table(results: Results, title: str, header: Sequence[str], cells: Cells) -> str:
+    rows: list[list[str]] = []
+    for workload, heading in _TITLES.items():
+        if cases := [case for case in CASES if results.of(workload, case.name)]:
+            rows.append([f"**{heading}**", *[""] * len(header)])
+            rows += [[case.title, *cells(results, workload, case)] for case in cases]
+    return markdown([title, *header], rows)
+
+
+def _times(rounds: Sequence[Measurement]) -> list[float]:
+    return [each.downtime_ms for each in rounds]
+
+
+def _downtime(results: Results, workload: str, case: Case) -> list[str]:
+    rounds = results.of(workload, case.name)
+    middle, comparison = median(_times(rounds)), ["-"] * 3
+    if floors := _times(results.of(workload, case.floor)):
+        target = case.target_ms(workload, median(floors))
+        verdict = "met" if middle <= target else "**missed**"
+        comparison = [f"{median(floors):,.0f}", f"{target:,.0f}", verdict]
+    lost = sum(each.lost for each in rounds)
+    return [
+        str(len(rounds)),
+        f"{middle:,.0f}",
+        f"{max(_times(rounds)):,.0f}",
+        *comparison,
+        str(lost),
+    ]
+
+
+def _phases(results: Results, workload: str, case: Case) -> list[str]:
+    """A phase that a failover did not go through counts as zero."""
+    timed = [each.phases_ms for each in results.of(workload, case.name) if each.phases_ms]
+    return [
+        f"{median(each.get(phase, 0) for each in timed):,.0f}"
+        if any(phase in each for each in timed)
+        else "-"
+        for phase in PHASES
+    ]
+
+
+def _notes(results: Results) -> list[str]:
+    notes: list[str] = []
+    for case in dict.fromkeys(r.case for r in results.rounds if r.measured.copy_committed):
+        early = [each.copy_committed for each in results.of(BULK_LOAD, case)]
+        notes.append(
+            f"The bulk load ended before writes stopped in {sum(early)} of {len(early)} rounds of "
+            f"`{case}`.\n"
+        )
+    return notes + [
+        f"**A round of `{f.case}` failed ({_TITLES[f.workload]}):** {f.why}\n"
+        for f in results.failures
+    ]
