@@ -30,11 +30,13 @@ CLIENTS = 32
 RATE = 1000
 """Transactions per second of all clients together."""
 
-_WARM_UP_TRANSACTIONS = 1000
+_WARM_UP_TRANSACTIONS = {IN_USE: 1000, BULK_LOAD: 200}
+"""With a bulk load, the clients go on warming up while it gets under way."""
+_REACHED_RATE = "SELECT count(*) / extract(epoch FROM max(mtime) - min(mtime)) FROM pgbench_history"
 _RECONNECT_PAUSE_S = 0.1
 _COPY = "accounts_copy"
-_COPIED_BYTES_PER_SCALE = 2 << 20
-"""The fault comes when about a sixth of the table has been copied."""
+_COPIED_BYTES_PER_SCALE = 1 << 20
+"""The fault comes when about 8 % of the table has been copied."""
 
 
 def _start_pgbench(bin_dir: Path, dsn: str, arguments: Sequence[str]) -> subprocess.Popen[str]:
@@ -90,7 +92,7 @@ class Application:
 
 @dataclass(slots=True)
 class Load:
-    """A workload that is under way. `rate`: pgbench's transactions per second while warming up."""
+    """A workload that is under way. `rate`: pgbench's transactions per second so far."""
 
     rate: float = 0.0
     application: Application | None = None
@@ -150,10 +152,11 @@ class Workload:
                 self.clear(dsn)
                 with connect(dsn) as conn:
                     load.application = stack.enter_context(Application(bin_dir, dsn))
-                    load.rate = _warm_up(conn, load.application)
+                    _warm_up(conn, load.application, _WARM_UP_TRANSACTIONS[self.name])
                     if self.name == BULK_LOAD:
                         load.copier = stack.enter_context(closing(connect(dsn)))
                         self._start_copy(load.copier, conn)
+                    load.rate = float(value(conn, _REACHED_RATE))
             yield load
 
     def _start_copy(self, copier: psycopg.Connection, conn: psycopg.Connection) -> None:
@@ -176,11 +179,9 @@ def value(conn: psycopg.Connection, query: str) -> Any:
     return row[0]
 
 
-def _warm_up(conn: psycopg.Connection, application: Application) -> float:
-    warm = f"SELECT count(*) >= {_WARM_UP_TRANSACTIONS} FROM pgbench_history"
+def _warm_up(conn: psycopg.Connection, application: Application, transactions: int) -> None:
+    warm = f"SELECT count(*) >= {transactions} FROM pgbench_history"
     try:
         wait_for("pgbench has warmed up", lambda: value(conn, warm), timeout=60)
     except AssertionError as error:
         raise AssertionError(f"{error}: {application.last_error}") from None
-    rate = "SELECT count(*) / extract(epoch FROM max(mtime) - min(mtime)) FROM pgbench_history"
-    return float(value(conn, rate))

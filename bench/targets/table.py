@@ -3,11 +3,12 @@
 from collections.abc import Callable, Sequence
 from statistics import median
 
+from bench.floor import Script
 from bench.measurement import Measurement
 from bench.tables import markdown
 from bench.targets.cases import CASES, Case
 from bench.targets.results import Results
-from bench.workloads import BULK_LOAD, EMPTY, IN_USE
+from bench.workloads import BULK_LOAD, EMPTY, IN_USE, RATE
 from pgregent.agent.downtime import PHASES
 
 _TITLES = {EMPTY: "empty", IN_USE: "in use", BULK_LOAD: "in use, with a bulk load"}
@@ -68,8 +69,21 @@ def _phases(results: Results, workload: str, case: Case) -> list[str]:
     ]
 
 
+def _rates(results: Results, workload: str) -> str:
+    """Say what pgbench reached: a small machine cannot keep up with the requested rate."""
+    own = [each.rate for case in CASES for each in results.of(workload, case.name)]
+    floor = [each.rate for script in Script for each in results.of(workload, script)]
+    if not own or not floor:
+        return ""
+    return (
+        f"{_TITLES[workload].capitalize()}, pgbench reached a median of {median(own):,.0f} of "
+        f"{RATE:,} transactions/s before the fault, and {median(floor):,.0f} on the floor's "
+        "servers.\n"
+    )
+
+
 def _notes(results: Results) -> list[str]:
-    notes: list[str] = []
+    notes = [note for workload in (IN_USE, BULK_LOAD) if (note := _rates(results, workload))]
     for case in dict.fromkeys(r.case for r in results.rounds if r.measured.copy_committed):
         early = [each.copy_committed for each in results.of(BULK_LOAD, case)]
         notes.append(

@@ -17,7 +17,7 @@ CASE = {case.name: case for case in CASES}
 
 def make_rounds(workload: str, case: str, *times: float) -> list[Round]:
     phases = {"detected": 7, "promoted": 80}
-    return [Round(workload, case, Measurement(ms, 500, 1, phases_ms=phases)) for ms in times]
+    return [Round(workload, case, Measurement(ms, 500, 1, 640, phases_ms=phases)) for ms in times]
 
 
 @pytest.mark.parametrize(
@@ -51,6 +51,7 @@ def test_each_case_is_compared_with_its_own_floor(tmp_path: Path) -> None:
     assert "| node killed, synchronous | 3 | 210 | 1,200 | 200 | 350 | met | 3 |" in page
     assert "| switchover, synchronous | 1 | 300 | 300 | - | - | - | 1 |" in page
     assert "| node killed, synchronous | 7 | - | - | - | 80 | - | - |" in page
+    assert "In use, pgbench reached a median of 640 of 1,000 transactions/s" in page
     assert "`clean shutdown` failed (in use):** no promotion" in page
 
 
