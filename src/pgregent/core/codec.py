@@ -20,19 +20,30 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from enum import Enum
 from functools import cache
+from operator import attrgetter
 from typing import Any, TypeVar, cast
 
 from pgregent.core.errors import Refused
-from pgregent.core.types import Stored
+from pgregent.core.types import Record, Register, Stored
 
 VERSION = 1
 
+BEAT_FIELDS = ("beat", "heard", "answered_ago")
+"""The fields of a Record that change with every heartbeat."""
+WAL_FIELDS = ("position", "replay_lsn", "flushed_lsn", "proved", "told")
+"""The fields of a Record that change when WAL is written."""
+
 T = TypeVar("T")
+
+_SCALARS = frozenset({int, float, bool, str, type(None)})
+_MALFORMED = (ValueError, KeyError, TypeError, AttributeError)
+_NEXT_LINE = b",\n"
+_to_json = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
 
 
 def encode(value: object) -> bytes:
     """One JSON object {"v": 1, …fields}; fields that have their default are left out."""
-    return json.dumps({"v": VERSION, **plain(value)}, separators=(",", ":")).encode()
+    return _to_json({"v": VERSION, **plain(value)}).encode()
 
 
 def decode(cls: type[T], data: bytes, where: str) -> T:
@@ -48,15 +59,86 @@ def decode(cls: type[T], data: bytes, where: str) -> T:
         return cast(T, _reader(cls)(fields))
     except Refused:
         raise
-    except (ValueError, KeyError, TypeError, AttributeError) as error:
+    except _MALFORMED as error:
         raise Refused(
             f"{where} is corrupt ({type(error).__name__}: {error}): it was not written by pgregent "
             "or was damaged; restore it, or move it away"
         ) from error
 
 
+class HeartbeatEncoder:
+    """Encodes one member's records as `encode` does, but in up to three lines: BEAT_FIELDS,
+    WAL_FIELDS, and the rest. A line is built again only if its fields have changed."""
+
+    def __init__(self) -> None:
+        rest = [f.name for f in _known(Record) if f.name not in BEAT_FIELDS + WAL_FIELDS]
+        self._groups = [(n, attrgetter(*n)) for n in (BEAT_FIELDS, WAL_FIELDS, tuple(rest))]
+        self._defaults = dict(_defaults(Record))
+        self._last: dict[int, tuple[object, bytes]] = {}
+        self._register: Register | None = None
+
+    def encode(self, record: Record) -> bytes:
+        if record.register is not self._register:
+            # Equal registers may differ in the fields of a newer release.
+            self._register, self._last = record.register, {}
+        lines: list[bytes] = []
+        for number, (names, values_of) in enumerate(self._groups):
+            values, last = values_of(record), self._last.get(number)
+            if last is None or last[0] != values:
+                items = zip(names, values, strict=True)
+                fields = {n: plain(v) for n, v in items if v != self._defaults[n]}
+                last = self._last[number] = values, _to_json(fields)[1:-1].encode()
+            if last[1]:
+                lines.append(last[1])
+        return b'{"v":%d,%b}' % (VERSION, _NEXT_LINE.join(lines))
+
+
+class HeartbeatDecoder:
+    """Decodes one member's records as `decode` does, but parses only the lines that the record
+    before did not have. `where` names the records in errors."""
+
+    def __init__(self, where: str) -> None:
+        self._where = where
+        self._readers = _field_readers(Record)
+        self._lines: dict[bytes, dict[str, Any]] = {}
+
+    def decode(self, data: bytes) -> Record:
+        """Raises Refused."""
+        try:
+            return self._decode_lines(data)
+        except _MALFORMED:
+            # It may be valid JSON with other line breaks.
+            return decode(Record, data, self._where)
+
+    def _decode_lines(self, data: bytes) -> Record:
+        if data[:1] != b"{" or data[-1:] != b"}":
+            raise ValueError("not an object")
+        fields: dict[str, Any] = {}
+        lines: dict[bytes, dict[str, Any]] = {}
+        for line in data[1:-1].split(_NEXT_LINE):
+            found = lines[line] = self._lines.get(line) or self._parse(line)
+            fields.update(found)
+        self._lines = lines
+        if fields.pop("v") != VERSION:
+            raise ValueError("another version")
+        return Record(**fields)
+
+    def _parse(self, line: bytes) -> dict[str, Any]:
+        found, readers = json.loads(f"{{{line.decode()}}}"), self._readers
+        if not found:
+            raise ValueError("an empty line")
+        fields = {name: readers[name](v) for name, v in found.items() if name in readers}
+        if "v" in found:
+            fields["v"] = found["v"]
+        return fields
+
+
 def plain(value: Any) -> Any:
     """JSON-ready form of a dataclass, enum or collection; defaults are left out."""
+    if value.__class__ in _SCALARS:
+        return value
+    if value.__class__ is dict:
+        return {key: plain(item) for key, item in value.items()}
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         found: dict[str, Any] = dict(value.others) if isinstance(value, Stored) else {}
         for name, default in _defaults(type(value)):
@@ -105,20 +187,28 @@ def _reader(kind: Any) -> Callable[[Any], Any]:
     scalar = cast(type, kind)
     if issubclass(scalar, Enum):
         return scalar
-    return lambda value: _checked(scalar, value)
+    return _scalar_reader(scalar)
 
 
-def _checked(kind: Any, value: Any) -> Any:
+def _scalar_reader(kind: type) -> Callable[[Any], Any]:
     allowed = (int, float) if kind is float else kind
-    if not isinstance(value, allowed):
-        raise TypeError(f"expected {kind.__name__}, found {value!r}")
-    return value
+
+    def read(value: Any) -> Any:
+        if not isinstance(value, allowed):
+            raise TypeError(f"expected {kind.__name__}, found {value!r}")
+        return value
+
+    return read
+
+
+@cache
+def _field_readers(cls: type) -> Mapping[str, Callable[[Any], Any]]:
+    hints = typing.get_type_hints(cls)
+    return {f.name: _reader(hints[f.name]) for f in _known(cls)}
 
 
 def _dataclass_reader(cls: type) -> Callable[[Any], Any]:
-    hints = typing.get_type_hints(cls)
-    readers = {f.name: _reader(hints[f.name]) for f in _known(cls)}
-    keeps = issubclass(cls, Stored)
+    readers, keeps = _field_readers(cls), issubclass(cls, Stored)
 
     def read(fields: Any) -> Any:
         known = {name: readers[name](v) for name, v in fields.items() if name in readers}
