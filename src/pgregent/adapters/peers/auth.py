@@ -14,6 +14,7 @@ name. Payloads are authenticated, not encrypted.
 import hmac
 import json
 import secrets
+import struct
 from dataclasses import dataclass
 from enum import Enum
 from typing import Any, cast
@@ -118,27 +119,27 @@ class Signer:
     """Authenticates the frames of one direction. As in TLS, the counter itself is not sent."""
 
     def __init__(self, key: bytes) -> None:
-        self._key = key
+        self._keyed = hmac.new(key, digestmod="sha256")
         self._counter = 0
 
     def sign(self, payload: bytes) -> bytes:
         """Return the frame of the next payload."""
         self._counter += 1
-        return _mac(self._key, self._counter.to_bytes(8, "big"), payload) + payload
+        return _frame_mac(self._keyed, self._counter, payload) + payload
 
 
 class Verifier:
     """Verifies the frames of one direction: each must be the next one that was signed."""
 
     def __init__(self, key: bytes) -> None:
-        self._key = key
+        self._keyed = hmac.new(key, digestmod="sha256")
         self._counter = 0
 
     def verify(self, frame: bytes) -> bytes:
         """Return the payload. Raises Refused for a forged, replayed, reordered or lost frame."""
         self._counter += 1
         mac, payload = frame[:MAC_BYTES], frame[MAC_BYTES:]
-        expected = _mac(self._key, self._counter.to_bytes(8, "big"), payload)
+        expected = _frame_mac(self._keyed, self._counter, payload)
         if not hmac.compare_digest(mac, expected):
             raise Refused(f"frame {self._counter} is forged, replayed or out of order")
         return payload
@@ -147,6 +148,13 @@ class Verifier:
 def _mac(key: bytes, label: bytes, *parts: bytes) -> bytes:
     message = b"".join(len(part).to_bytes(4, "big") + part for part in (label, *parts))
     return hmac.digest(key, message, "sha256")
+
+
+def _frame_mac(keyed: hmac.HMAC, counter: int, payload: bytes) -> bytes:
+    """Return `_mac` of the counter's 8 bytes and the payload, without setting up the key again."""
+    mac = keyed.copy()
+    mac.update(struct.pack(">IQI", 8, counter, len(payload)) + payload)
+    return mac.digest()
 
 
 def _encode(**fields: object) -> bytes:

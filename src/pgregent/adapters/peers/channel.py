@@ -6,6 +6,7 @@ agent, only receives, and does not count as a peer.
 
 import asyncio
 import contextlib
+import math
 import random
 import ssl
 import time
@@ -51,6 +52,8 @@ class _Link:
         self.unsent = asyncio.Event()
         self.over = asyncio.Event()
         self.reason = ""
+        self.received_at = time.monotonic()
+        self.sending_since = math.inf
         self.task = asyncio.current_task()
 
 
@@ -296,7 +299,8 @@ class PeerChannel:
         if self._latest is not None:
             link.unsent.set()
         over = asyncio.create_task(link.over.wait())
-        tasks = [asyncio.create_task(work) for work in (self._receive(link), self._send(link))]
+        works = (self._receive(link), self._send(link), self._end_when_stalled(link))
+        tasks = [asyncio.create_task(work) for work in works]
         try:
             done, _ = await asyncio.wait([over, *tasks], return_when=asyncio.FIRST_COMPLETED)
             for task in done:
@@ -319,13 +323,13 @@ class PeerChannel:
             self._on_event(PeerClosed(link.name, evidence, reason))
 
     async def _receive(self, link: _Link) -> None:
-        silence_s = self._silence_s if link.role is Role.PEER else None
         try:
             while True:
-                payload = link.verifier.verify(await link.wire.receive(silence_s))
+                payload = link.verifier.verify(await link.wire.receive(None))
                 if link.role is Role.SUBSCRIBER:
                     raise Refused("a subscriber sent a message")
-                self._on_event(PeerMessage(link.name, payload, time.monotonic()))
+                link.received_at = time.monotonic()
+                self._on_event(PeerMessage(link.name, payload, link.received_at))
         except Ended as end:
             self._end(link, end.evidence, str(end))
         except Refused as refusal:
@@ -335,16 +339,30 @@ class PeerChannel:
         try:
             while True:
                 await link.unsent.wait()
-                async with asyncio.timeout(STALLED_S):
-                    while link.wire.unsent_bytes():  # noqa: ASYNC110 (there is no event for it)
-                        await asyncio.sleep(UNSENT_POLL_S)
-                    link.unsent.clear()
-                    await link.wire.send(link.signer.sign(self._latest or b""))
-        except TimeoutError:
-            self._end(link, Evidence.TIMEOUT, f"nothing could be sent for {STALLED_S:g} s")
+                link.sending_since = time.monotonic()
+                while link.wire.unsent_bytes():  # noqa: ASYNC110 (there is no event for it)
+                    await asyncio.sleep(UNSENT_POLL_S)
+                link.unsent.clear()
+                await link.wire.send(link.signer.sign(self._latest or b""))
+                link.sending_since = math.inf
         except ConnectionError:
             # The peer's last frame may still be unread: let the receiver report the reason.
             await link.over.wait()
+
+    async def _end_when_stalled(self, link: _Link) -> None:
+        """End a link on which nothing comes or nothing leaves. A timeout for each frame would cost
+        as much as the frame."""
+        silence_s = self._silence_s if link.role is Role.PEER else math.inf
+        while True:
+            now = time.monotonic()
+            to_receive = link.received_at + silence_s - now
+            to_send = min(link.sending_since, now) + STALLED_S - now
+            if to_receive <= 0:
+                return self._end(link, Evidence.TIMEOUT, f"silent for {silence_s:g} s")
+            if to_send <= 0:
+                why = f"nothing could be sent for {STALLED_S:g} s"
+                return self._end(link, Evidence.TIMEOUT, why)
+            await asyncio.sleep(min(to_receive, to_send))
 
     def _why_absent(self, name: str) -> str:
         if self._dials(name):
