@@ -38,10 +38,11 @@ class Callbacks:
         """The number of failed starts at the time when the server was seen to have stopped."""
         self._changes, self._reloads = _ScriptRunner(), _ScriptRunner()
 
-    async def run(self) -> None:
-        """Poll for changes until cancelled."""
+    async def run(self, unsettled: asyncio.Event) -> None:
+        """Until cancelled, poll for changes while `unsettled` is set, and once afterwards."""
         while True:
             self.poll()
+            await unsettled.wait()
             await asyncio.sleep(POLL_S)
 
     def poll(self) -> None:

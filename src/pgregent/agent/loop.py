@@ -4,12 +4,20 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Callable, Mapping
+from functools import lru_cache
 
 from pgregent.agent.duplicate_address import DuplicateAddressCheck
 from pgregent.agent.execute import Executor, spawn
 from pgregent.agent.state_file import StateFile
 from pgregent.core.cluster_view import is_foreign_register
-from pgregent.core.codec import Keys, api_address, decode, encode
+from pgregent.core.codec import (
+    HeartbeatDecoder,
+    HeartbeatEncoder,
+    Keys,
+    api_address,
+    decode,
+    encode,
+)
 from pgregent.core.effects import (
     Announce,
     Detach,
@@ -34,6 +42,7 @@ from pgregent.core.events import (
     Tick,
 )
 from pgregent.core.heartbeat import serving
+from pgregent.core.pace import next_tick
 from pgregent.core.state import State
 from pgregent.core.step import step
 from pgregent.core.types import SLOT_UNPROTECTED, Durable, Record, Register
@@ -45,15 +54,18 @@ from pgregent.ports.postgres import PostgresServer
 
 log = logging.getLogger("pgregent")
 
-TICK = 0.05
 READ_EVERY = 1.0
 POLL_STABLE_S = 0.5
-POLL_UNSTABLE_S = 0.03
+POLL_UNSTABLE_S = 0.04
+POLL_SOON_S = 0.01
+"""Seconds between an event that calls for a poll and that poll."""
 POLL_CONSUMERS_S = 0.1
 """Seconds between polls of a primary whose logical consumers can be ahead of its standbys: the next
 primary has to know how far they may have read."""
 SILENT_AFTER = 0.25
 """Seconds without a member's heartbeat after which its walsender is polled more often."""
+
+_address_of = lru_cache(maxsize=256)(api_address)
 
 
 class Agent:
@@ -80,7 +92,16 @@ class Agent:
         self._announce = announce
         self._before_step = before_step
         self.peers: Peers | None = None
+        self.unsettled = asyncio.Event()
+        """Set while the member is not settled: only then can its role change."""
+        self.unsettled.set()
         self._events: asyncio.Queue[Event] = asyncio.Queue()
+        self._timer: asyncio.TimerHandle | None = None
+        self._tick_at: float | None = None
+        self._encoder = HeartbeatEncoder()
+        self._decoders: dict[str, HeartbeatDecoder] = {}
+        self._decoded: dict[str, tuple[bytes, Register | Record]] = {}
+        """The DCS's values at the last read."""
         self._executor = Executor(server, clock, self.post, self.records, lambda: state.me)
         self._saved: Durable | None = None
         self._versions: dict[int, int] = {}
@@ -111,12 +132,17 @@ class Agent:
         """Handle an event of the channel between agents."""
         match event:
             case channel.PeerMessage(name, payload):
-                with contextlib.suppress(Refused):
-                    record = decode(Record, payload, f"a record from {name}")
-                    if record.incarnation.name == name:
-                        self.post(PeerHeard(record))
-                        self._duplicate_addresses.check(record)
+                if name not in self._decoders:
+                    self._decoders[name] = HeartbeatDecoder(f"a record from {name}")
+                try:
+                    record = self._decoders[name].decode(payload)
+                except Refused:
+                    return
+                if record.incarnation.name == name:
+                    self.post(PeerHeard(record))
+                    self._duplicate_addresses.check(record)
             case channel.PeerClosed(name, evidence):
+                self._decoders.pop(name, None)
                 record = self.records().get(name)
                 # An agent that exited as announced still counts as closed: the core then probes
                 # that member's PostgreSQL directly.
@@ -134,7 +160,8 @@ class Agent:
     async def run(self) -> None:
         """Run the agent until the core ends it by Exit or Detach. Raises for any other end."""
         await self._server.open(self._on_postgres_exit)
-        loops = (self._tick, self._read_loop, self._watch, self._poll_loop, self._handle_events)
+        self._tick()
+        loops = (self._read_loop, self._watch, self._poll_loop, self._handle_events)
         self._tasks = [asyncio.create_task(loop(), name=loop.__qualname__) for loop in loops]
         done = asyncio.create_task(self._done.wait())
         await asyncio.wait([*self._tasks, done], return_when=asyncio.FIRST_COMPLETED)
@@ -142,6 +169,8 @@ class Agent:
         ended = [task for task in self._tasks if task.done()]
         for task in self._tasks:
             task.cancel()
+        if self._timer is not None:
+            self._timer.cancel()
         self._executor.close()
         for task in ended:
             if task.cancelled():
@@ -161,14 +190,33 @@ class Agent:
     async def _handle_events(self) -> None:
         while True:
             event = await self._events.get()
-            self._before_step(self.state)
+            if not self.state.settled:
+                self._before_step(self.state)
             effects = step(self.state, event, self._clock.now(), self._clock.epoch())
             if self.state.durable is not self._saved:
                 self._persist()
             for effect in effects:
                 await self._perform(effect)
+            self._schedule_tick()
+            if self.state.settled:
+                self.unsettled.clear()
+                continue
+            self.unsettled.set()
             if isinstance(event, PeerHeard) and not self._is_stable():
                 self._poll_now.set()
+
+    def _schedule_tick(self) -> None:
+        at = next_tick(self.state)
+        if at != self._tick_at:
+            if self._timer is not None:
+                self._timer.cancel()
+            delay = max(0.0, at - self._clock.now())
+            self._timer = asyncio.get_running_loop().call_later(delay, self._tick)
+            self._tick_at = at
+
+    def _tick(self) -> None:
+        self._tick_at = None
+        self.post(Tick())
 
     def _persist(self) -> None:
         """Save the durable state before any effect that relies on it. Raises Unavailable."""
@@ -208,11 +256,11 @@ class Agent:
     def _publish(self, record: Record) -> None:
         if self.peers is None:
             return
-        self.peers.publish(encode(record))
+        self.peers.publish(self._encoder.encode(record))
         addresses = dict(self._configured_peers) | {
             name: address
             for name, r in self.records().items()
-            if (address := api_address(r.api_url)) is not None
+            if (address := _address_of(r.api_url)) is not None
         }
         if addresses != self._addresses:
             self._addresses = addresses
@@ -285,19 +333,25 @@ class Agent:
         values = await self._dcs.read(self._keys.prefix)
         register: Register | None = None
         members: list[Record] = []
+        before, self._decoded = self._decoded, {}
         for key, value in values.items():
-            try:
-                if key == self._keys.register:
-                    register = decode(Register, value.value, f"the DCS key {key}")
-                    # Never overwrite the register of another cluster, whatever its seq.
-                    ours = not is_foreign_register(self.state.register, register)
-                    self._versions = {register.seq: value.version} if ours else {}
-                else:
-                    # This member's own key may be the only record of how far its WAL reached.
-                    members.append(decode(Record, value.value, f"the DCS key {key}"))
-            except Refused as error:
-                if key == self._keys.register:
-                    raise Unavailable("dcs", str(error)) from error
+            known, kind = before.get(key), Register if key == self._keys.register else Record
+            if known is None or known[0] != value.value:
+                try:
+                    known = value.value, decode(kind, value.value, f"the DCS key {key}")
+                except Refused as error:
+                    if kind is Register:
+                        raise Unavailable("dcs", str(error)) from error
+                    continue
+            self._decoded[key], found = known, known[1]
+            if isinstance(found, Register):
+                register = found
+                # Never overwrite the register of another cluster, whatever its seq.
+                ours = not is_foreign_register(self.state.register, register)
+                self._versions = {register.seq: value.version} if ours else {}
+            else:
+                # This member's own key may be the only record of how far its WAL reached.
+                members.append(found)
         self.post(RegisterRead(register, asked_at, tuple(members)))
 
     async def _read_loop(self) -> None:
@@ -320,11 +374,6 @@ class Agent:
 
     # --- polling the server --------------------------------------------------------------------
 
-    async def _tick(self) -> None:
-        while True:
-            self.post(Tick())
-            await asyncio.sleep(TICK)
-
     async def _poll_loop(self) -> None:
         while True:
             self._poll_now.clear()
@@ -336,7 +385,7 @@ class Agent:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(wait):
                     await self._poll_now.wait()
-            await asyncio.sleep(0.01)
+                await asyncio.sleep(POLL_SOON_S)
 
     def _is_stable(self) -> bool:
         state, register = self.state, self.state.register

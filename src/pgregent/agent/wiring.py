@@ -22,6 +22,7 @@ from pgregent.agent.callbacks import Callbacks
 from pgregent.agent.dynamic_config import DynamicConfig
 from pgregent.agent.event_log import EventLog
 from pgregent.agent.loop import Agent
+from pgregent.agent.memory import release_free_memory
 from pgregent.agent.open_dcs import keys
 from pgregent.agent.patroni_keys.failover_key import FailoverKey
 from pgregent.agent.patroni_keys.writer import patroni_key_writer
@@ -48,6 +49,9 @@ from pgregent.ports import dcs as port
 from pgregent.ports.keyring import Keyring
 
 log = logging.getLogger("pgregent")
+
+STARTED_AFTER_S = 5.0
+"""Seconds after which the memory that only the start needed is free."""
 
 
 async def serve(
@@ -88,7 +92,14 @@ async def serve(
         guard, postmaster = server.processes()
         return {"agent": os.getpid(), "guard": guard, "postmaster": postmaster}
 
-    node = Node(state, config.scope, clock.now, server.version, lambda: server.slots.kept)
+    node = Node(
+        state,
+        config.scope,
+        clock.now,
+        server.version,
+        lambda: server.slots.kept,
+        unsettled=agent.unsettled,
+    )
     access = build_access(config, agent, key, [host for host, _ in configured_peers.values()])
     port_tls = server_context(config.restapi)
     applier = ConfigApplier(node, access, key, port_tls, tls)
@@ -130,7 +141,7 @@ async def serve(
         for work in (
             dynamic_config.watch(reload.apply_dynamic),
             reload.run(),
-            callbacks.run(),
+            callbacks.run(agent.unsettled),
             restarts.run(),
             failover.watch(),
             failover.run(),
@@ -139,6 +150,7 @@ async def serve(
             *([keeper.run()] if keeper is not None else []),
         )
     ]
+    asyncio.get_running_loop().call_later(STARTED_AFTER_S, release_free_memory)
     try:
         await agent.run()
         await agent.flush_member_key()

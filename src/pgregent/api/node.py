@@ -1,5 +1,6 @@
 """This member as the REST API sees it: the core's state, read at the time of the request."""
 
+import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
@@ -12,7 +13,7 @@ from pgregent.core.types import PgState, Record, SyncSet
 from pgregent.ports.postgres import KeptSlots
 
 LOOP_STALE_S = 3.0
-"""Seconds without an event after which the main loop counts as dead. A tick comes every 50 ms."""
+"""Seconds without an event after which the main loop counts as dead. Ten come each second."""
 SILENT_S = 2.0
 """Seconds without a message after which a peer is shown as not responding."""
 
@@ -50,6 +51,8 @@ class Node:
     scheduled_switchover: ScheduledSwitchover | None = None
     schedules: int = 0
     """Counts the signed schedule requests. Each must quote this number, which prevents replays."""
+    unsettled: asyncio.Event = field(default_factory=asyncio.Event)
+    """The agent sets this when `state.settled` becomes false."""
 
     @property
     def current_pending_restart(self) -> Mapping[str, tuple[str, str]]:

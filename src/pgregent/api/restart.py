@@ -30,6 +30,7 @@ from pgregent.core.operations.restart import restart_refusal
 log = logging.getLogger("pgregent")
 
 _SCHEDULE_POLL_S = 0.1
+_NO_SCHEDULE_POLL_S = 1.0
 _POLL_S = 0.05
 _BEGIN_S = 10.0
 """Seconds to wait for a reinitialization to start its base backup, or to be cancelled."""
@@ -74,7 +75,8 @@ class RestartService:
         while True:
             if pop_due_restart(self.node):
                 self.post(Restart())  # The core announces the reason if it rejects the restart.
-            await asyncio.sleep(_SCHEDULE_POLL_S)
+            waits = self.node.scheduled_restart is not None
+            await asyncio.sleep(_SCHEDULE_POLL_S if waits else _NO_SCHEDULE_POLL_S)
 
     def routes(self) -> list[web.RouteDef]:
         """Return Patroni's routes, which use its status codes and texts."""

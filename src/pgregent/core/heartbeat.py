@@ -33,6 +33,8 @@ VOTE_PUT_AFTER = 0.1
 """Seconds after which a vote or a suspicion is also put into the DCS. Mostly the others have had it
 over the channel by then, and no write is needed."""
 KEEP_BEATS = 128
+EARLIEST_BEAT = 0.9
+"""The part of the heartbeat interval after which any step sends the next heartbeat."""
 
 
 def serving(state: State) -> bool:
@@ -141,6 +143,11 @@ def _restarts_in(state: State) -> int:
     return state.register.term if restarts and state.register is not None else 0
 
 
+def is_beat_due(state: State) -> bool:
+    """Whether it is time for the next heartbeat."""
+    return state.now - state.published_at >= EARLIEST_BEAT * state.settings.heartbeat
+
+
 def publish(state: State) -> None:
     """Send the record at every heartbeat, and at once when something that others act on changed."""
     serves = serving(state)
@@ -148,7 +155,7 @@ def publish(state: State) -> None:
         state.served_at = state.now
     last = state.published
     urgent = last is None or _has_changed(state, last, serves)
-    if not urgent and state.now - state.published_at < state.settings.heartbeat:
+    if not urgent and not is_beat_due(state):
         return
     state.beat += 1
     record = record_of(state)

@@ -363,6 +363,8 @@ class State:
     published_at: float = float("-inf")
     put_at: float = float("-inf")
     put_vote: Vote | None = None
+    settled: bool = False
+    """The result of `pace.is_settled` after the last decision."""
     why: str = "starting"
     out: list[Effect] = field(default_factory=list[Effect])
 

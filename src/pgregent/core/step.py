@@ -66,6 +66,7 @@ from pgregent.core.operations.switchover import (
     plan_leaving,
     plan_switchover,
 )
+from pgregent.core.pace import is_routine, is_settled
 from pgregent.core.primary import plan_primary
 from pgregent.core.problems import note_problems
 from pgregent.core.short_lease import handle_suspend_confirmed, is_suspended, renew_short_lease
@@ -84,17 +85,21 @@ def step(state: State, event: Event, now: float, epoch: float = 0.0) -> list[Eff
     if now - state.now > FROZEN_AFTER:
         state.awake_since = now
     state.now, state.epoch, state.out = now, epoch, []
+    routine = isinstance(event, PeerHeard) and is_routine(state, event.record)
     _apply_event(state, event)
     if state.running and not isinstance(state.pg, Stop):
         # A server that is stopped while no agent runs and the cluster is paused must stay stopped.
         state.allow_start(False)
     _note_standby(state)
-    if not state.exiting:
+    if not (state.exiting or routine):
         _decide(state)
     renew_short_lease(state)
     set_deadline(state)
+    if routine:
+        return state.out
     publish(state)
     plan_agent_restart(state)
+    state.settled = is_settled(state)
     return state.out
 
 

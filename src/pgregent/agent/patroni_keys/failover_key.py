@@ -44,18 +44,19 @@ class FailoverKey:
         self._dcs, self._key, self._node = dcs, key, node
         self._post, self._announce = post, announce
         self._entry: Versioned | None = None
-        self._changed = True
+        self._changed = asyncio.Event()
+        self._changed.set()
 
     async def watch(self) -> None:
         """Notice changes of the key until cancelled."""
         async for _ in self._dcs.watch(self._key):
-            self._changed = True
+            self._changed.set()
 
     async def run(self) -> None:
         """Until cancelled, read the key after each change, and execute a request that is due."""
         while True:
             try:
-                if self._changed:
+                if self._changed.is_set():
                     await self._read()
                 if (self._node.serving or self._node.is_standby_leader) and self._entry is not None:
                     await self._handle_request(self._entry)
@@ -64,11 +65,14 @@ class FailoverKey:
             except Exception:
                 log.exception("could not process the DCS key %s", self._key)
             await asyncio.sleep(POLL_S)
+            if self._entry is None or self._entry.value == NO_REQUEST:
+                await self._changed.wait()
 
     async def schedule(self, switchover: ScheduledSwitchover) -> None:
         """Store this request, replacing any other. Raises Unavailable."""
         await self._dcs.put(self._key, serialize(switchover))
-        self._node.scheduled_switchover, self._changed = switchover, True
+        self._node.scheduled_switchover = switchover
+        self._changed.set()
 
     async def cancel(self) -> bool:
         """Cancel the scheduled switchover; False if there is none. Raises Refused if the key was
@@ -83,11 +87,11 @@ class FailoverKey:
         return True
 
     async def _read(self) -> None:
-        self._changed = False
+        self._changed.clear()
         try:
             self._set_entry((await self._dcs.read(self._key)).get(self._key))
         except Unavailable:
-            self._changed = True
+            self._changed.set()
             raise
 
     def _set_entry(self, entry: Versioned | None) -> None:
@@ -115,8 +119,8 @@ class FailoverKey:
                 self._set_entry(Versioned(NO_REQUEST, version))
                 return True
             case CasConflict():
-                self._changed = True
+                self._changed.set()
                 return False
             case CasUnknown(reason):
-                self._changed = True
+                self._changed.set()
                 raise Unavailable("dcs", reason)

@@ -26,6 +26,8 @@ from pgregent.ports.patroni_keys import HasPatroniKeys, PatroniKeys, Preconditio
 
 ROUND_S = 1.0
 """Seconds between checks that the keys still exist."""
+SETTLED_ROUND_S = 2.0
+"""The same while the member is settled, if that renews the keys' TTL in time."""
 RETRY_S = 0.2
 POLL_S = 0.05
 LEAVE_S = 0.5
@@ -89,7 +91,12 @@ class PatroniKeyWriter:
                 self._is_failing = True
             except Exception:
                 log.exception("could not update Patroni's keys in the DCS")
-            await self._wait_for_change(seen, ROUND_S if up_to_date else RETRY_S)
+            await self._wait_for_change(seen, self._round_s() if up_to_date else RETRY_S)
+
+    def _round_s(self) -> float:
+        state = self._node.state
+        has_time = state.settled and state.settings.lease > 2 * SETTLED_ROUND_S
+        return SETTLED_ROUND_S if has_time else ROUND_S
 
     async def remove_keys(self) -> None:
         """Remove this agent's ephemeral keys, within LEAVE_S: the next agent may have to take
@@ -121,11 +128,14 @@ class PatroniKeyWriter:
         )
 
     async def _wait_for_change(self, seen: tuple[object, ...], seconds: float) -> None:
-        until = time.monotonic() + seconds
-        while True:
-            await asyncio.sleep(POLL_S)
-            if self._snapshot() != seen or time.monotonic() >= until:
-                return
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while True:
+                    if self._node.state.settled and self._snapshot() == seen:
+                        await self._node.unsettled.wait()
+                    await asyncio.sleep(POLL_S)
+                    if self._snapshot() != seen:
+                        return
 
     async def _check_for_patroni(self) -> None:
         """Log the members where Patroni is running, once per change. Raises Unavailable."""

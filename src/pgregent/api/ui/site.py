@@ -21,8 +21,6 @@ from pgregent.api.ui.view import ui_address, view
 
 TICK_S = 0.1
 """The longest delay, in seconds, before an open page is sent a change."""
-_TICKS = 10
-"""Ticks per second."""
 
 
 class Site:
@@ -35,7 +33,7 @@ class Site:
         self._member_actions = MemberActions(node, forward)
         self._files, self._hour = StaticFiles(), LastHour(node)
         self._streams = Streams(self._initial_events)
-        self._changed = asyncio.Event()
+        self._changed, self._opened = asyncio.Event(), asyncio.Event()
 
     def routes(self) -> list[web.RouteDef]:
         stream = web.get("/ui/stream", self._streams.serve, allow_head=False)
@@ -46,16 +44,27 @@ class Site:
     async def run(self) -> None:
         """Update the pages until cancelled, then close their connections."""
         polling = asyncio.create_task(self._poll_peers())
+        sending = asyncio.create_task(self._send_changes())
         try:
             while True:
                 self._streams.send("now", self._hour.sample())
-                for _ in range(_TICKS):
-                    if self._streams and self._streams.send("cluster", self._view()):
-                        self._changed.set()
-                    await asyncio.sleep(TICK_S)
+                await asyncio.sleep(1.0)
+                if sending.done():
+                    sending.result()
         finally:
             polling.cancel()
+            sending.cancel()
             self._streams.close()
+
+    async def _send_changes(self) -> None:
+        """Send each change of the cluster while a page is open."""
+        while True:
+            self._opened.clear()
+            if not self._streams:
+                await self._opened.wait()
+            elif self._streams.send("cluster", self._view()):
+                self._changed.set()
+            await asyncio.sleep(TICK_S)
 
     async def _poll_peers(self) -> None:
         """While a page is open, query the other members after each change and every second."""
@@ -65,7 +74,7 @@ class Site:
                 await asyncio.sleep(TICK_S)
             self._changed.clear()
             try:
-                async with asyncio.timeout(1.0):
+                async with asyncio.timeout(1.0 if self._streams else None):
                     await self._changed.wait()
             except TimeoutError:
                 continue
@@ -78,6 +87,7 @@ class Site:
 
     def _initial_events(self) -> Mapping[str, Any]:
         self._changed.set()
+        self._opened.set()
         return {"hour": list(self._hour.readings), "cluster": self._view()}
 
     def _view(self) -> dict[str, Any]:

@@ -1,0 +1,74 @@
+"""How often the core has to decide: once per heartbeat while nothing happens, and often while
+clients wait for a primary.
+
+Each wake-up costs an idle process much more than the work that follows, so members beat together.
+A standby's timer is a little slower than the primary's, and a heartbeat may leave a little early.
+Within seconds each standby therefore sends its heartbeat in the step that receives the primary's,
+which also renews the lease as early as possible.
+"""
+
+from dataclasses import fields
+from operator import attrgetter
+
+from pgregent.core.codec import BEAT_FIELDS, WAL_FIELDS
+from pgregent.core.heartbeat import SUSPECTED_AFTER, is_beat_due
+from pgregent.core.state import State
+from pgregent.core.types import Record, Register
+
+TICK = 0.05
+FAILOVER_TICK = 0.01
+"""Seconds between ticks while a member is not settled, and while no primary is known to serve."""
+FAILOVER_LIMIT = 15.0
+"""Seconds without a primary after which milliseconds no longer matter."""
+LATE_AFTER = 0.2
+"""Seconds without a member's heartbeat after which it may have failed."""
+STANDBY_SLACK = 0.003
+"""Seconds by which a standby's heartbeat timer is slower than the primary's."""
+REGISTER_IS_NEW = 1.0
+"""Seconds after a change of the register for which no member is settled."""
+
+_status = attrgetter(*(f.name for f in fields(Record) if f.name not in BEAT_FIELDS + WAL_FIELDS))
+
+
+def is_settled(state: State) -> bool:
+    """Whether this member serves or streams, hears those that it relies on, and has nothing under
+    way. Then no timer needs more precision than a heartbeat."""
+    register = state.register
+    if register is None or len(register.rules) > 1 or not _has_primary(state, register):
+        return False
+    busy = state.pg or state.cas or state.shutdowns or state.accepted_loss or state.reinitializing
+    restarts = state.now >= state.agent_restart_since
+    if busy or restarts or state.now - state.seq_seen_at < REGISTER_IS_NEW:
+        return False
+    if state.is_primary:
+        return all(state.recent_record(m.name, LATE_AFTER) for m in register.sync_set.members)
+    return state.postgres.streaming or state.reads_archive
+
+
+def _has_primary(state: State, register: Register) -> bool:
+    """Whether the primary is known to serve, or a standby cluster's leader to run."""
+    if register.electing or state.suspicion is not None:
+        return False
+    is_me = register.primary.name == state.me.name
+    record = state.published if is_me else state.recent_record(register.primary.name, LATE_AFTER)
+    return record is not None and (record.serving or register.follows)
+
+
+def is_routine(state: State, record: Record) -> bool:
+    """Whether decisions can wait for this member's next heartbeat: it is settled, and the peer's
+    record reports only that time has passed and WAL has advanced."""
+    if not state.settled or is_beat_due(state) or record.answered_ago > SUSPECTED_AFTER:
+        return False
+    last = state.recent_record(record.incarnation.name, LATE_AFTER)
+    return last is not None and _status(last) == _status(record)
+
+
+def next_tick(state: State) -> float:
+    """When the core needs a Tick, unless another step changes that."""
+    beat = state.published_at + state.settings.heartbeat
+    if state.settled:
+        return beat if state.is_primary else beat + STANDBY_SLACK
+    register = state.register
+    waits = register is not None and not _has_primary(state, register)
+    lately = state.now - max(state.served_at, state.started_at) < FAILOVER_LIMIT
+    return min(beat, state.now + (FAILOVER_TICK if waits and lately else TICK))
