@@ -14,6 +14,7 @@ import pytest
 import uvloop
 from aiohttp import web
 
+from pgregent.adapters import http
 from pgregent.adapters.peers import auth
 from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.api import server
@@ -364,3 +365,21 @@ async def test_renewed_files_apply_to_the_next_connection(
         assert (await asked(at, current))[0] == 200
         with pytest.raises(aiohttp.ClientError):
             await asked(at, outdated)
+
+
+async def test_a_client_without_a_context_trusts_only_the_systems_authorities(
+    authority: Authority, agent: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def ask(port: int) -> int:
+        http._system_context.cache_clear()
+        try:
+            async with http.session(None, 5.0) as session:
+                return (await session.get(f"https://{LOOPBACK}:{port}/liveness")).status
+        finally:
+            http._system_context.cache_clear()
+
+    async with served(node(primary()), tls=server_context(security(authority, agent))) as port:
+        with pytest.raises(aiohttp.ClientConnectorCertificateError):
+            await ask(port)
+        monkeypatch.setenv("SSL_CERT_FILE", str(authority.file))
+        assert await ask(port) == 200

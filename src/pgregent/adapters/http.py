@@ -2,6 +2,7 @@
 
 import socket
 import ssl
+from functools import cache
 from typing import Any
 
 import aiohttp
@@ -30,6 +31,23 @@ class _Resolver(AbstractResolver):
         pass
 
 
+class _SystemContext(ssl.SSLContext):
+    """Verifies servers with the system's CAs, which are read for the first such connection."""
+
+    def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
+        return _system_context().wrap_bio(*arguments, **options)
+
+
+@cache
+def _system_context() -> ssl.SSLContext:
+    context = ssl.create_default_context()
+    context.set_alpn_protocols(("http/1.1",))
+    return context
+
+
+_SYSTEM = _SystemContext(ssl.PROTOCOL_TLS_CLIENT)
+
+
 def connector(tls: ssl.SSLContext | None, **options: Any) -> aiohttp.TCPConnector:
     """Return a connector without a connection limit; `options` are passed to aiohttp."""
     # With its own cache aiohttp shares look-ups among requests, and when a session is closed, it
@@ -38,7 +56,7 @@ def connector(tls: ssl.SSLContext | None, **options: Any) -> aiohttp.TCPConnecto
         resolver=_Resolver(),
         use_dns_cache=False,
         limit=0,
-        ssl=True if tls is None else tls,
+        ssl=_SYSTEM if tls is None else tls,
         **options,
     )
 

@@ -34,12 +34,15 @@ def agent(config: str | None) -> None:
     """
     # Imports create no garbage, and collecting would take a sixth of the agent's startup time.
     gc.disable()
+    from pgregent.agent import memory
     from pgregent.config.environment import forget_secrets
     from pgregent.config.load import load
 
     path, environ = Path(config).absolute() if config else None, dict(os.environ)
     loaded = load(path, environ)
     forget_secrets(os.environ)
+    memory.share_one_heap()
+    memory.import_aiohttp_without_certificates()
     from pgregent.agent.main import run_agent
 
     gc.freeze()
