@@ -329,13 +329,23 @@ class Observer:
         async with self.connection() as conn:
             status = await status_queries.observe(conn, timeout=BUSY_LIMIT)
             await self._compare_settings(conn, status)
-            end = await self.wal_end(conn, status) if status.in_recovery else None
+            end = self._unchanged_wal_end(status) or await self.wal_end(conn, status)
         self._complete_lsn = 0
         if end is not None and end.lsn > status.replay_lsn and status.walreceiver is not None:
             self._complete_lsn = await asyncio.to_thread(
                 recent_record_end, self.config.data_dir, end.timeline, end.lsn
             )
         return status, end
+
+    def _unchanged_wal_end(self, status: status_queries.PgStatus) -> Position | None:
+        """Return the last end of WAL, if this standby has replayed it and streams on from there."""
+        receiver, last = status.walreceiver, self._last_observed
+        if receiver is None or receiver.status != "streaming" or last is None or not last.streaming:
+            return None
+        if not self.restored_lsn <= status.receive_lsn == status.replay_lsn:
+            return None
+        end = Position(receiver.received_timeline, status.replay_lsn)
+        return end if end == last.position else None
 
     def _record_flush(self, status: status_queries.PgStatus) -> None:
         """Record since when WAL has been waiting for a flush: the disk may be hanging."""
