@@ -1,46 +1,49 @@
-"""Measure the memory and CPU use of an idle cluster, and its startup time.
+"""Measure the memory and CPU use of idle clusters of three, and the startup time of `up`.
 
-python -m bench.idle --seconds 20
+python -m bench.idle --seconds 15
 """
 
 import argparse
+import compileall
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
+import pgregent
 from bench.tables import markdown, print_progress, show_logs_on_failure
 from tests.cluster import servers
 from tests.cluster.cluster import Cluster
-from tests.cluster.processes import pss_bytes, read_process
+from tests.cluster.processes import pss_bytes, read_process, wait_for
+from tests.cluster.site import Site
+from tests.conformance.etcd_servers import EtcdServer
+
+TARGET_MB, TARGET_PERCENT = 50.0, 1.5
+"""For one agent with its guard."""
+SETTLE_S = 6.0
+UP = "local-sync"
+"""The case that `pgregent up` runs."""
+CASES = (UP, "local-async", "etcd-sync", "etcd-async")
+_NAMES = ("n1", "n2", "n3")
 
 
 @dataclass(frozen=True, slots=True)
 class Cost:
     """One process: megabytes of proportional set size, percent of one core."""
 
-    process: str
     pss_mb: float
     cpu_percent: float
 
 
 @dataclass(frozen=True, slots=True)
 class Idle:
-    """Seconds from `up` to ready, of a new cluster and of a resumed one; the costs when idle."""
+    """Each process's cost in each case; and the seconds from `up` to ready, of a new cluster and of
+    a resumed one."""
 
-    created_s: float
-    resumed_s: float
-    costs: list[Cost]
-
-
-def _pids(cluster: Cluster) -> dict[str, int]:
-    ps = cluster.ps()
-    found = {"gate": ps["gate"], "up": ps["up"]}
-    for name, node in ps["members"].items():
-        found[f"agent {name}"] = node["agent"]
-        found[f"guard {name}"] = node["guard"]
-    return found
+    costs: dict[str, dict[str, Cost]]
+    ready_s: dict[str, float]
 
 
 def _cpu_seconds(pid: int) -> float:
@@ -50,61 +53,103 @@ def _cpu_seconds(pid: int) -> float:
     return process.cpu_seconds
 
 
-def measure(cluster: Cluster, seconds: float) -> list[Cost]:
-    """Measure the processes of an idle cluster for `seconds`."""
-    pids = _pids(cluster)
+def measure(pids: Mapping[str, int], seconds: float) -> dict[str, Cost]:
+    """Let the processes settle, then measure them for `seconds`."""
+    time.sleep(SETTLE_S)
     before = {pid: _cpu_seconds(pid) for pid in pids.values()}
     start = time.monotonic()
     time.sleep(seconds)
     passed = time.monotonic() - start
-    return [
-        Cost(title, pss_bytes(pid) / 1e6, (_cpu_seconds(pid) - before[pid]) / passed * 100)
+    return {
+        title: Cost(pss_bytes(pid) / 1e6, (_cpu_seconds(pid) - before[pid]) / passed * 100)
         for title, pid in pids.items()
-    ]
+    }
 
 
-def run(bin_dir: Path, seconds: float, settle: float = 10.0) -> Idle:
-    """Create a cluster, stop and resume it, let it settle, measure it."""
+def _of_members(members: Mapping[str, Mapping[str, int]]) -> dict[str, int]:
+    kinds = ("agent", "guard")
+    return {f"{kind} {name}": pids[kind] for name, pids in members.items() for kind in kinds}
+
+
+def _measure_up(bin_dir: Path, seconds: float, idle: Idle) -> None:
     with Cluster(bin_dir) as cluster, show_logs_on_failure(cluster):
-        created = cluster.ready_after
-        print_progress(f"ready after {created:.1f} s")
+        idle.ready_s["new cluster"] = cluster.ready_after
         cluster.wait_healthy()
         cluster.stop()
         cluster.start()
-        resumed = cluster.ready_after
-        print_progress(f"resumed after {resumed:.1f} s")
+        idle.ready_s["resumed"] = cluster.ready_after
         cluster.wait_healthy()
-        time.sleep(settle)
-        return Idle(created, resumed, measure(cluster, seconds))
+        ps = cluster.ps()
+        pids = {"gate": ps["gate"], "up": ps["up"], **_of_members(ps["members"])}
+        idle.costs[UP] = measure(pids, seconds)
+
+
+def _measure_agents(bin_dir: Path, seconds: float, case: str) -> dict[str, Cost]:
+    store, mode = case.split("-")
+    dynamic = {"synchronous_mode": "quorum" if mode == "sync" else False}
+    with Site(bin_dir, _NAMES, dynamic) as site, ExitStack() as stack:
+        if store == "etcd":
+            etcd = EtcdServer(site.base / "etcd")
+            stack.callback(etcd.kill)
+            etcd.start()
+            etcd.wait_ready()
+            site.store = {"etcd3": {"hosts": [etcd.host]}}
+        site.start()
+        wait_for("two standbys", lambda: len(site.passes("/replica")) == 2, timeout=60)
+        members = {name: site.get(name, "/pgregent/status")[1]["processes"] for name in _NAMES}
+        return measure(_of_members(members), seconds)
+
+
+def run(bin_dir: Path, seconds: float, cases: Sequence[str] = CASES) -> Idle:
+    """Measure one cluster after the other: more processes would share more pages."""
+    # As after an installation. Compiling at each start leaves the processes larger.
+    compileall.compile_dir(Path(pgregent.__file__).parent, quiet=1)
+    idle = Idle({}, {})
+    for case in cases:
+        print_progress(f"measuring {case}")
+        if case == UP:
+            _measure_up(bin_dir, seconds, idle)
+        else:
+            idle.costs[case] = _measure_agents(bin_dir, seconds, case)
+    return idle
 
 
 def report(idle: Idle) -> str:
     """Return the Markdown tables."""
-    rows = [
-        [c.process, f"{c.pss_mb:.1f}", f"{c.cpu_percent:.2f}"]
-        for c in sorted(idle.costs, key=lambda c: c.process)
+    rows = [[case, *_members_row(costs)] for case, costs in idle.costs.items()]
+    rows.append(["target", f"{TARGET_MB:.1f}", "", f"{TARGET_PERCENT:.2f}"])
+    header = ["idle agent with its guard", "PSS MB", "the guard's part", "CPU % of a core"]
+    tables = [markdown(header, rows)]
+    if UP in idle.costs:
+        others = {name: idle.costs[UP][name] for name in ("gate", "up")}
+        rows = [[name, f"{c.pss_mb:.1f}", f"{c.cpu_percent:.2f}"] for name, c in others.items()]
+        tables.append(markdown(["idle process", "PSS MB", "CPU % of a core"], rows))
+        rows = [[name, f"{seconds:.1f}"] for name, seconds in idle.ready_s.items()]
+        tables.append(markdown(["from `up` to ready", "seconds"], rows))
+    return "\n".join(tables)
+
+
+def _members_row(costs: Mapping[str, Cost]) -> list[str]:
+    """Return the range of each figure over the members."""
+    agents = [title for title in costs if title.startswith("agent ")]
+    pairs = [(costs[title], costs[title.replace("agent", "guard", 1)]) for title in agents]
+    memory = [agent.pss_mb + guard.pss_mb for agent, guard in pairs]
+    cpu = [agent.cpu_percent + guard.cpu_percent for agent, guard in pairs]
+    guards = max(guard.pss_mb for _, guard in pairs)
+    return [
+        f"{min(memory):.1f}–{max(memory):.1f}",
+        f"{guards:.1f}",
+        f"{min(cpu):.2f}–{max(cpu):.2f}",
     ]
-    rows += [_total(idle.costs)]
-    ready = [["new cluster", f"{idle.created_s:.1f}"], ["resumed", f"{idle.resumed_s:.1f}"]]
-    return "\n".join(
-        [
-            markdown(["idle process", "PSS MB", "CPU % of a core"], rows),
-            markdown(["from `up` to ready", "seconds"], ready),
-        ]
-    )
-
-
-def _total(costs: Sequence[Cost]) -> list[str]:
-    memory, cpu = sum(c.pss_mb for c in costs), sum(c.cpu_percent for c in costs)
-    return ["total", f"{memory:.1f}", f"{cpu:.2f}"]
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seconds", type=float, default=20)
+    parser.add_argument("--seconds", type=float, default=15)
+    parser.add_argument("--cases", nargs="+", choices=CASES, default=CASES)
     parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
     options = parser.parse_args()
-    sys.stdout.write(report(run(options.bin_dir, options.seconds)))
+    sys.stdout.write(report(run(options.bin_dir, options.seconds, options.cases)))
 
 
 if __name__ == "__main__":
