@@ -16,9 +16,14 @@ def is_behind(record: Record, others: Iterable[Record]) -> bool:
     return any(
         other.replay_lsn - record.replay_lsn > BACKLOG
         for other in others
-        if other.position and record.position
-        if other.position.timeline == record.position.timeline
+        if _timeline(other) == _timeline(record) != 0
     )
+
+
+def _timeline(record: Record) -> int:
+    """The timeline of its end of WAL; 0: unknown. A voter reports no end while it catches up."""
+    end = record.position or (record.vote.position if record.vote else None)
+    return end.timeline if end else 0
 
 
 def backlog(record: Record) -> int:
