@@ -219,6 +219,7 @@ def lose_the_only_copy(story: Story, *standbys: str) -> None:
 def test_commits_lost_in_a_dcs_restore_are_not_rewound_away() -> None:
     story = Story()
     lose_the_only_copy(story, "n2", "n3")
+    story.run(0.1)  # Its last heartbeat reaches nobody.
     story.dcs.forget()
     story.checker.forgotten = story["n2"].store.register  # The newest copy that anybody can show.
     for name in ("n2", "n3"):

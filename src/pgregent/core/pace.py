@@ -11,6 +11,7 @@ from dataclasses import fields
 from operator import attrgetter
 
 from pgregent.core.codec import BEAT_FIELDS, WAL_FIELDS
+from pgregent.core.events import DeadlineConfirmed, Event, PeerHeard
 from pgregent.core.heartbeat import SUSPECTED_AFTER, is_beat_due
 from pgregent.core.state import State
 from pgregent.core.types import Record, Register
@@ -54,10 +55,14 @@ def _has_primary(state: State, register: Register) -> bool:
     return record is not None and (record.serving or register.follows)
 
 
-def is_routine(state: State, record: Record) -> bool:
-    """Whether decisions can wait for this member's next heartbeat: it is settled, and the peer's
-    record reports only that time has passed and WAL has advanced."""
-    if not state.settled or is_beat_due(state) or record.answered_ago > SUSPECTED_AFTER:
+def is_routine(state: State, event: Event) -> bool:
+    """Whether decisions can wait for this member's next heartbeat: it is settled, and the event
+    reports only that time has passed, WAL has advanced, or the lease was renewed."""
+    if not state.settled or is_beat_due(state):
+        return False
+    if not isinstance(event, PeerHeard):
+        return isinstance(event, DeadlineConfirmed)
+    if (record := event.record).answered_ago > SUSPECTED_AFTER:
         return False
     last = state.recent_record(record.incarnation.name, LATE_AFTER)
     return last is not None and _status(last) == _status(record)

@@ -85,7 +85,7 @@ def step(state: State, event: Event, now: float, epoch: float = 0.0) -> list[Eff
     if now - state.now > FROZEN_AFTER:
         state.awake_since = now
     state.now, state.epoch, state.out = now, epoch, []
-    routine = isinstance(event, PeerHeard) and is_routine(state, event.record)
+    routine = is_routine(state, event)
     _apply_event(state, event)
     if state.running and not isinstance(state.pg, Stop):
         # A server that is stopped while no agent runs and the cluster is paused must stay stopped.
