@@ -177,7 +177,7 @@ def test_no_switchover_from_a_server_that_was_shut_down_in_recovery(seed: int) -
     assert n1.agent is not None
     state = n1.agent.state
     story.dcs.forget()
-    story.until("n1 sees it", lambda: state.register_lost, 5.0)
+    story.until("n1 sees it", lambda: state.register_lost and state.cas is None, 5.0)
     assert state.register is not None
     n1.agent.post(RestoreDcs(state.register.seq))
     story.until("it is back", lambda: story.dcs.register is not None, 5.0)

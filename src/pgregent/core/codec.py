@@ -184,13 +184,13 @@ def _reader(kind: Any) -> Callable[[Any], Any]:
     if origin is not None and issubclass(origin, Mapping):
         item = _reader(arguments[1])
         return lambda value: {str(k): item(v) for k, v in value.items()}
-    scalar = cast(type, kind)
+    scalar = cast(type[object], kind)
     if issubclass(scalar, Enum):
         return scalar
     return _scalar_reader(scalar)
 
 
-def _scalar_reader(kind: type) -> Callable[[Any], Any]:
+def _scalar_reader(kind: type[object]) -> Callable[[Any], Any]:
     allowed = (int, float) if kind is float else kind
 
     def read(value: Any) -> Any:
