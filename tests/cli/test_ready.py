@@ -17,10 +17,12 @@ from pgregent.adapters.postgres.process.installation import service_owner
 from pgregent.adapters.postgres.process.tools import initdb
 from pgregent.adapters.processes import descendants, is_alive
 from pgregent.api.client import Statuses
+from pgregent.core.codec import plain
+from pgregent.core.types import Incarnation, SyncSet
 from pgregent.up import plan, processes
 from pgregent.up.cluster_dir import ClusterDir, write_file
 from pgregent.up.create import make_cluster
-from pgregent.up.ready import make_ready
+from pgregent.up.ready import is_redundant, make_ready
 
 START_TIMEOUT_S = 60.0
 
@@ -97,3 +99,11 @@ async def test_a_stale_postmaster_pid_is_ignored(served: ClusterDir) -> None:
     for content in (f"{os.getpid()}\n", "4194304\n", "", "x\n"):
         pid_file.write_text(content)
         assert processes.postmaster_pid(served.data_dir("n1")) is None
+
+
+@pytest.mark.parametrize("standbys", [(), (Incarnation("n2", "b"),)])
+def test_an_asynchronous_cluster_is_redundant_once_it_has_a_standby(
+    cluster: ClusterDir, standbys: tuple[Incarnation, ...]
+) -> None:
+    register = {"rules": [plain(SyncSet(Incarnation("n1", "a"), 0, standbys))]}
+    assert is_redundant(cluster, Statuses({"n1": {"register": register}})) == bool(standbys)

@@ -18,10 +18,10 @@ _WRITE = "CREATE TEMP TABLE pgregent_ready () ON COMMIT DROP"
 
 
 def is_redundant(cluster: ClusterDir, statuses: Statuses) -> bool:
-    """True if commits already wait for a standby, or if the cluster has only one node."""
+    """True if a standby could already take over, or if the cluster has only one node."""
     register = statuses.best["register"] if statuses.best else None
     rules = register["rules"] if register else ()
-    return len(cluster.nodes) == 1 or bool(rules and rules[-1]["k"])
+    return len(cluster.nodes) == 1 or bool(rules and rules[-1]["members"])
 
 
 async def make_ready(cluster: ClusterDir, statuses: Statuses) -> str | None:
