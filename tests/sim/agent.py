@@ -361,7 +361,9 @@ class SimAgent:
 
     def _tick(self) -> None:
         self.post(Tick())
-        self.world.call(TICK / self.node.clock_rate, self.proc, self._tick)
+        # Never more often than a real agent, whose ticks are finer during a failover.
+        every = self.state.settings.heartbeat if self.state.settled else TICK
+        self.world.call(every / self.node.clock_rate, self.proc, self._tick)
 
     def _watched(self) -> None:
         if self.proc.alive:

@@ -27,7 +27,7 @@ the primary's agent begins after `lease`."""
 PROMISE_AGAIN_AFTER = 5.0
 """Seconds for which a standby whose promise was revoked must respond without a break, before it
 gets a new one. This limits DCS writes."""
-SUSPEND_STEP = 0.2
+SUSPEND_STEP = 0.18
 RESEND_AFTER = 1.0
 """Seconds. The guard gets a new time once it has moved by SUSPEND_STEP, and the same one again if
 it has not confirmed it after RESEND_AFTER."""
