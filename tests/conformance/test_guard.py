@@ -425,6 +425,97 @@ async def test_deadline_applies_only_to_the_given_start(site: Site) -> None:
     await guard.close()
 
 
+# Suspension
+
+FORKS_CONSTANTLY = "for i in 1 2 3; do (while :; do sleep 0.01 & sleep 0; done) & done; wait"
+ORPHANS_AT_SIGCONT = """
+import os, signal
+for _ in range(50):
+    if os.fork() == 0:
+        if os.fork() == 0:
+            os.setsid()
+        else:
+            signal.signal(signal.SIGCONT, lambda *_: os._exit(0))
+        break
+while True:
+    signal.pause()
+"""
+
+
+async def start_program(site: Site, guard: Guard, *argv: str) -> Started:
+    log = site.server.base / "s" / "log"
+    return await guard.start(argv, env=ENVIRONMENT, cwd=site.server.data_dir, log_file=log)
+
+
+def is_suspended(server: Server) -> bool:
+    """State D: a shell that waits in vfork for its stopped child."""
+    states = set(map(state_of, server.processes()))
+    return "T" in states and states <= {"T", "D"}
+
+
+def is_resumed(server: Server) -> bool:
+    return "T" not in map(state_of, server.processes())
+
+
+async def test_suspension_keeps_sessions_and_only_suspend_ends_it(site: Site) -> None:
+    guard, server = await site.guard(), site.server
+    started = await server.start(guard)
+    writer, session = server.writer(), server.connect()
+    assert await guard.suspend_at(started.start, boottime() + 0.1) == 0
+    await until(lambda: is_suspended(server))
+    for deadline in (boottime() + 60, None):
+        await guard.set_deadline(started.start, deadline)
+        assert is_suspended(server)
+    assert await guard.suspend_at(started.start, boottime()) == 0
+    assert is_suspended(server), "a time that has passed resumed it"
+    for pid in (started.pid, writer.info.backend_pid):
+        os.kill(pid, signal.SIGCONT)
+        await until(lambda: is_suspended(server))
+    assert await guard.suspend_at(started.start, boottime() + 60) > 0
+    assert is_resumed(server)
+    assert session.execute("SELECT 1").fetchone() == (1,)
+    await guard.close()
+
+
+async def test_suspension_ends_with_its_server(site: Site) -> None:
+    guard, server = await site.guard(), site.server
+    first = await server.start(guard)
+    await guard.suspend_at(first.start, boottime())
+    await until(lambda: is_suspended(server))
+    await guard.set_deadline(first.start, boottime())
+    await until(site.empty)
+    second = await server.start(guard)
+    with pytest.raises(Unavailable, match=f"found {first.start}"):
+        await guard.suspend_at(first.start, boottime())
+    assert await guard.suspend_at(second.start, None) == 0
+    await guard.close()
+
+
+async def test_suspension_reaches_processes_that_fork_constantly(site: Site) -> None:
+    guard = await site.guard()
+    started = await start_program(site, guard, "/bin/sh", "-c", FORKS_CONSTANTLY)
+    await until(lambda: b"sleep\n" in site.server.programs())
+    for _ in range(5):
+        await guard.suspend_at(started.start, boottime() + 0.02)
+        await until(lambda: is_suspended(site.server))
+        await guard.suspend_at(started.start, None)
+        assert is_resumed(site.server)
+    await guard.kill()
+    await guard.close()
+
+
+async def test_resumption_reaches_processes_whose_parent_exits_at_once(site: Site) -> None:
+    guard = await site.guard()
+    program = (os.path.realpath(sys.executable), "-I", "-S", "-c", ORPHANS_AT_SIGCONT)
+    started = await start_program(site, guard, *program)
+    await until(lambda: len(site.server.processes()) == 101)
+    await guard.suspend_at(started.start, boottime())
+    await until(lambda: is_suspended(site.server))
+    await guard.suspend_at(started.start, None)
+    assert is_resumed(site.server)
+    await guard.close()
+
+
 # Clients come and go
 
 

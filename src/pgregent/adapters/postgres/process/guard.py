@@ -96,15 +96,16 @@ HAS_CHILDREN_FILE = os.path.exists(f"/proc/self/task/{os.getpid()}/children")
 children = children_by_task if HAS_CHILDREN_FILE else children_by_stat
 
 
-def count_descendants() -> int:
-    seen: set[int] = set()
+def descendants() -> list[int]:
+    """Return all descendants, parents before their children."""
+    seen: dict[int, None] = {}
     stack = children(os.getpid())
     while stack:
         pid = stack.pop()
         if pid not in seen:
-            seen.add(pid)
+            seen[pid] = None
             stack += children(pid)
-    return len(seen)
+    return list(seen)
 
 
 def signal_descendants(number: int) -> None:
@@ -498,7 +499,10 @@ class Guard:
         since, self.suspended_since = self.suspended_since, None
         if since is None:
             return 0.0
-        signal_descendants(signal.SIGCONT)
+        # All are listed first: a resumed parent may exit, and its children would be missed.
+        for pid in descendants():
+            with contextlib.suppress(OSError):
+                os.kill(pid, signal.SIGCONT)
         return boottime() - since
 
     def begin_stop(self, mode: str, timeout_s: float) -> None:
@@ -635,7 +639,7 @@ class Guard:
             "last": self.last,
             "deadline": self.deadline,
             "killing": self.killing,
-            "descendants": count_descendants(),
+            "descendants": len(descendants()),
         }
 
     def command_start(self, message: dict[str, Any]) -> None:
