@@ -17,6 +17,7 @@ pytest_plugins = [
 
 HERE = Path(__file__).parent
 LONGEST = (
+    "cluster/test_short_lease.py",
     "cluster/test_patroni_keys.py",
     "cluster/test_zookeeper.py",
     "cluster/test_primary.py",

@@ -1,6 +1,5 @@
 """Asynchronous replication: a dead host costs at most its last commits, and those are kept."""
 
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,9 +9,9 @@ import pytest
 from pgregent.adapters.faults import frozen
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import kill_node, kill_postgres
+from tests.cluster.leases import short_lease_standbys
 from tests.cluster.processes import titled, wait_for
 
-LEASE = 5.0
 FILL = (
     "SELECT pg_logical_emit_message(false, 'test', repeat(md5(n::text), 32768))"
     " FROM generate_series(1, 48) n"
@@ -45,16 +44,16 @@ def test_the_last_commits_of_a_dead_host_are_lost_and_kept(cluster: Cluster) -> 
     execute(direct, "INSERT INTO kept VALUES (1)")
     replicated = lambda: all(_has(cluster, name) for name in cluster.standbys())  # noqa: E731
     wait_for("all standbys have it", replicated, timeout=10.0)
+    api_url = cluster.members[primary].api_url
+    wait_for("the short lease", lambda: short_lease_standbys(api_url) == 2, timeout=20.0)
     receivers = _receivers(cluster)
     with frozen({cluster.up_pid}):
         with frozen(receivers):
             execute(direct, FILL)
             execute(direct, "INSERT INTO kept VALUES (2)")
             kill_node(cluster, primary)
-        began = time.monotonic()
         others = [name for name in cluster.members if name != primary]
         wait_for("another primary", lambda: bool(cluster.writable(others)), timeout=30.0)
-        assert time.monotonic() - began > LEASE - 1.0
     new = cluster.wait_healthy()
     assert new != primary
     assert execute(cluster.direct(new), "SELECT i FROM kept") == [(1,)]

@@ -5,10 +5,12 @@ This process and all clients are on the host `client`, beside HAProxy and the ga
 
 import asyncio
 import shutil
+import signal
 import sys
 import time
 from collections.abc import Iterable
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -34,7 +36,7 @@ from tests.cluster.chaos.settings import (
 from tests.cluster.command import COMMAND, Finished, run_cli
 from tests.cluster.nodes import Member, NodeProcesses, Nodes
 from tests.cluster.plain import own
-from tests.cluster.processes import alive, command_line
+from tests.cluster.processes import alive, command_line, send
 
 CLIENT = "client"
 GATE = "gate"
@@ -45,7 +47,7 @@ _FIRST_RELAYED = 9000
 
 
 class ChaosCluster(Nodes):
-    """Use as a context manager, in the main thread.
+    """Use as a context manager, in a thread that outlives the cluster.
 
     Somebody has to call services.look() every so often: that restarts what has ended.
     """
@@ -120,6 +122,13 @@ class ChaosCluster(Nodes):
             bin_dir=self.bin_dir,
         )
         write_file(self._file(name), text)
+
+    def set_lease(self, seconds: float) -> None:
+        """Change `lease` in every member's file, and make the agents reload it."""
+        self.settings = replace(self.settings, lease=seconds)
+        for name in self.names:
+            self._write_file(name)
+            send(filter(None, [self.services.by_name[name].pid]), signal.SIGHUP)
 
     def _service(self, name: str, host: str, command: Iterable[str], **env: str) -> Service:
         return Service(self.net.hosts[host], [*command], self.base / f"{name}.log", env)

@@ -2,9 +2,11 @@
 
 $CHAOS_DIR/point names the point: "before WHAT" an effect, or "after WHAT" its answer; the first
 agent that gets there takes the file and dies of SIGKILL. $CHAOS_DIR/clock-$CHAOS_NODE holds the
-seconds that this node's wall clock is wrong by.
+seconds that this node's wall clock is wrong by. If $CHAOS_DIR/wait-$CHAOS_NODE exists, the agent
+removes it and waits for SIGCONT after its imports, which take most of a start.
 """
 
+import importlib
 import os
 import signal
 import sys
@@ -106,11 +108,19 @@ def shift_clock() -> None:
     time.time = wrong
 
 
+def wait_if_requested() -> None:
+    with suppress(FileNotFoundError):
+        (_folder / f"wait-{_node}").unlink()
+        importlib.import_module("pgregent.agent.main")
+        os.kill(os.getpid(), signal.SIGSTOP)
+
+
 def main() -> None:
     watch_effects()
     shift_clock()
     from pgregent.cli.main import main as pgregent
 
+    wait_if_requested()
     sys.argv[0] = "pgregent"
     pgregent()
 

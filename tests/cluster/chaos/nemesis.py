@@ -123,7 +123,7 @@ class Freeze(_Signal):
         wait_for(f"{self.description}: stopped", lambda: all(map(is_stopped, pids)), timeout=5)
 
 
-def _state(pid: int) -> str:
+def state_of(pid: int) -> str:
     try:
         stat = Path(f"/proc/{pid}/stat").read_text()
     except OSError:
@@ -133,12 +133,12 @@ def _state(pid: int) -> str:
 
 def is_stopped(pid: int) -> bool:
     """Return whether the process does nothing: it was stopped, is gone, or waits for a disk."""
-    return _state(pid) in "TDZX"
+    return state_of(pid) in "TDZX"
 
 
 def are_gone(pids: Iterable[int]) -> bool:
     """Return whether none lives; one that waits for a frozen disk dies when that is thawed."""
-    return not any(alive(pid) and _state(pid) != "D" for pid in pids)
+    return not any(alive(pid) and state_of(pid) != "D" for pid in pids)
 
 
 def _named(base: type[Nemesis], verb: str, what: str) -> type[Nemesis]:

@@ -4,6 +4,7 @@ Addresses are of 192.0.2.0/24, which is for documentation only: nothing leaves t
 """
 
 import ctypes
+import itertools
 import os
 import signal
 import subprocess
@@ -19,6 +20,7 @@ PREFIX = "pgrchaos"
 NETNS = Path("/run/netns")
 _BRIDGE = "net"
 _CLONE_NEWNET = 0x40000000
+_numbers = itertools.count(1)
 _libc = ctypes.CDLL(None, use_errno=True)
 _home = os.open("/proc/self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
 
@@ -67,13 +69,39 @@ table inet chaos {
 }
 """
 
+# Resets and ICMP errors are the firewall's own replies.
+_FIREWALL = """\
+table ip firewall {{
+  chain input {{
+    type filter hook input priority 0;
+    ip saddr {{ {others} }} ip protocol tcp tcp flags & rst == 0 {incoming}
+  }}
+  chain output {{
+    type filter hook output priority 0;
+    ip daddr {{ {others} }} ip protocol tcp tcp flags & rst == 0 {outgoing}
+  }}
+}}
+"""
+_BLACKOUT = """\
+table bridge blackout
+delete table bridge blackout
+table bridge blackout {{
+  set hosts {{ type ipv4_addr; flags timeout; elements = {{ {elements} }}; }}
+  chain forward {{
+    type filter hook forward priority 0;
+    ip saddr @hosts drop
+  }}
+}}
+"""
+
 
 class Net:
     """The bridge and its hosts. Every change of a link holds when the call returns."""
 
     def __init__(self) -> None:
         self.hosts: dict[str, Host] = {}
-        self._bridge = f"{PREFIX}-{os.getpid()}-{_BRIDGE}"
+        self._prefix = f"{PREFIX}-{os.getpid()}-{next(_numbers)}"
+        self._bridge = f"{self._prefix}-{_BRIDGE}"
 
     def __enter__(self) -> "Net":
         run("ip", "netns", "add", self._bridge)
@@ -87,7 +115,7 @@ class Net:
 
     def add(self, name: str, number: int) -> Host:
         """Make a host; its address ends in `number`."""
-        host = Host(name, f"192.0.2.{number}", f"{PREFIX}-{os.getpid()}-{name}")
+        host = Host(name, f"192.0.2.{number}", f"{self._prefix}-{name}")
         self.hosts[name] = host
         run("ip", "netns", "add", host.namespace)
         run(
@@ -144,6 +172,26 @@ class Net:
             host.deaf_to.clear()
             host.loss.clear()
         self._apply(self.hosts)
+
+    @contextmanager
+    def firewall(
+        self, name: str, others: Iterable[str], incoming: str, outgoing: str
+    ) -> Generator[None]:
+        """Apply these nft verdicts to a host's TCP traffic with `others`, all at one moment."""
+        addresses = ", ".join(self.hosts[other].address for other in others)
+        self.nft(name, _FIREWALL.format(others=addresses, incoming=incoming, outgoing=outgoing))
+        try:
+            yield
+        finally:
+            self.nft(name, "delete table ip firewall\n")
+
+    def black_out(self, seconds: float) -> None:
+        """Make the bridge drop all packets from now on. The kernel ends that, so a busy machine
+        cannot prolong it."""
+        timeout = f"timeout {seconds * 1000:.0f}ms"
+        elements = ", ".join(f"{host.address} {timeout}" for host in self.hosts.values())
+        script = _BLACKOUT.format(elements=elements)
+        run("nsenter", f"--net={NETNS / self._bridge}", "nft", "-f", "-", stdin=script)
 
     def processes(self, name: str) -> set[int]:
         """Return every process in the host's namespace."""

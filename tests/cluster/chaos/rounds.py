@@ -29,7 +29,11 @@ REDUNDANT_WITHIN_S = 60.0
 _GIVE_UP_S = 60.0
 _PACE = Pace(rate=40.0, connect_timeout=1.5, query_timeout=1.0)
 _LEASE_S = 5.5
-"""Seconds that an asynchronous cluster waits until its old primary has surely stopped."""
+"""Seconds that an asynchronous cluster may wait until its old primary has stopped: after some
+faults the short lease does not apply."""
+_EVADE_THE_GUARD = {"freeze-node", "freeze-guard", "freeze-postgres", "freeze-postmaster"}
+"""Faults after which an old primary may acknowledge commits beside the new one: its guard was
+frozen, or the SIGCONT that ends the fault resumes a server that the guard has suspended."""
 _ENOUGH = 20
 _LOOK_EVERY_S = 0.1
 _POINT_WITHIN_S = 8.0
@@ -179,8 +183,7 @@ class Player:
 
     async def _excuse_losses(self, found: Round, primary: str) -> None:
         """Count the rows that were lost within the promise as failed from now on."""
-        if {"freeze-node", "freeze-guard"}.isdisjoint(found.nemeses):
-            # Only a guard that was frozen may let an old primary acknowledge beside the new one.
+        if _EVADE_THE_GUARD.isdisjoint(found.nemeses):
             found.violations += late_acknowledgements(self.history)
         keys = set(await self._keys(primary, "0/0"))
         lost = lawfully_lost(self.history, keys, await self.cluster.lossy_timelines())

@@ -39,7 +39,7 @@ class Service:
         return self.process.pid if running and self.process else None
 
     def start(self) -> None:
-        """Start it, in the main thread: it dies with that."""
+        """Start it. It dies with the calling thread."""
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 [*self.host.prefix, *self.command],

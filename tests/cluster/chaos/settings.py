@@ -30,6 +30,7 @@ class Settings:
     """synchronous_node_count"""
     strict: bool = False
     suspect_after: float = 1.0
+    lease: float = 5.0
     standby_grace: float = 60.0
     use_pg_rewind: bool = True
     synchronous: bool = True
@@ -88,6 +89,7 @@ def agent_yaml(
         "pgregent": {
             "hold_timeout": HOLD_S,
             "suspect_after": settings.suspect_after,
+            "lease": settings.lease,
             "standby_grace": settings.standby_grace,
             "peers": {n: f"{a}:{REST_PORT}" for n, a in nodes.items() if n != name},
         },

@@ -1,0 +1,15 @@
+"""What an asynchronous primary's agent reports about its short lease."""
+
+import re
+import urllib.request
+
+
+def short_lease_standbys(api_url: str) -> int | None:
+    """Return the value of that metric; None if the agent does not respond, or lacks it."""
+    try:
+        with urllib.request.urlopen(f"{api_url}/metrics", timeout=2) as answer:
+            text = answer.read().decode()
+    except OSError:
+        return None
+    found = re.search(r"^pgregent_short_lease_standbys\S* (\d+)", text, re.MULTILINE)
+    return int(found[1]) if found else None
