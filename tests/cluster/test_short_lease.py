@@ -236,6 +236,12 @@ def test_the_old_primary_stops_first(clusters: SideBySide, name: str) -> None:
                 if member != old
             }
             clients.start()
+            # The load of their start can delay a standby, which loses its promise for some seconds.
+            wait_for(
+                "all standbys have a promise",
+                lambda: holders(cluster, old) == len(standbys),
+                timeout=WITHIN,
+            )
             stack.enter_context(fault(cluster, old))
             began = time.monotonic()
             new = wait_for(
