@@ -9,11 +9,12 @@ import pytest
 from tests.cluster.leases import short_lease_standbys
 from tests.cluster.processes import alive, send, wait_for
 from tests.cluster.site import HOST, WITHIN_S, Site
-from tests.releases import FIRST, source_of
+from tests.releases import source_of
 
 pytestmark = pytest.mark.needs("git")
 
 WITHOUT_SHORT_LEASE = "16854a1"
+"""The first release cannot take part: it refuses asynchronous mode."""
 LEASE = 5.0
 
 
@@ -29,7 +30,7 @@ def wait_for_takeover_text(site: Site, primary: str, text: str) -> None:
 
 
 def test_older_guards_and_members_keep_the_full_lease(bin_dir: Path, tmp_path: Path) -> None:
-    older, first = (source_of(one, tmp_path / one) for one in (WITHOUT_SHORT_LEASE, FIRST))
+    older = source_of(WITHOUT_SHORT_LEASE, tmp_path)
     full_lease = f"would take over, after {LEASE:.0f} s"
     with Site(bin_dir, ("n1", "n2"), {"synchronous_mode": False}) as site:
         site.start("n1", release=older).wait_for("/primary")
@@ -47,11 +48,10 @@ def test_older_guards_and_members_keep_the_full_lease(bin_dir: Path, tmp_path: P
         site.wait_for("/primary", "n2")
         assert time.monotonic() - began > LEASE
 
-        for release in (first, older):
-            site.start("n1", release=release).wait_for("/replica", "n1")
-            wait_for_takeover_text(site, "n2", "n1 would take over")
-            assert holders(site, "n2") == 0
-            site.stop("n1")
+        site.start("n1", release=older).wait_for("/replica", "n1")
+        wait_for_takeover_text(site, "n2", full_lease)
+        assert holders(site, "n2") == 0
+        site.stop("n1")
         site.start("n1")
         wait_for("the short lease", lambda: holders(site, "n2") == 1, timeout=WITHIN_S)
         for name in site.names:
