@@ -6,34 +6,80 @@ make race ROUNDS=3
 import argparse
 import signal
 import sys
+from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import TypeVar
 
 from bench.race import results
+from bench.race.competitor import Competitor
 from bench.race.picture import draw
+from bench.race.plan import COMPETITORS, Plan
+from bench.race.rounds import FAULTS
 from bench.race.run import run
-from bench.race.table import text
+from bench.race.table import mode_name, text
+from bench.workloads import EMPTY, NAMES, SCALE, Workload
 from tests.page import PAGE, fill
 
+T = TypeVar("T")
 PICTURE = PAGE.parent / "race.svg"
+_COMPETITORS = {kind.name: kind for kind in COMPETITORS}
+_MODES = {mode_name(synchronous): synchronous for synchronous in (True, False)}
+_FAULTS = {fault.option: fault for fault in FAULTS}
+
+
+def parse(arguments: Sequence[str]) -> tuple[argparse.Namespace, Plan]:
+    """Return the options and the plan that they select. Exits if they are invalid."""
+    parser = argparse.ArgumentParser(prog="python -m bench.race", description=__doc__)
+    add = parser.add_argument
+    add("--rounds", default="3", help="rounds per fault")
+    add("--competitors", default=",".join(_COMPETITORS), help="%(default)s; NAME=ROUNDS also works")
+    add("--modes", default=",".join(_MODES), help="%(default)s")
+    add("--faults", default=",".join(_FAULTS), help="%(default)s")
+    add("--workloads", default=EMPTY, help=f"{','.join(NAMES)}; by default %(default)s")
+    add("--scale", default=str(SCALE), help="pgbench's scale of a database in use: %(default)s")
+    add("--add", action="store_true", help="add to the stored results instead of replacing them")
+    add("--report", action="store_true", help="only rewrite the table and chart")
+    options = parser.parse_args(arguments)
+    if (options.report or options.add) and not results.FILE.exists():
+        parser.exit(2, f"{results.FILE} does not exist: `make race` writes it\n")
+    try:
+        rounds: dict[type[Competitor], int] = {}
+        for each in options.competitors.split(","):
+            name, _, count = each.partition("=")
+            (kind,) = _select("competitor", name, _COMPETITORS)
+            rounds[kind] = _positive(f"the number of rounds of {name}", count or options.rounds)
+        workloads = {name: Workload(name, _positive("--scale", options.scale)) for name in NAMES}
+        return options, Plan(
+            rounds,
+            _select("mode", options.modes, _MODES),
+            _select("workload", options.workloads, workloads),
+            _select("fault", options.faults, _FAULTS),
+        )
+    except ValueError as error:
+        parser.error(str(error))
+
+
+def _select(what: str, names: str, known: Mapping[str, T]) -> list[T]:
+    wanted = dict.fromkeys(names.split(","))
+    if unknown := [name for name in wanted if name not in known]:
+        raise ValueError(f'unknown {what} "{unknown[0]}": choose from {", ".join(known)}')
+    return [known[name] for name in wanted]
+
+
+def _positive(what: str, number: str) -> int:
+    if not number.isdecimal() or int(number) < 1:
+        raise ValueError(f'{what} is "{number}": it must be at least 1')
+    return int(number)
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="python -m bench.race", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=3, help="rounds per fault")
-    parser.add_argument(
-        "--report", action="store_true", help="only rewrite the table and chart from stored results"
-    )
-    options = parser.parse_args()
-    if options.rounds < 1:
-        parser.error(f"--rounds is {options.rounds}: it must be at least 1")
-    if options.report and not results.FILE.exists():
-        parser.exit(2, f"{results.FILE} does not exist: `make race` writes it\n")
+    options, plan = parse(sys.argv[1:])
     if not options.report:
         signal.signal(signal.SIGTERM, _exit_on_signal)
         try:
-            run(options.rounds, results.FILE)
+            run(plan, results.FILE, results.read(results.FILE) if options.add else None)
         except RuntimeError as error:
-            parser.exit(2, f"{error}\n")
+            sys.exit(str(error))
     report(results.FILE, PAGE, PICTURE)
 
 

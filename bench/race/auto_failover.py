@@ -1,12 +1,12 @@
 """pg_auto_failover, whose monitor is never killed."""
 
+from collections.abc import Mapping
+
 from bench.race.competitor import HOST, Competitor, Node
 from bench.race.packages import Packages
 from tests.cluster.plain import own
-from tests.cluster.processes import wait_for
 from tests.ports import free_port
 
-_START_S = 60.0
 _LOGIN = "user=autoctl_node dbname=pg_auto_failover"
 # Agents report every second. The old primary stops before its successor is promoted.
 MONITOR = {
@@ -21,6 +21,8 @@ PARTITION_S = 2
 
 
 class AutoFailover(Competitor):
+    name = "pg_auto_failover"
+    is_slow = True
     title = "pg_auto_failover"
     settings = (
         f"2.0, node_considered_unhealthy_timeout {MONITOR['node_considered_unhealthy_timeout']},",
@@ -29,8 +31,10 @@ class AutoFailover(Competitor):
     )
     packages = ("pg-auto-failover-cli", "postgresql-15-auto-failover")
 
-    def __init__(self, packages: Packages, synchronous: bool) -> None:
-        super().__init__(packages, synchronous)
+    def __init__(
+        self, packages: Packages, synchronous: bool, parameters: Mapping[str, str] | None = None
+    ) -> None:
+        super().__init__(packages, synchronous, parameters)
         self._monitor = Node("monitor", self.base / "monitor", free_port())
         self._monitor.folder.mkdir()
         own(self._monitor.folder)
@@ -42,7 +46,7 @@ class AutoFailover(Competitor):
             file.writelines(f"pgautofailover.{k} = '{v}'\n" for k, v in MONITOR.items())
         self.boot(self._monitor)
         answers = lambda: self.run_query(self._monitor, "SELECT 1", _LOGIN)  # noqa: E731
-        wait_for("the monitor answers", answers, timeout=_START_S)
+        self.wait_for("the monitor answers", answers)
         self.initdb(self.nodes[0])
         for node in self.nodes:
             quorum = str(self.synchronous).lower()

@@ -4,30 +4,25 @@ import shutil
 import signal
 import subprocess
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Self, TypeVar
 
 import psycopg
 
 from bench.race.packages import Packages
 from bench.tables import print_progress
 from tests.cluster.command import clean_environment
-from tests.cluster.plain import SUPERUSER, as_postgres, make_directory, own
-from tests.cluster.processes import (
-    belonging_to,
-    descendants,
-    kill_all_of,
-    send,
-    wait_for,
-    working_in,
-)
+from tests.cluster.plain import SUPERUSER, as_servers_user, make_directory, own
+from tests.cluster.processes import belonging_to, kill_all_of, send, wait_for, working_in
 from tests.ports import free_ports
 
+T = TypeVar("T")
 HOST = "127.0.0.1"
 _LOGIN = f"user={SUPERUSER} dbname=postgres"
-HEALTHY_TIMEOUT_S = 120.0
+_TIMEOUT_S, _QUICK_TIMEOUT_S = 90.0, 30.0
 # With trust, logins cost the same for all competitors, and each one's documentation covers it.
 HBA = (
     "local all all trust",
@@ -61,12 +56,20 @@ class Node:
 class Competitor(ABC):
     """A cluster of three nodes. Use as a context manager."""
 
+    name: str
+    """Selects it on the command line."""
     title: str
     settings: tuple[str, ...] = ()
     """The settings that determine the failover time, as lines for the chart."""
     packages: tuple[str, ...] = ()
+    is_slow = False
+    """Whether its failovers are mostly idle waits of several seconds."""
 
-    def __init__(self, packages: Packages, synchronous: bool) -> None:
+    def __init__(
+        self, packages: Packages, synchronous: bool, parameters: Mapping[str, str] | None = None
+    ) -> None:
+        self.parameters = {**PARAMETERS, **(parameters or {})}
+        self._timeout_s = _TIMEOUT_S if self.is_slow or parameters else _QUICK_TIMEOUT_S
         self.synchronous = synchronous
         self.bin_dir = packages.bin_dir
         self.base = make_directory("pgregent-race-")
@@ -81,6 +84,7 @@ class Competitor(ABC):
         places = {"HOME": str(self.base), "XDG_RUNTIME_DIR": str(self.base)}
         self.environment = clean_environment(PATH=packages.path, **places)
         self._processes: list[subprocess.Popen[bytes]] = []
+        self.is_closed = False
         self.dsn = (
             f"host={','.join([HOST] * 3)} port={','.join(str(n.port) for n in self.nodes)}"
             f" {_LOGIN} sslmode=disable target_session_attrs=read-write"
@@ -101,7 +105,8 @@ class Competitor(ABC):
 
     def close(self) -> None:
         """Kill and delete the cluster; a second time, this does nothing."""
-        if self.base.exists():
+        if not self.is_closed:
+            self.is_closed = True
             kill_all_of(self.base)
             for process in self._processes:
                 process.wait(10)
@@ -124,7 +129,11 @@ class Competitor(ABC):
         return True
 
     def repair(self, node: Node) -> None:  # noqa: B027 - most have nothing to do
-        """Do what an operator has to do after PostgreSQL was killed on this node."""
+        """Do what an operator has to do after PostgreSQL was killed or shut down on this node."""
+
+    def expecting_loss_of(self, primary: Node) -> AbstractContextManager[None]:
+        """Return the context in which a fault is injected. Only the floor makes use of it."""
+        return nullcontext()
 
     def initdb(self, node: Node, **parameters: str) -> None:
         """Create the first server's data directory, for tools that do not run initdb."""
@@ -133,16 +142,17 @@ class Competitor(ABC):
         (node.data_dir / "pg_hba.conf").write_text("\n".join(HBA) + "\n")
         own_parameters = {"listen_addresses": HOST, "unix_socket_directories": str(self.base)}
         with (node.data_dir / "postgresql.conf").open("a") as file:
-            for name, value in {**PARAMETERS, **own_parameters, **parameters}.items():
+            for name, value in {**self.parameters, **own_parameters, **parameters}.items():
                 file.write(f"{name} = '{value}'\n")
 
     def spawn(self, command: Sequence[str], folder: Path) -> None:
         """Start a background process as PostgreSQL's user. Killed processes are reaped first:
         a zombie's pid file would still seem to be in use."""
+        self._check_open()
         self._processes = [process for process in self._processes if process.poll() is None]
         with (folder / "race.log").open("ab") as log:
             process: subprocess.Popen[bytes] = subprocess.Popen(
-                [*postgres_user_prefix(), *command],
+                [*as_servers_user(), *command],
                 cwd=folder,
                 env=self.environment,
                 stdin=subprocess.DEVNULL,
@@ -154,8 +164,9 @@ class Competitor(ABC):
 
     def run(self, command: Sequence[str], folder: Path, timeout: float = 120.0) -> None:
         """Run a command to its end, as PostgreSQL's user. Raises RuntimeError."""
+        self._check_open()
         done = subprocess.run(
-            [*postgres_user_prefix(), *command],
+            [*as_servers_user(), *command],
             cwd=folder,
             env=self.environment,
             stdin=subprocess.DEVNULL,
@@ -172,9 +183,8 @@ class Competitor(ABC):
 
     def run_query(self, node: Node, query: str, login: str = _LOGIN) -> list[tuple[Any, ...]]:
         """Run a query on one server and return its rows; an empty list if it fails."""
-        place = f"host={HOST} port={node.port} sslmode=disable"
         try:
-            with psycopg.connect(f"{place} {login}", autocommit=True, connect_timeout=2) as conn:
+            with psycopg.connect(conninfo(node, login), autocommit=True, connect_timeout=2) as conn:
                 return conn.execute(query.encode()).fetchall()
         except psycopg.Error:
             return []
@@ -195,22 +205,38 @@ class Competitor(ABC):
         rows = self.run_query(writable[0], _STREAMING)
         return writable[0] if len(rows) == 2 and all(row[0] in states for row in rows) else None
 
+    def _check_open(self) -> None:
+        if self.is_closed:
+            raise RuntimeError("the cluster was stopped")
+
+    def wait_for(self, what: str, condition: Callable[[], T | None], every: float = 0.02) -> T:
+        """Return the first true result of `condition`. Raises AssertionError after a timeout, and
+        RuntimeError once another thread has closed the cluster."""
+
+        def checked() -> T | None:
+            self._check_open()
+            return condition()
+
+        return wait_for(what, checked, timeout=self._timeout_s, every=every)
+
     def wait_healthy(self) -> Node:
         """Wait until the cluster is fully redundant, and return its primary."""
-        return wait_for(
-            "both standbys stream", self.healthy_primary, timeout=HEALTHY_TIMEOUT_S, every=0.1
-        )
+        every = 0.3 if self.is_slow else 0.1  # Each check costs four logins.
+        return self.wait_for("both standbys stream", self.healthy_primary, every)
 
     def wait_ready(self) -> Node:
         """Wait until the next fault can be injected, and return the primary."""
-        self.wait_healthy()
-        wait_for("all members are known", self.ready, timeout=HEALTHY_TIMEOUT_S, every=0.1)
+        self.wait_for("the tool sees a healthy cluster", self.ready, every=0.1)
         return self.wait_healthy()
 
     def postgres_of(self, node: Node) -> set[int]:
         """Return the processes of the node's server."""
-        found = working_in(node.data_dir)
-        return found.union(*(descendants(pid) for pid in found))
+        return working_in(node.data_dir)
+
+    def processes_of(self, node: Node) -> list[int]:
+        """Return everything on the node, PostgreSQL last."""
+        servers = self.postgres_of(node)
+        return [*(belonging_to(node.folder) - servers), *servers]
 
     def agents(self) -> set[int]:
         """Return every process but those of the three servers."""
@@ -218,13 +244,18 @@ class Competitor(ABC):
 
     def kill_postgres(self, node: Node) -> None:
         """SIGKILL the postmaster, then its children."""
-        postmaster = int((node.data_dir / "postmaster.pid").read_text().split()[0])
+        postmaster = postmaster_of(node)
         send([postmaster, *(self.postgres_of(node) - {postmaster})], signal.SIGKILL)
 
     def kill_node(self, node: Node) -> None:
-        """SIGKILL everything on the node, PostgreSQL last."""
-        servers = self.postgres_of(node)
-        send([*(belonging_to(node.folder) - servers), *servers], signal.SIGKILL)
+        """SIGKILL everything on the node."""
+        send(self.processes_of(node), signal.SIGKILL)
+
+    def remove_lock_files(self, node: Node) -> None:
+        """Let a killed server start before its postmaster is reaped: even a zombie blocks it."""
+        self.wait_for("the killed server has exited", lambda: not self.postgres_of(node))
+        (node.data_dir / "postmaster.pid").unlink(missing_ok=True)
+        (self.base / f".s.PGSQL.{node.port}.lock").unlink(missing_ok=True)
 
     def tail(self, lines: int = 15) -> str:
         """Return the last lines of all log files, for a failure report."""
@@ -239,16 +270,14 @@ _STREAMING = (
 )
 
 
-def postgres_user_prefix() -> list[str]:
-    """Return the prefix that runs a command as PostgreSQL's user. The command keeps root's file
-    access, since this Python may be in root's home directory."""
-    identity = as_postgres()
-    if identity.user is None:
-        return []
-    return [
-        *("setpriv", f"--reuid={identity.user}", f"--regid={identity.group}", "--clear-groups"),
-        *("--inh-caps=+dac_override", "--ambient-caps=+dac_override"),
-    ]
+def conninfo(node: Node, login: str = _LOGIN) -> str:
+    """Return the connection string of one server."""
+    return f"host={HOST} port={node.port} sslmode=disable {login}"
+
+
+def postmaster_of(node: Node) -> int:
+    """Return the pid in the node's postmaster.pid."""
+    return int((node.data_dir / "postmaster.pid").read_text().split()[0])
 
 
 def write(path: Path, text: str) -> Path:

@@ -1,20 +1,29 @@
 """A competitor's overhead while clients write: memory and CPU of all processes except the three
-servers, and the servers' throughput."""
+servers, and the share of the commits that is left with these processes running."""
 
 import os
+import signal
+import subprocess
 import time
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Generator, Iterable
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from statistics import median
 
-from bench.race.competitor import HOST, Competitor
-from bench.throughput import Pgbench
-from tests.cluster.plain import PlainCluster
-from tests.cluster.processes import pss_bytes
+import psycopg
 
-UNMANAGED = "PostgreSQL alone"
-_CLIENTS, _SECONDS, _SCALE = 8, 5, 1
+from bench.race.competitor import Competitor, conninfo
+from bench.workloads import value
+from tests.cluster.processes import pss_bytes, send
+
+_PGBENCH = ("-n", "-N", "-M", "prepared", "-c", "8", "-j", "2", "-T", "3600")
+_CPU_S = 2.0
+_STOPPED_S = 0.25
+"""Too short for any competitor to suspect a failure."""
+_CATCH_UP_S = 0.05
+"""Not counted: the resumed processes do what became due while they were stopped."""
+_RUNNING_S = 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,33 +35,68 @@ class Cost:
     commits_per_s: float
     pss_mb: float
     cpu_percent: float
+    commits_percent: list[float]
+    """The commit rate of each slice with the tool running, relative to the slices before and after
+    it, in which the tool was stopped."""
 
 
-def measure_cost(competitor: Competitor) -> Cost:
-    """Measure a competitor whose cluster is healthy."""
-    port = competitor.wait_ready().port
-    dsn = f"host={HOST} user=postgres password=unused dbname=postgres"
-    bench = Pgbench(competitor.bin_dir, competitor.base, dsn)
-    bench.initialise(port, _SCALE)
-    before = _cpu_seconds(competitor.agents())
-    start = time.monotonic()
-    rate = bench.tps(port, "-N", _CLIENTS, _SECONDS)
+def measure_cost(competitor: Competitor, slices: int) -> Cost:
+    """Measure a competitor whose cluster is healthy. Raises RuntimeError and psycopg.Error."""
+    dsn = conninfo(competitor.wait_ready())
+    competitor.run(["pgbench", "-i", "-q", dsn], competitor.base)
     agents = competitor.agents()
-    cpu = (_cpu_seconds(agents) - before) / (time.monotonic() - start) * 100
-    pss = sum(map(pss_bytes, agents)) / 1e6
-    return Cost(competitor.title, competitor.synchronous, rate, pss, cpu)
+    with _run_pgbench(competitor, dsn), psycopg.connect(dsn, autocommit=True) as conn:
+        before, start = _cpu_seconds(agents), time.monotonic()
+        time.sleep(_CPU_S)
+        agents = competitor.agents()
+        cpu = (_cpu_seconds(agents) - before) / (time.monotonic() - start) * 100
+        pss = sum(map(pss_bytes, agents)) / 1e6
+        running: list[float] = []
+        stopped = [_rate_without(agents, conn)]
+        for _ in range(slices):
+            time.sleep(_CATCH_UP_S)
+            running.append(_commit_rate(conn, _RUNNING_S))
+            stopped.append(_rate_without(agents, conn))
+    percent = [200 * rate / (sum(stopped[i : i + 2]) or 1) for i, rate in enumerate(running)]
+    return Cost(competitor.title, competitor.synchronous, median(running), pss, cpu, percent)
 
 
-def measure_unmanaged(cluster: PlainCluster, synchronous: bool) -> Cost:
-    """Measure three servers without any agent."""
-    primary = cluster.servers[0]
-    if not synchronous:
-        with primary.connect() as conn:
-            conn.execute("ALTER SYSTEM RESET synchronous_standby_names")
-            conn.execute("SELECT pg_reload_conf()")
-    bench = Pgbench(primary.bin_dir, cluster.root, primary.conninfo)
-    bench.initialise(primary.port, _SCALE)
-    return Cost(UNMANAGED, synchronous, bench.tps(primary.port, "-N", _CLIENTS, _SECONDS), 0, 0)
+@contextmanager
+def _run_pgbench(competitor: Competitor, dsn: str) -> Generator[None]:
+    command = [str(competitor.bin_dir / "pgbench"), *_PGBENCH, dsn]
+    with subprocess.Popen(
+        command,
+        env=competitor.environment,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.PIPE,
+        text=True,
+    ) as process:
+        try:
+            yield
+            if process.poll() is not None:
+                raise RuntimeError(f"pgbench ended early: {process.communicate()[1][-300:]}")
+        finally:
+            process.kill()
+
+
+def _rate_without(agents: set[int], conn: psycopg.Connection) -> float:
+    send(agents, signal.SIGSTOP)
+    try:
+        return _commit_rate(conn, _STOPPED_S)
+    finally:
+        send(agents, signal.SIGCONT)
+
+
+def _commit_rate(conn: psycopg.Connection, seconds: float) -> float:
+    """Return the transaction IDs completed per second; each of pgbench's transactions takes one."""
+    query = (
+        "SELECT ARRAY[pg_snapshot_xmax(pg_current_snapshot())::text::numeric,"
+        " extract(epoch FROM statement_timestamp())]"
+    )
+    first, start = value(conn, query)
+    time.sleep(seconds)
+    last, end = value(conn, query)
+    return float((last - first) / (end - start))
 
 
 def _cpu_seconds(pids: Iterable[int]) -> float:

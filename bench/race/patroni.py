@@ -9,7 +9,7 @@ from typing import Any, ClassVar
 
 import yaml
 
-from bench.race.competitor import HBA, HOST, PARAMETERS, Competitor, Node, write
+from bench.race.competitor import HBA, HOST, Competitor, Node, write
 from bench.race.packages import Packages
 from tests.conformance.etcd_servers import EtcdServer
 from tests.ports import free_port
@@ -23,8 +23,10 @@ class OnEtcd(Competitor):
 
     timers: ClassVar[Mapping[str, int]] = {}
 
-    def __init__(self, packages: Packages, synchronous: bool) -> None:
-        super().__init__(packages, synchronous)
+    def __init__(
+        self, packages: Packages, synchronous: bool, parameters: Mapping[str, str] | None = None
+    ) -> None:
+        super().__init__(packages, synchronous, parameters)
         self.etcd = EtcdServer(self.base / "etcd")
         self.rest = {node.name: free_port() for node in self.nodes}
 
@@ -55,7 +57,7 @@ class OnEtcd(Competitor):
                 "dcs": {
                     **self.timers,
                     "synchronous_mode": "quorum" if self.synchronous else False,
-                    "postgresql": {"use_pg_rewind": True, "parameters": self.parameters()},
+                    "postgresql": {"use_pg_rewind": True, "parameters": self.file_parameters()},
                 },
                 "initdb": [{"encoding": "UTF8"}, {"locale": "C.UTF-8"}, "data-checksums"],
             },
@@ -73,12 +75,14 @@ class OnEtcd(Competitor):
             },
         }
 
-    def parameters(self) -> dict[str, str]:
+    def file_parameters(self) -> dict[str, str]:
         """Return PostgreSQL's parameters as the file has them."""
-        return PARAMETERS
+        return self.parameters
 
 
 class PatroniByDefault(OnEtcd):
+    name = "patroni"
+    is_slow = True
     title = "Patroni, default"
     settings = (_VERSION, "ttl 30, loop_wait 10, retry_timeout 10")
     timers: ClassVar = {"ttl": 30, "loop_wait": 10, "retry_timeout": 10}
@@ -93,6 +97,7 @@ class PatroniByDefault(OnEtcd):
 
 
 class PatroniAtItsFastest(PatroniByDefault):
+    name = "patroni-fastest"
     title = "Patroni, fastest"
     settings = (_VERSION, "ttl 20, loop_wait 1, retry_timeout 3")
     timers: ClassVar = {"ttl": 20, "loop_wait": 1, "retry_timeout": 3}

@@ -1,14 +1,19 @@
 """pgregent with etcd, and the configuration file that Patroni gets."""
 
+import re
+import urllib.request
 from typing import Any
 
-from bench.race.competitor import HOST, PARAMETERS, Node
+from bench.race.competitor import HOST, Node
 from bench.race.patroni import OnEtcd
 from tests.cluster.command import COMMAND
 
+_SHORT_LEASE = re.compile(r"^pgregent_short_lease_standbys\S* (\S+)", re.MULTILINE)
+_NO_PROXY = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
 
 class Pgregent(OnEtcd):
-    title = "pgregent"
+    name = title = "pgregent"
     settings = ("as installed",)
 
     def boot(self, node: Node) -> None:
@@ -19,10 +24,21 @@ class Pgregent(OnEtcd):
         file = str(self.file(standby))
         self.run([*COMMAND, "switchover", *names, "--force", "-c", file], standby.folder)
 
+    def ready(self) -> bool:
+        """In asynchronous mode, both standbys must be able to use the short lease."""
+        if self.synchronous:
+            return True
+        if (primary := self.healthy_primary()) is None:
+            return False
+        url = f"http://{HOST}:{self.rest[primary.name]}/metrics"
+        with _NO_PROXY.open(url, timeout=10) as answer:
+            found = _SHORT_LEASE.search(answer.read().decode())
+        return found is None or float(found[1]) == len(self.nodes) - 1
+
     def configuration(self, node: Node) -> dict[str, Any]:
         peers = {n.name: f"{HOST}:{self.rest[n.name]}" for n in self.nodes}
         return {**super().configuration(node), "pgregent": {"peers": peers}}
 
-    def parameters(self) -> dict[str, str]:
+    def file_parameters(self) -> dict[str, str]:
         of_the_agent = ("wal_log_hints", "wal_retrieve_retry_interval")
-        return {name: value for name, value in PARAMETERS.items() if name not in of_the_agent}
+        return {name: value for name, value in self.parameters.items() if name not in of_the_agent}

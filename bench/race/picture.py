@@ -4,38 +4,42 @@ from html import escape
 from math import log10
 
 from bench.race.results import Results
-from bench.race.rounds import FAULTS, Round
+from bench.race.rounds import FAULTS, WORKLOADS, Round
+from bench.workloads import EMPTY, NAMES
 
 _WIDTH, _LEFT, _RIGHT, _TOP = 880, 284, 856, 72
-_LINE, _GAP = 22, 14
-_TICKS = (0.1, 0.3, 1, 3, 10, 30, 100)
+_LINE, _GAP = 18, 14
+_TICKS = (0.03, 0.1, 0.3, 1, 3, 10, 30, 100)
 _STYLE = """\
   .page { fill: #ffffff; stroke: #d0d7de } .lane { fill: #f6f8fa; fill-opacity: 0.6 }
   .grid { stroke: #d0d7de }
   text { fill: #1f2328 } .soft { fill: #59636e } .head { font-weight: 600 }
   .f0 { fill: #cf222e; stroke: #cf222e } .f1 { fill: #8250df; stroke: #8250df }
-  .f2 { fill: #0969da; stroke: #0969da } .asynchronous { fill-opacity: 0 }
+  .f2 { fill: #9a6700; stroke: #9a6700 } .f3 { fill: #0969da; stroke: #0969da }
+  .asynchronous { fill-opacity: 0 }
   @media (prefers-color-scheme: dark) {
     .page { fill: #0d1117; stroke: #3d444d } .lane { fill: #151b23 } .grid { stroke: #3d444d }
     text { fill: #f0f6fc } .soft { fill: #9198a1 } .f0 { fill: #f85149; stroke: #f85149 }
-    .f1 { fill: #ab7df8; stroke: #ab7df8 } .f2 { fill: #4493f8; stroke: #4493f8 }
+    .f1 { fill: #ab7df8; stroke: #ab7df8 } .f2 { fill: #d29922; stroke: #d29922 }
+    .f3 { fill: #4493f8; stroke: #4493f8 }
   }
 """
 
 
 def draw(results: Results) -> str:
-    """Return the chart. A competitor without any round gets a lane marked "failed"."""
+    """Return the chart of the lightest workload that was raced."""
+    workload = min((r.workload for r in results.rounds), key=NAMES.index, default=EMPTY)
     lane = _LINE * len(FAULTS)
     height = _TOP + len(results.settings) * (lane + _GAP) + 30
     when = f"{results.date}, load {results.load:.1f}"
     parts = [
         *_grid(height),
-        *_legend(),
+        *_legend(workload),
         f'<text class="soft" x="20" y="{height - 10}" font-size="11">{when}</text>',
     ]
     for number, (title, settings) in enumerate(results.settings.items()):
         top = _TOP + number * (lane + _GAP)
-        rounds = [r for r in results.rounds if r.competitor == title]
+        rounds = [r for r in results.rounds if (r.competitor, r.workload) == (title, workload)]
         parts += _lane(title, settings, rounds, top, lane)
     return (
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {_WIDTH} {height}" font-family='
@@ -66,8 +70,8 @@ def _grid(height: int) -> list[str]:
     return found
 
 
-def _legend() -> list[str]:
-    found = ['<text class="head" x="16" y="30">Write downtime</text>']
+def _legend(workload: str) -> list[str]:
+    found = [f'<text class="head" x="16" y="30">Write downtime, {WORKLOADS[workload]}</text>']
     for number, fault in enumerate(FAULTS):
         x = _LEFT + number * 150
         found.append(f'<circle class="f{number}" cx="{x}" cy="26" r="4"/>')
@@ -85,7 +89,9 @@ def _lane(title: str, settings: list[str], rounds: list[Round], top: int, height
         place = f'x="20" y="{top + 18 + 14 * number}" font-size="11"'
         found.append(f'<text class="soft" {place}>{escape(line)}</text>')
     if not rounds:
-        found.append(f'<text class="soft" x="{_LEFT}" y="{top + height / 2 + 4}">failed</text>')
+        found.append(
+            f'<text class="soft" x="{_LEFT}" y="{top + height / 2 + 4}">not measured</text>'
+        )
     lines = {fault.name: number for number, fault in enumerate(FAULTS)}
     for played in rounds:
         line = lines[played.fault]

@@ -2,13 +2,12 @@
 the race runs at once, as an operator's script would."""
 
 import signal
-from pathlib import Path
+from collections.abc import Mapping
 
 from bench.race.competitor import HOST, Competitor, Node, write
 from bench.race.packages import Packages
-from tests.cluster.processes import alive, belonging_to, send, wait_for
+from tests.cluster.processes import alive, belonging_to, send
 
-_TIMEOUT_S = 60.0
 _LOGIN = "user=repmgr dbname=repmgr"
 _REGISTERED = "SELECT node_id, upstream_node_id FROM repmgr.nodes WHERE active ORDER BY node_id"
 _CONFIGURATION = """\
@@ -45,15 +44,17 @@ exec sh -c "$*"
 
 
 class Repmgr(Competitor):
-    title = "repmgr"
+    name = title = "repmgr"
     settings = (
         "version 5.3, monitor_interval_secs 1,",
         "reconnect_attempts 1, reconnect_interval 1",
     )
     packages = ("repmgr-common", "postgresql-15-repmgr")
 
-    def __init__(self, packages: Packages, synchronous: bool) -> None:
-        super().__init__(packages, synchronous)
+    def __init__(
+        self, packages: Packages, synchronous: bool, parameters: Mapping[str, str] | None = None
+    ) -> None:
+        super().__init__(packages, synchronous, parameters)
         write(self.base / "ssh", _SSH).chmod(0o700)
         self.environment["PATH"] = f"{self.base}:{packages.path}"
 
@@ -124,38 +125,31 @@ class Repmgr(Competitor):
     def boot(self, node: Node) -> None:
         """Make the node follow the new primary. repmgr's and pg_rewind's documentation require a
         clean shutdown of the node, here by single-user mode, and a checkpoint on the new
-        primary. A repmgrd that read its node's old record would fail over alone."""
+        primary. A repmgrd that read its node's old record would fail over alone, and a standby
+        that has not left the node yet would stay with it."""
         repmgrd = belonging_to(node.folder) - self.postgres_of(node)
         send(repmgrd, signal.SIGTERM)
-        wait_for("repmgrd ends", lambda: not any(map(alive, repmgrd)), timeout=_TIMEOUT_S)
-        killed = (node.data_dir / "postmaster.pid").read_text().split()[0]
-        # Even a zombie keeps PostgreSQL from starting.
-        wait_for(
-            "the old postmaster's pid is free",
-            lambda: not Path("/proc", killed).exists(),
-            timeout=_TIMEOUT_S,
-        )
+        self.wait_for("repmgrd ends", lambda: not any(map(alive, repmgrd)))
+        self.remove_lock_files(node)
         self.run(
             [str(self.bin_dir / "postgres"), "--single", "-D", str(node.data_dir)], node.folder
         )
         (primary,) = self.writable()
-        nodes = "SELECT node_name FROM repmgr.nodes WHERE active AND type = 'primary'"
-        known = [(primary.name,)]
-        wait_for(
-            "the new primary is registered",
-            lambda: self.run_query(primary, nodes, _LOGIN) == known,
-            timeout=_TIMEOUT_S,
+        (other,) = (each for each in self.nodes if each not in (node, primary))
+        follows = (self.nodes.index(other) + 1, self.nodes.index(primary) + 1)
+        self.wait_for(
+            "the other standby follows the new primary",
+            lambda: follows in self.run_query(primary, _REGISTERED, _LOGIN),
+            every=0.05,
         )
         self.run_query(primary, "CHECKPOINT")
         self._repmgr(node, "node", "rejoin", "-d", _conninfo(primary), "--force-rewind")
-        wait_for(
-            "the node has its new record",
-            lambda: self._has_current_records(node),
-            timeout=_TIMEOUT_S,
-        )
+        self.wait_for("the node has its new record", lambda: self._has_current_records(node), 0.05)
         self._start_repmgrd(node)
 
-    repair = boot
+    def repair(self, node: Node) -> None:
+        if not self.postgres_of(node):
+            self.boot(node)
 
     def switch_over(self, primary: Node, standby: Node) -> None:
         self._repmgr(standby, "standby", "switchover", "--siblings-follow")

@@ -16,6 +16,7 @@ class Failure:
 
     competitor: str
     synchronous: bool
+    workload: str
     why: str
 
 
@@ -34,7 +35,9 @@ class Results:
 
     def save(self, path: Path) -> None:
         """Write everything that was measured so far."""
-        path.write_text(json.dumps(asdict(self), indent=1) + "\n")
+        partial = path.with_suffix(".partial")
+        partial.write_text(json.dumps(asdict(self), indent=1) + "\n")
+        partial.replace(path)
 
 
 def read(path: Path) -> Results:

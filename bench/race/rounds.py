@@ -1,27 +1,43 @@
-"""The rounds: every competitor in turn gets the same writers and the same faults."""
+"""One round: the same clients, workload and fault for every competitor."""
 
+import signal
 import time
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
 
-from bench.race.competitor import Competitor, Node
+import psycopg
+
+from bench.race.competitor import Competitor, Node, conninfo
+from bench.workloads import BULK_LOAD, EMPTY, IN_USE, Workload, value
 from pgregent.drill.downtime import measure_downtime
+from pgregent.drill.history import Attempt, acknowledged
 from pgregent.drill.verdict import LOST, lost_or_repeated
-from pgregent.drill.writers import ENTRY
-from tests.cluster.processes import wait_for
-from tests.cluster.writers import CREATE, TABLE, Writers
+from pgregent.drill.writers import ENTRY, Client, Pace, Writers
+from tests.cluster.processes import send, wait_for
+from tests.cluster.writers import CREATE, TABLE
 
-OUTAGE_S = 180.0
-_BEFORE, _AFTER = 100, 50
+WORKLOADS = {EMPTY: "empty database", IN_USE: "database in use", BULK_LOAD: "bulk load"}
+THAWED_S = 0.5
+"""How long a frozen node runs again before it is killed."""
+_COMMITS = 15
+"""Acknowledged before a fault, and before the repair."""
+_PACE = Pace(connect_timeout=5.0)
+_NO_LOG = "options='-c log_min_messages=panic'"
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
     """`inject` hits the primary; `repair` brings its node back once writes have resumed."""
 
+    option: str
     name: str
     inject: Callable[[Competitor, Node], None]
     repair: Callable[[Competitor, Node], None]
+
+
+def _freeze(competitor: Competitor, primary: Node) -> None:
+    send(competitor.processes_of(primary), signal.SIGSTOP)
 
 
 def _switch_over(competitor: Competitor, primary: Node) -> None:
@@ -29,67 +45,135 @@ def _switch_over(competitor: Competitor, primary: Node) -> None:
     competitor.switch_over(primary, standby)
 
 
+def _repair(competitor: Competitor, node: Node) -> None:
+    competitor.repair(node)
+
+
+def _reboot(competitor: Competitor, node: Node) -> None:
+    def is_empty() -> bool:
+        competitor.kill_node(node)
+        return not competitor.processes_of(node)
+
+    competitor.wait_for(f"nothing runs on {node.name}", is_empty)
+    competitor.boot(node)
+
+
+NODE_KILLED = Fault("node", "node killed", Competitor.kill_node, _reboot)
+NODE_FROZEN = Fault("frozen", "node frozen", _freeze, _reboot)
 FAULTS = (
-    Fault("PostgreSQL killed", Competitor.kill_postgres, lambda its, node: its.repair(node)),
-    Fault("node killed", Competitor.kill_node, lambda its, node: its.boot(node)),
-    Fault("switchover", _switch_over, lambda _its, _node: None),
+    Fault("postgres", "PostgreSQL killed", Competitor.kill_postgres, _repair),
+    NODE_KILLED,
+    NODE_FROZEN,
+    Fault("switchover", "switchover", _switch_over, _repair),
 )
 
 
 @dataclass(frozen=True, slots=True)
 class Round:
-    """One fault. `whole_s`: from the end of the downtime until both standbys stream again.
-
-    `refused` attempts had no session; `cut` ones were sent, and their outcome is unknown.
-    """
+    """One fault. `whole_s`: from the end of the downtime until both standbys stream again."""
 
     competitor: str
     synchronous: bool
+    workload: str
     fault: str
     outage_s: float
     whole_s: float
     acknowledged: int
-    refused: int
-    cut: int
     lost: int
     moved: bool
     """Whether another node is the primary now."""
+    late: int | None = None
+    """Commits that the old primary acknowledged after the new one's first; None if unknown."""
+    unfenced: bool = False
+    """Whether a thawed primary was still acknowledging commits when it was killed."""
 
 
-def run_round(competitor: Competitor, fault: Fault) -> Round:
+def run_round(competitor: Competitor, workload: Workload, fault: Fault) -> Round:
     """Inject one fault while clients write, and wait until the cluster is fully redundant."""
-    primary = competitor.wait_ready()
-    competitor.run_query(primary, CREATE)
-    competitor.run_query(primary, f"TRUNCATE {TABLE}")
-    with Writers(competitor.dsn) as writers:
-        _wait_writes(writers, time.monotonic(), _BEFORE)
-        injected_at = time.monotonic()
-        fault.inject(competitor, primary)
-        _wait_writes(writers, time.monotonic(), _AFTER)
-        downtime = measure_downtime(writers.history, ENTRY, injected_at, time.monotonic())
+    primary = _prepare(competitor, workload)
+    with Writers(TABLE, _clients(competitor)) as writers:
+        with workload.running(competitor.bin_dir, competitor.dsn):
+            _wait_writes(competitor, writers)
+            with competitor.expecting_loss_of(primary):
+                injected_at = time.monotonic()
+                fault.inject(competitor, primary)
+            _wait_writes(competitor, writers)
+            by_any_node = [replace(attempt, path=ENTRY) for attempt in writers.history]
+            downtime = measure_downtime(by_any_node, ENTRY, injected_at, time.monotonic())
+        unfenced = fault is NODE_FROZEN and _acknowledges_when_thawed(competitor, primary, writers)
         fault.repair(competitor, primary)
         new_primary = competitor.wait_healthy()
         healthy_at = time.monotonic()
     keys = [int(key) for (key,) in competitor.run_query(new_primary, f"SELECT key FROM {TABLE}")]
     history = writers.history
-    outcomes = [attempt.outcome for attempt in history]
     return Round(
         competitor.title,
         competitor.synchronous,
+        workload.name,
         fault.name,
         downtime.gap,
         max(0.0, healthy_at - injected_at - downtime.resumed_after),
-        outcomes.count("ok"),
-        outcomes.count("fail"),
-        outcomes.count("unknown"),
+        len(acknowledged(history)),
         sum(violation.kind == LOST for violation in lost_or_repeated(history, keys)),
         new_primary != primary,
+        count_late(history, primary.name),
+        unfenced,
     )
 
 
-def _wait_writes(writers: Writers, since: float, count: int) -> None:
-    wait_for(
-        f"{count} commits are acknowledged",
-        lambda: writers.acknowledged_since(since) >= count,
-        timeout=OUTAGE_S,
+def count_late(history: Sequence[Attempt], old_primary: str) -> int:
+    """Count the commits that the old primary acknowledged after another node's first."""
+    commits = acknowledged(history)
+    first = next((i for i, a in enumerate(commits) if a.path != old_primary), len(commits))
+    return sum(attempt.path == old_primary for attempt in commits[first:])
+
+
+def _clients(competitor: Competitor) -> list[Client]:
+    """Return a client for each node, whose session stays open while a standby refuses its rows.
+
+    A client that tried the nodes in turn would wait for its timeouts on a frozen one, and its
+    logins would take the cores from the failover.
+    """
+    return [
+        Client(number, f"{conninfo(node)} {_NO_LOG}", node.name, _PACE)
+        for number, node in enumerate(competitor.nodes)
+    ]
+
+
+def _prepare(competitor: Competitor, workload: Workload) -> Node:
+    """Leave nothing of earlier rounds to write out or to replay, and return the primary."""
+    primary = competitor.wait_ready()
+    workload.clear(conninfo(primary))
+    with psycopg.connect(conninfo(primary), autocommit=True) as conn:
+        for statement in (CREATE, f"TRUNCATE {TABLE}", "CHECKPOINT"):
+            conn.execute(statement.encode())
+        end = value(conn, "SELECT pg_current_wal_flush_lsn()")
+    replayed = f"SELECT 1 WHERE pg_last_wal_replay_lsn() >= '{end}'"
+    standbys = [node for node in competitor.nodes if node != primary]
+    competitor.wait_for(
+        "both standbys have replayed all WAL",
+        lambda: all(competitor.run_query(node, replayed) for node in standbys),
     )
+    return primary
+
+
+def _wait_writes(competitor: Competitor, writers: Writers) -> None:
+    since = time.monotonic()
+    competitor.wait_for(
+        f"{_COMMITS} commits are acknowledged",
+        lambda: len(acknowledged(writers.since(since))) >= _COMMITS,
+        every=0.05,
+    )
+
+
+def _acknowledges_when_thawed(competitor: Competitor, node: Node, writers: Writers) -> bool:
+    """Thaw the node, and return whether its server still acknowledges commits after THAWED_S."""
+    processes, thawed_at = competitor.processes_of(node), time.monotonic()
+    send(processes, signal.SIGCONT)
+
+    def outcomes(since: float) -> set[str]:
+        return {attempt.outcome for attempt in writers.since(since) if attempt.path == node.name}
+
+    with suppress(AssertionError):
+        wait_for("a refusal", lambda: "fail" in outcomes(thawed_at), timeout=THAWED_S, every=0.02)
+    return outcomes(thawed_at + 0.8 * THAWED_S) == {"ok"}

@@ -1,34 +1,31 @@
-"""Runs the race: first synchronous clusters, then asynchronous ones. All competitors of a kind are
-up at once, and one at a time has clients."""
+"""Runs the heats of a race."""
 
 import ctypes
 import os
 import shutil
 import subprocess
-from collections.abc import Generator, Sequence
+import threading
+from collections.abc import Generator, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from datetime import UTC, datetime
+from itertools import repeat
 from pathlib import Path
 
-from bench.race.auto_failover import AutoFailover
 from bench.race.competitor import Competitor
-from bench.race.costs import measure_cost, measure_unmanaged
+from bench.race.costs import measure_cost
+from bench.race.floor import Floor
 from bench.race.packages import POSTGRES, Packages
-from bench.race.patroni import PatroniAtItsFastest, PatroniByDefault
-from bench.race.pgregent import Pgregent
-from bench.race.repmgr import Repmgr
+from bench.race.plan import COMPETITORS, Entrant, Heat, Plan
 from bench.race.results import Failure, Results
-from bench.race.rounds import FAULTS, run_round
+from bench.race.rounds import Fault, run_round
+from bench.race.table import mode_name
 from bench.tables import describe_machine, print_progress
-from tests.cluster.plain import PlainCluster, make_directory
+from bench.workloads import EMPTY, Workload
+from tests.cluster.plain import make_directory
 
-COMPETITORS: tuple[type[Competitor], ...] = (
-    Pgregent,
-    Repmgr,
-    AutoFailover,
-    PatroniAtItsFastest,
-    PatroniByDefault,
-)
+_SLICES_PER_ROUND, _LEAST_SLICES = 3, 4
 _CLONE_NEWNET = 0x40000000
 
 
@@ -41,7 +38,7 @@ def isolate_network() -> None:
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True, timeout=10)
 
 
-def fetch(packages: Packages, competitors: Sequence[type[Competitor]]) -> dict[str, str]:
+def fetch(packages: Packages, competitors: Iterable[type[Competitor]]) -> dict[str, str]:
     """Download the packages; return the error of each competitor whose download failed."""
     packages.add(*POSTGRES)
     missing: dict[str, str] = {}
@@ -54,70 +51,141 @@ def fetch(packages: Packages, competitors: Sequence[type[Competitor]]) -> dict[s
     return missing
 
 
-class Race:
-    """Saves the results after each competitor's round, so that an aborted race keeps them."""
+class Lane:
+    """An entrant's cluster during a heat. Saves the results after each step.
 
-    def __init__(self, packages: Packages, results: Results, file: Path) -> None:
-        self._packages = packages
-        self._results = results
-        self._file = file
+    After a round that fails, the entrant gets a new cluster, and that fault no more.
+    """
 
-    def play(self, kinds: Sequence[type[Competitor]], synchronous: bool, rounds: int) -> None:
-        """Race clusters of one kind of replication."""
-        with ExitStack() as stack:
-            alone = stack.enter_context(PlainCluster(self._packages.bin_dir))
-            running: list[Competitor] = []
-            for kind in kinds:
-                print_progress(f"{kind.title} starts")
-                with self._record_failure(kind.title, synchronous):
-                    running.append(stack.enter_context(kind(self._packages, synchronous)))
-            for number in range(1, rounds + 1):
-                self._results.costs.append(measure_unmanaged(alone, synchronous))
-                for competitor in list(running):
-                    print_progress(f"round {number} of {rounds}: {competitor.title}")
-                    running.remove(competitor)
-                    with self._record_failure(competitor.title, synchronous):
-                        self._round(competitor)
-                        running.append(competitor)
-                    self._results.save(self._file)
+    def __init__(self, race: "Race", entrant: Entrant, database: Workload) -> None:
+        self._race, self._entrant, self._database = race, entrant, database
+        self._cluster: Competitor | None = None
+        self._failed: set[tuple[Workload, Fault]] = set()
+        self._is_out = False
 
-    def _round(self, competitor: Competitor) -> None:
-        try:
-            self._results.costs.append(measure_cost(competitor))
-            for fault in FAULTS:
-                self._results.rounds.append(run_round(competitor, fault))
-                print_progress(f"  {fault.name}: {self._results.rounds[-1].outage_s:.2f} s")
-        except BaseException:
-            print_progress(competitor.tail())
-            competitor.close()
-            raise
+    def close(self) -> None:
+        """Stop the cluster, also while another thread measures it."""
+        self._is_out = True
+        if self._cluster:
+            self._cluster.close()
+
+    def start(self) -> Competitor | None:
+        """Return the running cluster, after starting one if needed; None if that fails."""
+        if not self._is_out and (self._cluster is None or self._cluster.is_closed):
+            entrant, database = self._entrant, self._database
+            cluster = entrant.kind(self._race.packages, entrant.synchronous, database.parameters)
+            self._cluster = cluster
+            print_progress(f"{_label(cluster, database)} starts")
+            with self._step(cluster, database, "start"):
+                cluster.start()
+                cluster.wait_ready()
+                database.create_tables(cluster.bin_dir, cluster.dsn)
+            if cluster.is_closed or self._is_out:
+                self.close()
+        return None if self._is_out else self._cluster
+
+    def measure_cost(self) -> None:
+        """Measure the tool's overhead, the longer the more rounds it has."""
+        if self._entrant.kind is not Floor and (cluster := self.start()):
+            with self._step(cluster, self._database, "pgbench"):
+                slices = max(_LEAST_SLICES, _SLICES_PER_ROUND * self._entrant.rounds)
+                self._race.results.costs.append(measure_cost(cluster, slices))
+
+    def inject(self, workload: Workload, faults: Sequence[Fault]) -> None:
+        """Run a round of each fault."""
+        for fault in faults:
+            if (workload, fault) in self._failed or not (cluster := self.start()):
+                continue
+            with self._step(cluster, workload, fault.name):
+                found = run_round(cluster, workload, fault)
+                self._race.results.rounds.append(found)
+                print_progress(f"{_label(cluster, workload)}, {fault.name}: {found.outage_s:.2f} s")
+            if cluster.is_closed:
+                self._failed.add((workload, fault))
 
     @contextmanager
-    def _record_failure(self, title: str, synchronous: bool) -> Generator[None]:
-        """Continue without a competitor that fails, and record the reason."""
+    def _step(self, cluster: Competitor, workload: Workload, name: str) -> Generator[None]:
+        """If the step fails, record the reason and close the cluster."""
         try:
             yield
-        except (AssertionError, OSError, RuntimeError, subprocess.SubprocessError) as error:
-            print_progress(f"{title} dropped out: {error}")
-            self._results.failures.append(Failure(title, synchronous, str(error)))
+        except Exception as error:
+            if self._is_out:  # The race was interrupted.
+                return
+            why = f"{name}: {' '.join(str(error).split())}"
+            print_progress(f"{cluster.tail()}\n{_label(cluster, workload)} failed: {why}")
+            failure = Failure(cluster.title, cluster.synchronous, workload.name, why)
+            self._race.results.failures.append(failure)
+            cluster.close()
+        self._race.save()
 
 
-def run(rounds: int, file: Path, kinds: Sequence[type[Competitor]] = COMPETITORS) -> Results:
-    """Run the whole race, and keep its results in `file`. Raises RuntimeError."""
+class Race:
+    """Runs heats, and keeps their results in a file."""
+
+    def __init__(self, packages: Packages, results: Results, file: Path) -> None:
+        self.packages = packages
+        self.results = results
+        self._file = file
+        self._saving = threading.Lock()
+
+    def save(self) -> None:
+        """Write the results; any thread may call this."""
+        with self._saving:
+            self.results.save(self._file)
+
+    def run_heat(self, heat: Heat, faults: Sequence[Fault]) -> None:
+        """Start the clusters together, and measure them."""
+        database = heat.workloads[0]
+        lanes = {entrant: Lane(self, entrant, database) for entrant in heat.entrants}
+        # The threads have to outlive the clusters: etcd ends with the thread that started it.
+        with ThreadPoolExecutor(len(lanes)) as threads, ExitStack() as stack:
+            for lane in lanes.values():
+                stack.callback(lane.close)
+            list(threads.map(Lane.start, lanes.values()))
+            if database.name == EMPTY:
+                for lane in lanes.values():
+                    lane.measure_cost()
+            if heat.overlapping:
+                # Each begins with another fault, so that their busy moments seldom coincide.
+                orders = [
+                    [*faults[i % len(faults) :], *faults[: i % len(faults)]] * entrant.rounds
+                    for i, entrant in enumerate(lanes)
+                ]
+                list(threads.map(Lane.inject, lanes.values(), repeat(database), orders))
+            else:
+                for entrant in heat.turns():
+                    for workload in heat.workloads:
+                        lanes[entrant].inject(workload, faults)
+
+
+def _label(cluster: Competitor, workload: Workload) -> str:
+    return f"{cluster.title}, {mode_name(cluster.synchronous)}, {workload.name}"
+
+
+def run(plan: Plan, file: Path, earlier: Results | None = None) -> None:
+    """Run the race, and keep its results in `file`, after any earlier ones. Raises RuntimeError."""
     folder = make_directory("pgregent-packages-")
     try:
+        load = os.getloadavg()[0]
         packages = Packages(folder)
-        missing = fetch(packages, kinds)
+        missing = fetch(packages, plan.rounds)
         isolate_network()
-        settings = {kind.title: list(kind.settings) for kind in kinds}
         date = datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC")
-        results = Results(date, describe_machine(packages.bin_dir), os.getloadavg()[0], settings)
+        results = earlier or Results(date, describe_machine(packages.bin_dir), load, {})
+        results.settings = {
+            kind.title: list(kind.settings)
+            for kind in COMPETITORS
+            if kind in plan.rounds or kind.title in results.settings
+        }
+        results.failures += [
+            Failure(title, mode, plan.workloads[0].name, why)
+            for title, why in missing.items()
+            for mode in plan.modes
+        ]
+        available = {kind: n for kind, n in plan.rounds.items() if kind.title not in missing}
         race = Race(packages, results, file)
-        for synchronous in (True, False):
-            results.failures += [Failure(t, synchronous, why) for t, why in missing.items()]
-            available = [kind for kind in kinds if kind.title not in missing]
-            race.play(available, synchronous, rounds)
+        for heat in replace(plan, rounds=available).heats():
+            race.run_heat(heat, plan.faults)
         results.save(file)
-        return results
     finally:
         shutil.rmtree(folder)

@@ -1,18 +1,24 @@
-"""The results as a Markdown table. The best figures of each kind of replication are bold."""
+"""The results as a Markdown table for each workload. The best figures of each mode are bold."""
 
+from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
-from statistics import median
+from dataclasses import dataclass, replace
+from math import sqrt
+from statistics import median, quantiles
 
-from bench.race.costs import UNMANAGED, Cost
+from bench.race.floor import Floor
 from bench.race.results import Results
-from bench.race.rounds import FAULTS
+from bench.race.rounds import FAULTS, NODE_FROZEN, NODE_KILLED, THAWED_S, WORKLOADS, Round
 from bench.tables import markdown
+from bench.workloads import EMPTY
 
-_HEADER = (
-    *(fault.name for fault in FAULTS),
-    *("redundant again", "errors", "lost rows", "memory, MB", "CPU, %", "commits, %"),
+_COLUMNS = (*(fault.name for fault in FAULTS), "redundant again", "late commits", "lost rows")
+_COST_COLUMNS = ("memory, MB", "CPU, %", "commits, %")
+_UNFENCED = (
+    "† Without fencing: a frozen primary was still acknowledging commits, beside the new primary,"
+    f" {THAWED_S:g} s after it was thawed."
 )
+_LEAST_FOR_INTERVAL = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,56 +27,91 @@ class _Figure:
 
     value: float
     shown: str
+    unfenced: bool = False
+
+
+def mode_name(synchronous: bool) -> str:
+    """Return the name of a replication mode."""
+    return "synchronous" if synchronous else "asynchronous"
 
 
 def text(results: Results, picture: str) -> str:
     """Return the part of the page that a race writes."""
-    failures = "".join(
-        f"\n**{f.competitor}, {_kind(f.synchronous)}, failed:** {f.why}\n" for f in results.failures
-    )
-    return f"![Write downtime of each tool]({picture})\n\n{table(results)}\n{failures}"
+    raced = {each.workload for each in (*results.rounds, *results.failures)}
+    parts = [f"![Write downtime of each tool]({picture})\n"]
+    parts += [_table(results, workload) for workload in WORKLOADS if workload in raced]
+    if any("†" in part for part in parts):
+        parts.append(f"{_UNFENCED}\n")
+    parts += [
+        f"**{f.competitor}, {mode_name(f.synchronous)}, {WORKLOADS[f.workload]}, failed:**"
+        f" {f.why}\n"
+        for f in results.failures
+    ]
+    return "\n".join([*parts, ""])
 
 
-def table(results: Results) -> str:
-    """Return a row for every competitor that was to run, even without measurements. Omit a
-    replication mode that the race did not reach."""
+def _table(results: Results, workload: str) -> str:
+    """Return a row for every competitor that began the workload, even without measurements, and
+    name the cells that were won without fencing."""
+    columns = (*_COLUMNS, *(_COST_COLUMNS if workload == EMPTY else ()))
+    entries = (*results.rounds, *results.failures)
+    begun = {(e.competitor, e.synchronous) for e in entries if e.workload == workload}
     rows: list[list[str]] = []
-    begun = {each.synchronous for each in (*results.rounds, *results.failures)}
-    for synchronous in sorted(begun, reverse=True):
-        rows.append([f"**{_kind(synchronous)}**", *[""] * len(_HEADER)])
-        figures = [_figures(results, title, synchronous) for title in results.settings]
-        best = [_best(column) for column in zip(*figures, strict=True)]
-        for title, row in zip(results.settings, figures, strict=True):
-            cells = [_cell(figure, value) for figure, value in zip(row, best, strict=True)]
-            rows.append([title, *cells])
-    return markdown(["", *_HEADER], rows)
+    notes: list[str] = []
+    for mode in sorted({synchronous for _, synchronous in begun}, reverse=True):
+        rows.append([f"**{mode_name(mode)}**", "", *[""] * len(columns)])
+        titles = [title for title in results.settings if (title, mode) in begun]
+        figures = {title: _figures(results, title, mode, workload) for title in titles}
+        tools = [row for title, row in figures.items() if title != Floor.title]
+        best = {name: _best([row[name] for row in tools]) for name in columns}
+        for title, row in figures.items():
+            won = [
+                name
+                for name in columns
+                if title != Floor.title and (own := row[name]) and own.value == best[name]
+            ]
+            cells = [_cell(row[name], bold=name in won) for name in columns]
+            rows.append([title, _count(_rounds(results, title, mode, workload)), *cells])
+            notes += [
+                f'{title} wins "{name}" in {mode_name(mode)} mode by not fencing.'
+                for name in won
+                if (own := row[name]) and own.unfenced
+            ]
+    table = markdown([WORKLOADS[workload], "rounds", *columns], rows)
+    return f"{table}\n{' '.join(notes)}\n" if notes else table
 
 
-def _kind(synchronous: bool) -> str:
-    return "synchronous" if synchronous else "asynchronous"
+def _rounds(results: Results, title: str, mode: bool, workload: str) -> list[Round]:
+    mine = (title, mode, workload)
+    return [r for r in results.rounds if (r.competitor, r.synchronous, r.workload) == mine]
 
 
-def _figures(results: Results, title: str, synchronous: bool) -> list[_Figure | None]:
-    """Return the cells of a row; None where nothing was measured."""
-    mine = (title, synchronous)
-    rounds = [r for r in results.rounds if (r.competitor, r.synchronous) == mine]
-    costs = [c for c in results.costs if (c.competitor, c.synchronous) == mine]
-    alone = median(
-        [c.commits_per_s for c in results.costs if _is_unmanaged(c, synchronous)] or [1.0]
-    )
-    return [
+def _count(rounds: Sequence[Round]) -> str:
+    """Return the rounds per fault; a range if they differ."""
+    counts = Counter(r.fault for r in rounds).values() or [0]
+    return "–".join(map(str, sorted({min(counts), max(counts)})))
+
+
+def _figures(results: Results, title: str, mode: bool, workload: str) -> dict[str, _Figure | None]:
+    """Return the cells of a row by column; None where nothing was measured."""
+    rounds = _rounds(results, title, mode, workload)
+    costs = [c for c in results.costs if (c.competitor, c.synchronous) == (title, mode)]
+    cells = [
         *(_seconds([r.outage_s for r in rounds if r.fault == fault.name]) for fault in FAULTS),
         _seconds([r.whole_s for r in rounds]),
-        _number([r.refused + r.cut for r in rounds]),
-        _Figure(lost := sum(r.lost for r in rounds), str(lost)) if rounds else None,
+        _total([r.late for r in rounds if r.late is not None]),
+        _total([r.lost for r in rounds]),
         _number([c.pss_mb for c in costs]),
         _number([c.cpu_percent for c in costs]),
-        _number([c.commits_per_s / alone * 100 for c in costs], more_is_better=True),
+        _percentage([percent for c in costs for percent in c.commits_percent]),
     ]
-
-
-def _is_unmanaged(cost: Cost, synchronous: bool) -> bool:
-    return (cost.competitor, cost.synchronous) == (UNMANAGED, synchronous)
+    row = dict(zip((*_COLUMNS, *_COST_COLUMNS), cells, strict=True))
+    if any(r.unfenced for each in WORKLOADS for r in _rounds(results, title, mode, each)):
+        # A tool cannot tell a killed node from one that may come back.
+        for fault in (NODE_KILLED, NODE_FROZEN):
+            if figure := row[fault.name]:
+                row[fault.name] = replace(figure, unfenced=True)
+    return row
 
 
 def _seconds(values: Sequence[float]) -> _Figure | None:
@@ -85,11 +126,23 @@ def _short(seconds: float) -> str:
     return f"{seconds:.2f}" if seconds < 10 else f"{seconds:.0f}"
 
 
-def _number(values: Sequence[float], *, more_is_better: bool = False) -> _Figure | None:
+def _total(values: Sequence[int]) -> _Figure | None:
+    return _Figure(sum(values), str(sum(values))) if values else None
+
+
+def _number(values: Sequence[float]) -> _Figure | None:
+    return _Figure(median(values), f"{median(values):,.0f}") if values else None
+
+
+def _percentage(values: Sequence[float]) -> _Figure | None:
+    """Return the median with its 95 % confidence interval, as in a notched box plot."""
     if not values:
         return None
-    middle = median(values)
-    return _Figure(-middle if more_is_better else middle, f"{middle:,.0f}")
+    shown = f"{median(values):.0f}"
+    if len(values) >= _LEAST_FOR_INTERVAL:
+        low, _, high = quantiles(values)
+        shown += f" ± {1.57 * (high - low) / sqrt(len(values)):.0f}"
+    return _Figure(-median(values), shown)
 
 
 def _best(column: Sequence[_Figure | None]) -> float | None:
@@ -98,7 +151,7 @@ def _best(column: Sequence[_Figure | None]) -> float | None:
     return min(values) if len(values) > 1 else None
 
 
-def _cell(figure: _Figure | None, best: float | None) -> str:
+def _cell(figure: _Figure | None, *, bold: bool) -> str:
     if not figure:
         return "-"
-    return f"**{figure.shown}**" if figure.value == best else figure.shown
+    return (f"**{figure.shown}**" if bold else figure.shown) + (" †" if figure.unfenced else "")

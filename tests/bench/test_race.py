@@ -1,17 +1,23 @@
 """`make race`: the table and the chart come from stored results, and omit no competitor."""
 
+from dataclasses import replace
 from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
 
-from bench.race.__main__ import report
+from bench.race.__main__ import parse, report
 from bench.race.competitor import Competitor, Node
-from bench.race.costs import UNMANAGED, Cost
+from bench.race.costs import Cost
+from bench.race.floor import Floor
 from bench.race.packages import Packages
+from bench.race.plan import Entrant, Heat
 from bench.race.results import Failure, Results, read
-from bench.race.rounds import FAULTS, Round
+from bench.race.rounds import FAULTS, NODE_FROZEN, Fault, Round, count_late
 from bench.race.run import Race
+from bench.race.table import text
+from bench.workloads import BULK_LOAD, EMPTY, Workload
+from pgregent.drill.history import Attempt
 
 QUICK, SLOW, BROKEN = "Quick & small", "Slow", "Broken"
 SVG = "{http://www.w3.org/2000/svg}"
@@ -19,7 +25,7 @@ SVG = "{http://www.w3.org/2000/svg}"
 
 def make_rounds(title: str, synchronous: bool, outage_s: float) -> list[Round]:
     return [
-        Round(title, synchronous, fault.name, outage_s, 2.0, 900, 7, 4, 0, moved=True)
+        Round(title, synchronous, EMPTY, fault.name, outage_s, 2.0, 900, 0, moved=True)
         for fault in FAULTS
     ]
 
@@ -31,8 +37,10 @@ def stored(tmp_path: Path) -> Path:
         results.rounds += make_rounds(QUICK, synchronous, 0.25) + make_rounds(
             SLOW, synchronous, 25.0
         )
-        results.costs += [Cost(t, synchronous, 1234.0, 80.4, 1.6) for t in (QUICK, SLOW, UNMANAGED)]
-        results.failures.append(Failure(BROKEN, synchronous, "its monitor does not start"))
+        results.costs += [
+            Cost(t, synchronous, 1234.0, 80.4, 1.6, [96, 97, 97, 99]) for t in (QUICK, SLOW)
+        ]
+        results.failures.append(Failure(BROKEN, synchronous, EMPTY, "its monitor does not start"))
     results.save(tmp_path / "race.json")
     assert read(tmp_path / "race.json") == results
     return tmp_path / "race.json"
@@ -42,20 +50,56 @@ def test_the_page_and_the_picture_come_from_stored_results(stored: Path) -> None
     page, picture = stored.with_name("page.md"), stored.with_name("race.svg")
     page.write_text("before\n<!-- race -->\nold\n<!-- end of race -->\nafter\n")
     report(stored, page, picture)
-    text = page.read_text()
-    table = [line.strip("| ").split(" | ") for line in text.splitlines() if line.startswith("|")]
+    written = page.read_text()
+    table = [line.strip("| ").split(" | ") for line in written.splitlines() if line.startswith("|")]
     rows = {title: cells for title, *cells in table}
-    assert text.startswith("before\n") and text.endswith("after\n") and "old" not in text
-    assert f"]({picture.name})" in text
+    assert written.startswith("before\n") and written.endswith("after\n") and "old" not in written
+    assert f"]({picture.name})" in written
     assert [title for title, *_ in table].count(QUICK) == 2, "synchronous and asynchronous"
-    assert (rows[QUICK][0], rows[SLOW][0]) == ("**0.25**", "25")
-    assert set(rows[BROKEN]) == {"-"}
-    assert f"{BROKEN}, synchronous, failed:** its monitor does not start" in text
+    assert (rows[QUICK][:2], rows[SLOW][:2]) == (["1", "**0.25**"], ["1", "25"])
+    assert rows[QUICK][-1] == "97 ± 2"
+    assert set(rows[BROKEN][1:]) == {"-"}
+    assert f"{BROKEN}, synchronous, empty database, failed:** its monitor does not start" in written
     drawn = ElementTree.parse(picture).getroot()
     words = {found.text for found in drawn.iter(f"{SVG}text")}
-    assert {QUICK, SLOW, "a 1", BROKEN, "failed"} <= words
+    assert {QUICK, SLOW, "a 1", BROKEN, "not measured"} <= words
     dots = 2 * 2 * len(FAULTS)
     assert len(list(drawn.iter(f"{SVG}circle"))) == dots + len(FAULTS), "rounds and legend"
+
+
+def test_the_table_says_who_wins_by_not_fencing() -> None:
+    results = Results("", "", 0.0, {Floor.title: [], QUICK: [], SLOW: []})
+    for title, outage_s in ((Floor.title, 0.1), (QUICK, 0.25), (SLOW, 2.0)):
+        results.rounds += [
+            replace(each, workload=BULK_LOAD, unfenced=title == QUICK)
+            for each in make_rounds(title, False, outage_s)
+        ]
+    written = text(results, "race.svg")
+    assert f"| {QUICK} | 1 | **0.25** | **0.25** † | **0.25** † | **0.25** |" in written
+    assert f'{QUICK} wins "node killed" in asynchronous mode by not fencing.' in written
+    assert "| bulk load |" in written and "| floor | 1 | 0.10 |" in written
+
+
+def test_late_commits_are_those_after_the_new_primarys_first() -> None:
+    nodes = ["n1", "n1", "n2", "n1", "n2"]
+    history = [Attempt(i, node, 0.0, float(i), "ok") for i, node in enumerate(nodes)]
+    assert (count_late(history, "n1"), count_late(history[:2], "n1")) == (1, 0)
+
+
+def test_only_slow_competitors_without_a_load_overlap() -> None:
+    _, plan = parse(["--competitors=pgregent=4,repmgr=2,patroni", "--workloads=empty,in-use"])
+    heats = plan.heats()
+    turns = [entrant.kind.name for entrant in heats[0].turns()]
+    assert turns == ["pgregent", "repmgr", "pgregent"] * 2
+    (overlapping,) = (heat for heat in heats if heat.overlapping)
+    assert [(e.kind.name, e.rounds) for e in overlapping.entrants] == [("patroni", 3)] * 2
+    assert overlapping.workloads == [Workload(EMPTY)]
+
+
+@pytest.mark.parametrize("option", ["--competitors=repmgr=0", "--faults=flood", "--rounds=x"])
+def test_an_invalid_selection_is_refused(option: str) -> None:
+    with pytest.raises(SystemExit):
+        parse([option])
 
 
 class Unstartable(Competitor):
@@ -71,11 +115,19 @@ class Unstartable(Competitor):
         raise NotImplementedError
 
 
-def test_a_competitor_that_does_not_start_is_reported(bin_dir: Path, tmp_path: Path) -> None:
+def test_a_race_goes_on_after_failures(bin_dir: Path, tmp_path: Path) -> None:
     packages = Packages(tmp_path)
-    packages.bin_dir = bin_dir
-    results = Results("", "", 0.0, {BROKEN: []})
-    Race(packages, results, tmp_path / "race.json").play([Unstartable], True, 1)
-    assert [(f.competitor, f.synchronous) for f in results.failures] == [(BROKEN, True)]
-    assert results.failures[0].why.startswith("false failed")
-    assert [cost.competitor for cost in results.costs] == [UNMANAGED]
+    packages.bin_dir, packages.path = bin_dir, f"{bin_dir}:{packages.path}"
+    failing = Fault(
+        "", "false", lambda its, node: its.run(["false"], node.folder), Competitor.repair
+    )
+    heat = Heat([Entrant(Unstartable, False, 1), Entrant(Floor, False, 1)], [Workload(EMPTY)])
+    race = Race(packages, Results("", "", 0.0, {}), tmp_path / "race.json")
+    race.run_heat(heat, [failing, NODE_FROZEN])
+    results = read(tmp_path / "race.json")
+    assert [(f.competitor, f.why.split()[:3]) for f in results.failures] == [
+        (BROKEN, ["start:", "false", "failed:"]),
+        (Floor.title, ["false:", "false", "failed:"]),
+    ]
+    (frozen,) = results.rounds
+    assert frozen.moved
