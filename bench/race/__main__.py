@@ -37,6 +37,7 @@ def parse(arguments: Sequence[str]) -> tuple[argparse.Namespace, Plan]:
     add("--faults", default=",".join(_FAULTS), help="%(default)s")
     add("--workloads", default=EMPTY, help=f"{','.join(NAMES)}; by default %(default)s")
     add("--scale", default=str(SCALE), help="pgbench's scale of a database in use: %(default)s")
+    add("--slices", default="3", help="comparisons of the commit rate per round: %(default)s")
     add("--add", action="store_true", help="add to the stored results instead of replacing them")
     add("--report", action="store_true", help="only rewrite the table and chart")
     options = parser.parse_args(arguments)
@@ -54,6 +55,7 @@ def parse(arguments: Sequence[str]) -> tuple[argparse.Namespace, Plan]:
             _select("mode", options.modes, _MODES),
             _select("workload", options.workloads, workloads),
             _select("fault", options.faults, _FAULTS),
+            _positive("--slices", options.slices),
         )
     except ValueError as error:
         parser.error(str(error))

@@ -202,7 +202,7 @@ class Competitor(ABC):
         if len(writable) != 1:
             return None
         states = ("quorum", "sync") if self.synchronous else ("async",)
-        rows = self.run_query(writable[0], _STREAMING)
+        rows = self.run_query(writable[0], STREAMING)
         return writable[0] if len(rows) == 2 and all(row[0] in states for row in rows) else None
 
     def _check_open(self) -> None:
@@ -264,7 +264,7 @@ class Competitor(ABC):
         return "\n".join(f"--- {log}\n" + "\n".join(text) for log, text in texts.items())
 
 
-_STREAMING = (
+STREAMING = (
     "SELECT sync_state FROM pg_stat_replication"
     " WHERE state = 'streaming' AND application_name <> 'pg_basebackup'"
 )

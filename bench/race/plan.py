@@ -12,6 +12,7 @@ from bench.race.repmgr import Repmgr
 from bench.race.rounds import Fault
 from bench.workloads import EMPTY, Workload
 
+_LEAST_SLICES = 4
 COMPETITORS: tuple[type[Competitor], ...] = (
     Floor,
     Pgregent,
@@ -29,6 +30,8 @@ class Entrant:
     kind: type[Competitor]
     synchronous: bool
     rounds: int
+    slices: int = _LEAST_SLICES
+    """How often its commit rate is compared with that of the stopped tool."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,10 +58,15 @@ class Plan:
     modes: Sequence[bool]
     workloads: Sequence[Workload]
     faults: Sequence[Fault]
+    slices_per_round: int
 
     def heats(self) -> list[Heat]:
         """Return the heats in order. The slow competitors' waits overlap only without a load."""
-        entrants = [Entrant(k, mode, n) for mode in self.modes for k, n in self.rounds.items()]
+        entrants = [
+            Entrant(kind, mode, rounds, max(_LEAST_SLICES, rounds * self.slices_per_round))
+            for mode in self.modes
+            for kind, rounds in self.rounds.items()
+        ]
         slow = [entrant for entrant in entrants if entrant.kind.is_slow]
         quick = [
             [e for e in entrants if e.synchronous == mode and e not in slow] for mode in self.modes

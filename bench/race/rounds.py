@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 import psycopg
 
-from bench.race.competitor import Competitor, Node, conninfo
+from bench.race.competitor import STREAMING, Competitor, Node, conninfo
 from bench.workloads import BULK_LOAD, EMPTY, IN_USE, Workload, value
 from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.history import Attempt, acknowledged
@@ -168,6 +168,13 @@ def _wait_writes(competitor: Competitor, writers: Writers) -> None:
 
 def _acknowledges_when_thawed(competitor: Competitor, node: Node, writers: Writers) -> bool:
     """Thaw the node, and return whether its server still acknowledges commits after THAWED_S."""
+    # A standby that saw the old primary again in the middle of the failover might stay with it.
+    others = [each for each in competitor.nodes if each != node]
+    competitor.wait_for(
+        "the other standby follows the new primary",
+        lambda: any(competitor.run_query(each, STREAMING) for each in others),
+        every=0.1,
+    )
     processes, thawed_at = competitor.processes_of(node), time.monotonic()
     send(processes, signal.SIGCONT)
 

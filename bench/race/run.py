@@ -25,7 +25,6 @@ from bench.tables import describe_machine, print_progress
 from bench.workloads import EMPTY, Workload
 from tests.cluster.plain import make_directory
 
-_SLICES_PER_ROUND, _LEAST_SLICES = 3, 4
 _CLONE_NEWNET = 0x40000000
 
 
@@ -85,11 +84,10 @@ class Lane:
         return None if self._is_out else self._cluster
 
     def measure_cost(self) -> None:
-        """Measure the tool's overhead, the longer the more rounds it has."""
+        """Measure the tool's overhead."""
         if self._entrant.kind is not Floor and (cluster := self.start()):
             with self._step(cluster, self._database, "pgbench"):
-                slices = max(_LEAST_SLICES, _SLICES_PER_ROUND * self._entrant.rounds)
-                self._race.results.costs.append(measure_cost(cluster, slices))
+                self._race.results.costs.append(measure_cost(cluster, self._entrant.slices))
 
     def inject(self, workload: Workload, faults: Sequence[Fault]) -> None:
         """Run a round of each fault."""
