@@ -1,6 +1,6 @@
 """The operations that run on a member. `State` has at most one of each kind."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from pgregent.core.events import AcceptLoss, Switchover
 
@@ -27,6 +27,13 @@ class SwitchingOver(Shutdown):
     """This primary hands over to a standby."""
 
     request: Switchover
+    first_replayed: dict[str, int] = field(default_factory=dict[str, int])
+    """Each standby's replay LSN when the switchover began."""
+    checkpoints: int = 0
+    """How many checkpoints have begun since the candidate was last seen to lag."""
+    checkpoint_at: float = 0.0
+    checkpoint_lsn: int = 0
+    """When, and at which end of WAL, the last checkpoint began."""
 
 
 @dataclass(slots=True, kw_only=True)

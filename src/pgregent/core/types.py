@@ -249,6 +249,7 @@ class Walsender:
     flush_lsn: int
     user: str = ""
     client_addr: str = ""
+    replay_lsn: int = 0
 
 
 @dataclass(frozen=True, slots=True)

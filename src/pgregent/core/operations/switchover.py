@@ -8,6 +8,13 @@ from pgregent.core.failover.election import renew_eligibility
 from pgregent.core.failover.replay_lag import is_behind
 from pgregent.core.failover.slot_preference import missing_slots, slots_refusal
 from pgregent.core.failover.standby_leader import leader_candidates
+from pgregent.core.operations.switchover_readiness import (
+    is_overdue,
+    lag_to_wait_for,
+    plan_checkpoint,
+    replay_lsns,
+)
+from pgregent.core.primary import plan_primary
 from pgregent.core.rejoin import MAX_TERMS
 from pgregent.core.requests import request, write_register
 from pgregent.core.running_operations import Leaving, Shutdown, SwitchingOver
@@ -251,7 +258,7 @@ def begin_switchover(state: State, asked: Switchover) -> None:
         state.announce("refused", f"switchover: {refusal}")
         _note_end(state, refusal)
         return
-    state.switchover = SwitchingOver(state.now, request=asked)
+    state.switchover = SwitchingOver(state.now, request=asked, first_replayed=replay_lsns(state))
     # Before the primary stops, a write shows whether the DCS would take the handover.
     state.put_at = float("-inf")
     to = asked.candidate or "the best standby"
@@ -276,9 +283,11 @@ def plan_switchover(state: State, switchover: SwitchingOver) -> bool:
                 why = f"{asked.candidate} has not become a synchronous standby in time"
                 end_switchover(state, why)
             return False
-        case PgState.PRIMARY if candidate(state) is not None or stopping:
+        case PgState.PRIMARY if stopping:
             stop_to_hand_over(state, switchover, "switchover")
             return True
+        case PgState.PRIMARY if (target := candidate(state)) is not None:
+            return _stop_when_ready(state, switchover, target.incarnation.name)
         case PgState.UNKNOWN if isinstance(state.pg, Checkpoint | Stop):
             return True
         case PgState.STOPPED if _hand_over(state, register, switchover):
@@ -287,6 +296,23 @@ def plan_switchover(state: State, switchover: SwitchingOver) -> bool:
             return end_switchover(state, "the candidate can no longer take over")
         case _:
             return end_switchover(state, state.why)
+
+
+def _stop_when_ready(state: State, switchover: SwitchingOver, name: str) -> bool:
+    """Stop the primary once its candidate and its checkpoint are recent; False if cancelled."""
+    if state.pg != Checkpoint() and not switchover.holding:
+        if lag := lag_to_wait_for(state, switchover, name):
+            behind = f"{lag >> 20} MB of WAL"
+            if is_overdue(state, switchover):
+                why = f"{name} has not caught up in time: it has yet to replay {behind}"
+                return end_switchover(state, why)
+            plan_primary(state)
+            state.why = f"switchover: still accepting writes while {name} replays {behind}"
+            switchover.checkpointed, switchover.checkpoints = False, 0
+            return True
+        plan_checkpoint(state, switchover)
+    stop_to_hand_over(state, switchover, "switchover")
+    return True
 
 
 def end_switchover(state: State, why: str) -> bool:

@@ -34,6 +34,7 @@ class Walsender:
     state: str
     sync_state: str
     flush_lsn: int
+    replay_lsn: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +89,7 @@ SELECT r.in_recovery,
             FROM pg_stat_wal_receiver WHERE pid IS NOT NULL) w) AS walreceiver,
        (SELECT coalesce(json_agg(s), '[]') FROM (
             SELECT pid, usename, application_name, host(client_addr) AS client_addr, state,
-                   sync_state, flush_lsn
+                   sync_state, flush_lsn, replay_lsn
             FROM pg_stat_replication) s) AS walsenders
 FROM (SELECT pg_is_in_recovery() AS in_recovery OFFSET 0) r
 """
@@ -152,6 +153,7 @@ def _walsender(row: Mapping[str, Any]) -> Walsender:
         state=row["state"] or "",
         sync_state=row["sync_state"] or "",
         flush_lsn=lsn_of(row["flush_lsn"]),
+        replay_lsn=lsn_of(row["replay_lsn"]),
     )
 
 

@@ -1,0 +1,67 @@
+"""What a switchover waits for while the primary still accepts writes: a candidate that has replayed
+nearly all WAL, and a checkpoint that leaves little for the shutdown to write."""
+
+from pgregent.core.effects import Checkpoint
+from pgregent.core.requests import request
+from pgregent.core.running_operations import SwitchingOver
+from pgregent.core.state import State
+from pgregent.core.synchronous_standbys import application_names
+
+MAX_LAG = 16 << 20
+"""Bytes of WAL that a candidate may have yet to receive and replay. A bulk load flushes that much
+at a time."""
+CATCH_UP_LIMIT = 15.0
+"""Seconds that a switchover waits for its candidate; a REST request waits 20 s for the outcome."""
+REPLAY_LIMIT = 2.0
+"""Seconds of write downtime that a switchover then accepts for the candidate's replay."""
+MAX_CHECKPOINTS = 3
+RECENT_TIME = 0.25
+RECENT_WAL = 1 << 20
+"""A checkpoint is recent until both these seconds have passed, and these bytes of WAL have been
+written, since it began."""
+
+
+def replay_lsns(state: State) -> dict[str, int]:
+    """Each member's replay LSN. A walsender's is as recent as this primary's end of WAL, but only
+    the record of a cascading standby tells its own."""
+    found: dict[str, int] = {}
+    for name, peer in state.peers.items():
+        if (record := peer.record) is not None:
+            names = application_names(state, record.incarnation)
+            senders = (w for w in state.postgres.walsenders if w.application_name.lower() in names)
+            found[name] = max([record.replay_lsn, *(sender.replay_lsn for sender in senders)])
+    return found
+
+
+def is_overdue(state: State, switchover: SwitchingOver) -> bool:
+    """Whether the switchover has waited long enough."""
+    return state.now - switchover.since > CATCH_UP_LIMIT
+
+
+def lag_to_wait_for(state: State, switchover: SwitchingOver, name: str) -> int:
+    """Bytes of WAL that the candidate has yet to replay; 0 if they are few enough. Under a bulk
+    load it may never catch up, so in the end its speed of replay so far decides."""
+    replayed = replay_lsns(state)[name]
+    allowed = float(MAX_LAG)
+    if is_overdue(state, switchover):
+        progress = replayed - switchover.first_replayed.get(name, replayed)
+        allowed = max(allowed, progress / (state.now - switchover.since) * REPLAY_LIMIT)
+    lag = _wal_end(state) - replayed
+    return lag if lag > allowed else 0
+
+
+def plan_checkpoint(state: State, switchover: SwitchingOver) -> None:
+    """Request a checkpoint unless there is a recent one. Under load, each leaves the buffers that
+    were changed meanwhile, so the next one is shorter."""
+    old = state.now - switchover.checkpoint_at > RECENT_TIME
+    old = old and _wal_end(state) - switchover.checkpoint_lsn > RECENT_WAL
+    if old and switchover.checkpoints < MAX_CHECKPOINTS and not is_overdue(state, switchover):
+        switchover.checkpointed = False
+    if not switchover.checkpointed and request(state, Checkpoint()):
+        switchover.checkpoints += 1
+        switchover.checkpoint_at, switchover.checkpoint_lsn = state.now, _wal_end(state)
+
+
+def _wal_end(state: State) -> int:
+    position = state.postgres.position
+    return position.lsn if position is not None else 0
