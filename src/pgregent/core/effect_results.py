@@ -67,7 +67,8 @@ def _forget_server(state: State) -> None:
     state.effects_done += 1
     # If only the connection to the guard was lost, the server is still running.
     state.server = ServerRun(short_lease=ShortLease.inherited(state.durable, state.now))
-    state.durable = replace(state.durable, promoting=0)
+    if state.durable.promoting:  # A new value is synced before the others hear of the exit.
+        state.durable = replace(state.durable, promoting=0)
 
 
 def handle_done(state: State, answer: Done) -> None:

@@ -273,4 +273,12 @@ def _has_changed(state: State, last: Record, serves: bool) -> bool:
         or last.leaving != state.is_withdrawing
         or last.dcs_lost != state.register_lost
         or last.eligible != is_eligible(state)
+        or _has_replayed_the_rest(state, last)
     )
+
+
+def _has_replayed_the_rest(state: State, last: Record) -> bool:
+    """Whether this standby has replayed more since its stream ended: a switchover waits for it."""
+    postgres = state.postgres
+    ended = postgres.state is PgState.STANDBY and not postgres.streaming
+    return ended and postgres.replay_lsn != last.replay_lsn

@@ -25,8 +25,13 @@ from pgregent.core.synchronous_standbys import synchronous_standby_names
 from pgregent.core.types import NOBODY, Durable, Incarnation, PgState, Register, Stage, SyncSet
 
 CAS_RETRY = 0.05
-"""Seconds before another CAS after one that was refused or unknown."""
+"""Seconds before another CAS after one that was refused or unknown, unless a newer register is
+known by then."""
 PROBE_EVERY = 0.1
+PROBE_DYING_EVERY = 0.01
+DYING_TIME = 0.2
+"""Seconds after the end of a peer's agent in which its PostgreSQL may answer once more, although it
+is being killed too."""
 LIGHT_RETRY = 0.2
 HEAVY_RETRY = 2.0
 """Seconds before a PostgreSQL effect that failed is tried again."""
@@ -36,10 +41,10 @@ def write_register(state: State, register: Register) -> None:
     """Ask for a CAS from the newest register seen to `register`."""
     if state.cas is not None or state.register_lost or state.dcs_foreign:
         return
-    if state.now - state.cas_failed_at < CAS_RETRY:
-        return
     expected = state.register.seq if state.register is not None else 0
-    state.cas = WriteRegister(expected, register)
+    if state.now - state.cas_failed_at < CAS_RETRY and expected == state.cas_expected:
+        return
+    state.cas, state.cas_expected = WriteRegister(expected, register), expected
     state.out.append(state.cas)
 
 
@@ -106,9 +111,10 @@ def commit_barrier(state: State, sync_set: SyncSet, term: int) -> None:
 
 
 def probe(state: State, name: str) -> None:
-    """Ask for a new connection to a peer's PostgreSQL, one at a time, ten times a second."""
+    """Ask for a new connection to a peer's PostgreSQL, one at a time."""
     peer = state.peer(name)
-    if not peer.probing and state.now - peer.probe_asked_at >= PROBE_EVERY:
+    every = PROBE_DYING_EVERY if state.now - peer.closed_at < DYING_TIME else PROBE_EVERY
+    if not peer.probing and state.now - peer.probe_asked_at >= every:
         peer.probing, peer.probe_asked_at = True, state.now
         state.out.append(Probe(name))
 

@@ -4,12 +4,18 @@ from pgregent.core.effects import Slots
 from pgregent.core.state import State
 
 SLOTS_EVERY = 5.0
+OPENING_TIME = 0.5
+"""Seconds after an election in which the new primary has only the slots that its promotion created:
+the syncs for further ones would delay its first commits."""
 
 
 def maintain_slots(state: State) -> None:
     """Have the server keep, or drop, the slots of all other members that were heard recently. A
     standby keeps only those of members that stream from it: idle slots, left from its time as a
     primary, would hold back its WAL until the disk is full."""
+    promoted = state.is_primary and state.promotion is not None
+    if promoted and state.now - state.register_seen_at < OPENING_TIME:
+        return
     heard = {
         name: peer.record
         for name, peer in sorted(state.peers.items())

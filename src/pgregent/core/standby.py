@@ -41,6 +41,8 @@ from pgregent.core.upstream import (
 NEW_PRIMARY_WAIT = 2.0
 """Seconds that a stopped member waits for a new primary to open: if they share a machine or its
 disk, recovery here would slow the primary down."""
+RECONNECT_TIME = 0.3
+"""Seconds for which a former primary then still waits, while the clients reconnect."""
 START_ATTEMPTS = 5
 """Failed starts after which a data directory is set aside, and replaced by a clone."""
 STUCK_RESTART = 5.0
@@ -372,11 +374,13 @@ def _wait_for_primary(state: State, register: Register) -> bool:
     is started without an upstream: the operator can accept a loss only where PostgreSQL runs."""
     name = register.primary.name
     opens = state.now - state.register_seen_at < NEW_PRIMARY_WAIT
+    # The register's last change is the one that lets the new primary open.
+    reconnect = state.postgres.was_primary and state.now - state.seq_seen_at < RECONNECT_TIME
     if name == state.me.name:
         state.why = LOST_STATE
         if state.durable.stage is Stage.NONE:
             request(state, Start(register.term, None, None))
-    elif opens and not primary_serves(state, register):
+    elif opens and (reconnect or not primary_serves(state, register)):
         state.why = f"delaying the start of PostgreSQL until the new primary {name} accepts writes"
     elif state.peer(name).record is None:
         state.why = f"waiting to learn the address of the primary {name}"

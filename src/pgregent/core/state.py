@@ -251,6 +251,8 @@ class State:
     effects_done: int = 0
     pg_failed_at: float = float("-inf")
     cas_failed_at: float = float("-inf")
+    cas_expected: int = 0
+    """The seq that the last CAS expected."""
 
     server: ServerRun = field(default_factory=ServerRun)
     exited_at: float = float("-inf")

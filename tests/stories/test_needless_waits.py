@@ -1,0 +1,73 @@
+"""What a failover or switchover does not wait for, and what waits for the new primary."""
+
+from copy import deepcopy
+from dataclasses import replace
+
+from pgregent.core.effects import Probe, Publish, WriteRegister
+from pgregent.core.events import CasAnswer, Observed, PeerClosed, PostgresExited, Probed
+from pgregent.core.requests import write_register
+from pgregent.core.state import State
+from pgregent.core.step import step
+from tests.stories.story import Story
+
+
+def copy_of_state(name: str) -> State:
+    agent = Story()[name].agent
+    assert agent is not None
+    return deepcopy(agent.state)
+
+
+def test_a_lost_write_is_followed_at_once_only_by_one_on_a_newer_register() -> None:
+    state = copy_of_state("n2")
+    assert state.register is not None
+    newer = replace(state.register, seq=state.register.seq + 1)
+    write_register(state, newer)
+    assert state.cas is not None
+    step(state, CasAnswer(state.cas, False, "the register has changed"), state.now)
+    write_register(state, newer)
+    assert state.cas is None
+    state.durable = replace(state.durable, register=newer)
+    newest = replace(newer, seq=newer.seq + 1)
+    write_register(state, newest)
+    assert state.cas == WriteRegister(newer.seq, newest)
+
+
+def test_a_dying_primary_that_has_answered_is_probed_again_soon() -> None:
+    state = copy_of_state("n2")
+    closed_at = state.now
+    assert Probe("n1") in step(state, PeerClosed("n1", True), closed_at)
+    assert Probe("n1") in step(state, Probed("n1", True, False, closed_at), closed_at + 0.02)
+
+
+def test_replay_after_the_end_of_the_stream_is_published_at_once() -> None:
+    state = copy_of_state("n2")
+    for streaming in (True, False):
+        state.published_at = state.now
+        seen = replace(
+            state.postgres, streaming=streaming, replay_lsn=state.postgres.replay_lsn + 8
+        )
+        effects = step(state, Observed(seen, state.effects_done), state.now)
+        assert any(isinstance(effect, Publish) for effect in effects) != streaming
+
+
+def test_the_exit_of_a_primary_is_published_without_a_sync() -> None:
+    state = copy_of_state("n1")
+    saved = state.durable
+    step(state, PostgresExited("killed"), state.now)
+    assert state.down
+    assert state.durable is saved
+
+
+def test_further_slots_and_the_old_primary_wait_while_clients_reconnect() -> None:
+    story = Story()
+    old = story["n1"].agent
+    assert old is not None
+    story["n1"].kill_server()
+    story.primary_is("n2", within=5.0)
+    new = story["n2"].agent
+    assert new is not None
+    assert new.state.slots_at < new.state.register_seen_at
+    story.run(0.15)
+    assert old.state.pg is None
+    assert story["n1"].server is None
+    story.well()
