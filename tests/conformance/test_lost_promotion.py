@@ -1,6 +1,7 @@
 """A promotion whose response is lost still leaves a correct history file."""
 
 import contextlib
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
@@ -44,8 +45,9 @@ async def test_rewind_discards_commits_that_the_primary_lacks(
         real_promote = promotion_queries.promote
 
         async def loses_the_reply(
-            conn: sql.Connection, *, timeout: float
+            conn: sql.Connection, *, timeout: float, slots: Sequence[str]
         ) -> promotion_queries.Promoted:
+            assert not slots, "a standby could stream before the history file is corrected"
             found = await real_promote(conn, timeout=timeout)
             if not lost:
                 return found
@@ -54,7 +56,7 @@ async def test_rewind_discards_commits_that_the_primary_lacks(
         with monkeypatch.context() as patched:
             patched.setattr(promotion_queries, "promote", loses_the_reply)
             with contextlib.suppress(Unavailable):
-                await n3.promote(3, NOBODY)
+                await n3.promote(3, NOBODY, ("n2",))
 
         async def promoted() -> bool:
             return (await n3.observe()).state is PgState.PRIMARY

@@ -4,6 +4,7 @@ import asyncio
 import random
 import re
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 
 from pgregent.adapters.postgres import sql
@@ -60,6 +61,19 @@ async def test_records_end_where_pg_waldump_finds_the_next_ones(bin_dir: Path) -
             found = records.last_complete_record_end(config.data_dir, 1, began, cut, 1000)
             assert starts[number - 1] < found <= starts[number]
             assert records.recent_record_end(config.data_dir, 1, cut) == found
+
+
+async def test_a_vote_does_not_scan_the_backlog_of_replay(bin_dir: Path) -> None:
+    async with real_trio(bin_dir) as trio:
+        await trio.make_primary("n1")
+        began, last = await _emit(trio, [10_000] * 20)
+        await _emit(trio, [10_000])
+        observer = trio.servers["n1"]._observer
+        async with observer.connection() as conn:
+            status = await status_queries.observe(conn)
+            lagging = replace(status, in_recovery=True, replay_lsn=began, receive_lsn=last + 100)
+            end = await observer.wal_end(conn, lagging, max_records=5)
+        assert end is not None and last <= end.lsn < last + 100
 
 
 async def test_the_beginning_of_a_record_is_not_in_a_vote(bin_dir: Path) -> None:

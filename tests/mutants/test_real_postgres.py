@@ -166,9 +166,9 @@ async def test_a_promotion_without_progress_times_out(
     assert isinstance(startup, int)
     promote = promotion_queries.promote
 
-    async def frozen(conn: sql.Connection, *, timeout: float) -> object:
+    async def frozen(conn: sql.Connection, *, timeout: float, slots: list[str]) -> object:
         os.kill(startup, signal.SIGSTOP)
-        return await promote(conn, timeout=timeout)
+        return await promote(conn, timeout=timeout, slots=slots)
 
     monkeypatch.setattr(promotion_queries, "promote", frozen)
     try:

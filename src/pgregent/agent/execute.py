@@ -1,6 +1,7 @@
 """Executes the core's effects through the ports, and reports the results as events."""
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Callable, Coroutine, Mapping
 
@@ -91,6 +92,13 @@ class Executor:
                 if kind in self._latest:
                     self._latest[kind].cancel()
                 self._latest[kind] = asyncio.create_task(self._run(effect))
+
+    async def wait_until_idle(self, timeout: float) -> None:
+        """Wait for up to `timeout` seconds until no PostgreSQL effect is in progress."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout):
+                while (task := self._latest.get(None)) is not None and not task.done():
+                    await asyncio.wait({task})
 
     def close(self) -> None:
         """Cancel all unfinished effects."""

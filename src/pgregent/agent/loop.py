@@ -62,6 +62,9 @@ POLL_SOON_S = 0.01
 POLL_CONSUMERS_S = 0.1
 """Seconds between polls of a primary whose logical consumers can be ahead of its standbys: the next
 primary has to know how far they may have read."""
+POLL_POSTPONED_S = 0.2
+"""Seconds that a poll waits for an effect, whose connection it would take, and whose end would make
+its result outdated."""
 SILENT_AFTER = 0.25
 """Seconds without a member's heartbeat after which its walsender is polled more often."""
 
@@ -376,6 +379,7 @@ class Agent:
 
     async def _poll_loop(self) -> None:
         while True:
+            await self._executor.wait_until_idle(POLL_POSTPONED_S)
             self._poll_now.clear()
             count = self.state.effects_done
             self.post(Observed(await self._server.observe(), count))

@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from collections.abc import Sequence
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.monitor.observer import Observer
@@ -21,35 +22,44 @@ REPLAY_TIMEOUT = 15.0
 POLL = 0.005
 
 
-def fill_history_below(config: ServerConfig, term: int) -> None:
-    """Create history files so that the next promotion picks timeline `term`. If a clone lacks an
-    ancestor's file, rebuild it: a stub in its place could reach the archive."""
+def fill_history_below(config: ServerConfig, term: int) -> int:
+    """Create history files so that the next promotion picks timeline `term`, and return their
+    `last_fork_lsn`. If a clone lacks an ancestor's file, rebuild it: a stub in its place could
+    reach the archive."""
     newest, history = timelines.newest_timeline(config.data_dir)
     timelines.write_history_chain(config.data_dir, newest, history, config.owner)
     timelines.ensure_history(config.data_dir, {}, below=term, owner=config.owner)
+    return timelines.last_fork_lsn(config.data_dir)
 
 
-async def finish_replay(conn: sql.Connection, observer: Observer) -> None:
+async def finish_replay(conn: sql.Connection, observer: Observer) -> status_queries.PgStatus:
     """Wait until all received WAL is replayed, terminating sessions that block replay. Lowering
     max_standby_streaming_delay would not help: blocked replay does not reread it."""
     until, replayed = time.monotonic() + REPLAY_TIMEOUT, 0
     while time.monotonic() < until:
         status = await status_queries.observe(conn)
         if not status.in_recovery or status.replay_lsn >= status.receive_lsn:
-            return
+            return status
         if status.replay_lsn > replayed:
             until, replayed = time.monotonic() + REPLAY_TIMEOUT, status.replay_lsn
             observer.record_replay_progress(status)
         if await status_queries.is_waiting_for_wal(conn):
-            return
+            return status
         await promotion_queries.terminate_sessions_blocking_replay(conn)
         await asyncio.sleep(POLL)
     raise Unavailable("postgres", f"cannot promote: WAL replay is stuck at {format_lsn(replayed)}")
 
 
-async def end_recovery(conn: sql.Connection, observer: Observer) -> int:
-    """Promote, and return the new timeline. This takes long with many files on a slow disk."""
-    work = promotion_queries.promote(conn, timeout=NO_LIMIT)
+def can_stream_during_promotion(status: status_queries.PgStatus, last_fork_lsn: int) -> bool:
+    """True if standbys may stream from this one before its promotion is complete. They would also
+    get a partial record at the end of its WAL, and a history file that is not corrected yet."""
+    return status.replay_lsn >= status.receive_lsn and status.replay_lsn > last_fork_lsn
+
+
+async def end_recovery(conn: sql.Connection, observer: Observer, slots: Sequence[str]) -> int:
+    """Promote, create `slots` meanwhile, and return the new timeline. This takes long with many
+    files on a slow disk."""
+    work = promotion_queries.promote(conn, timeout=NO_LIMIT, slots=slots)
     try:
         done = await wait_while_progressing(
             work, observer.postmaster, PROMOTE_TIMEOUT, observer.record_promotion_progress

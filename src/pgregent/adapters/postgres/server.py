@@ -26,6 +26,7 @@ from pgregent.adapters.postgres.monitor.safety_settings import SettingsMonitor
 from pgregent.adapters.postgres.preflight import current_custom_conf
 from pgregent.adapters.postgres.queries import barrier as barrier_queries
 from pgregent.adapters.postgres.queries import config as config_queries
+from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.sealed_wal import SealedWal
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -38,6 +39,7 @@ from pgregent.adapters.postgres.wal.timelines import correct_fork, newest_histor
 from pgregent.core.divergence import diverged_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
+from pgregent.core.synchronous_standbys import placeholder_names
 from pgregent.core.types import MEMBER_UNFIT, PgState, Postgres, Problem
 from pgregent.ports.postgres import FOLLOWED, Answer, Donor, OnExit, Upstream
 
@@ -360,25 +362,39 @@ class LocalServer:
         newest, self._supervisor.is_standby = newest_history(config.data_dir), False
         if newest >= term:
             raise Refused(f"cannot promote to timeline {term}: timeline {newest} already exists")
-        await self._files(promotion.fill_history_below, config, term)
+        last_fork_lsn = await self._files(promotion.fill_history_below, config, term)
         has_consumers = await self._files(logical.are_in_use, config)
         if has_consumers:
             sent = max(sent, self._observer.upstream_lsn)
             await self._files(slot_files.save_promotion, config, term, sent, accepts_loss)
-        await self._apply_role("", names, None, no_apply_delay=True, read_only=has_consumers)
+        if has_consumers or not await self._has_promotion_settings(names):
+            await self._apply_role("", names, None, no_apply_delay=True, read_only=has_consumers)
         async with self._observer.connection() as conn:
-            await promotion.finish_replay(conn, self._observer)
+            status = await promotion.finish_replay(conn, self._observer)
             if has_consumers:
                 await logical.drop_copies_beyond_wal(conn, config)
-            timeline = await promotion.end_recovery(conn, self._observer)
+            early = config.use_slots and promotion.can_stream_during_promotion(
+                status, last_fork_lsn
+            )
+            slots = [config.slot_of(name) for name in standbys] if early else []
+            timeline = await promotion.end_recovery(conn, self._observer, slots)
             fork = await self._files(correct_fork, config.data_dir, timeline, config.owner)
         self._observer.upstream_lsn = 0
-        await self.slots.logical.finish_promotion(config)
-        await physical.create_after_promotion(self._observer.connection, config, standbys)
+        if has_consumers:
+            await self.slots.logical.finish_promotion(config)
+        if not early:
+            await physical.create_after_promotion(self._observer.connection, config, standbys)
         self._observer.clear_observation()
         # Every standby is open to clients, also one that an earlier agent started.
         self._live.open_to_clients = True
         return Promoted(timeline, fork.timeline, fork.switch_lsn)
+
+    async def _has_promotion_settings(self, names: str) -> bool:
+        """True if the seal has left the settings that a promotion needs, which spares a reload."""
+        if self._live.role != RoleSettings("", names, None):
+            return False
+        async with self._observer.connection() as conn:
+            return await promotion_queries.has_promotion_settings(conn, names)
 
     # --- a running primary ---------------------------------------------------------------------
 
@@ -392,8 +408,12 @@ class LocalServer:
         await self.slots.logical.finish_promotion(self.config)  # An earlier agent may have died.
         await self._apply_role("", names, None, standbys=standbys)
         until = time.monotonic() + RELOAD_TIMEOUT
+        # Only a new connection shows that the postmaster has signalled all its children. If nothing
+        # here relies on that, the barrier's connection is enough. Strict sets have no barrier.
+        needs_login = checkpoint or all_walsenders or names == placeholder_names()
+        connection = self.config.local_session if needs_login else self._observer.connection
         while True:
-            async with self.config.local_session() as conn:
+            async with connection() as conn:
                 status = await status_queries.observe(conn)
                 if status.synchronous_standby_names == names:
                     if checkpoint:

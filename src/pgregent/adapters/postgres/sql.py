@@ -181,7 +181,7 @@ async def _log_in(
                 dbname=database,
                 password=password,
                 autocommit=True,
-                prepare_threshold=None,
+                prepare_threshold=1,  # Planning costs more than running a status query.
                 row_factory=cast(Any, dict_row),
                 **parameters,
             )

@@ -92,7 +92,9 @@ class Archiving:
         WAL is known to be a prefix of the upstream's."""
         promoted = self._standby and seen.state is PgState.PRIMARY
         # Keep a loop that has seen the promotion: a new one would mark its files .ready again.
-        unaware = promoted and not (self._loop is not None and self._loop.has_seen_primary)
+        # One that has found archive_mode off is kept too: a new one would only cost a login.
+        aware = self._loop is not None and (self._loop.has_seen_primary or self._loop.is_off)
+        unaware = promoted and not aware
         if unaware or self._observer.postmaster is None:
             self.stop()  # A standby's pass may be waiting for its dead upstream.
         if self._observer.postmaster is None or seen.state not in _ANSWERING:
@@ -145,6 +147,7 @@ class _ArchiveLoop:
         self._last_error = ""
         self._stuck: tuple[Problem, ...] = ()
         self._guessed = False
+        self.is_off = False
 
     @property
     def problems(self) -> tuple[Problem, ...]:
@@ -163,6 +166,7 @@ class _ArchiveLoop:
                 busy = self._inherited is not None and self._inherited.is_busy
                 soon = busy and time.monotonic() - self._progress_at < FAILING_AFTER
                 await asyncio.sleep(BUSY_PASS_EVERY if soon else PASS_EVERY)
+            self.is_off = True
         finally:
             await self._disconnect()
             await self._watermark.close()

@@ -22,7 +22,7 @@ from pgregent.adapters.postgres.process.progress import Progress
 from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig, standby_minimums
-from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.adapters.postgres.wal.control_file import ControlFile, controldata
 from pgregent.adapters.postgres.wal.records import last_complete_record_end, recent_record_end
 from pgregent.adapters.postgres.wal.timelines import newest_history, wal_timeline_at
 from pgregent.core.errors import Refused, Unavailable
@@ -65,6 +65,7 @@ class Observer:
         """The Unix time of the server's last configuration reload."""
         self._session_error: tuple[str, float] | None = None
         """The system error with which every new session fails, and since when."""
+        self._control_file = ControlFile()
         self._has_responded = False
         self._recovery: Progress | None = None
         self.primary_flush_lsn = 0
@@ -202,7 +203,7 @@ class Observer:
             self._conn_task = asyncio.current_task()
             if self._conn is None or self._conn.broken:
                 recently = now() - self._login_checked_at < RESPONSE_TIMEOUT
-                if not (self.login_error and recently):
+                if not (recently and (self.login_error or self._postmaster_status() == "stopping")):
                     await self.check_login()
             conn = self._in_use = self._conn
             if conn is None or conn.broken:
@@ -371,7 +372,7 @@ class Observer:
         config = self.config
         if not (config.data_dir / "PG_VERSION").exists():
             return Postgres(PgState.ABSENT)
-        control = controldata(config.bin_dir, config.data_dir)
+        control = self._control_file.read(config.bin_dir, config.data_dir)
         return Postgres(
             PgState.STOPPED,
             disk_timeline=max(control.timeline, control.min_recovery_end_timeline),
@@ -426,9 +427,9 @@ class Observer:
     ) -> Position | None:
         """Return the end of a standby's last complete WAL record; None while that is unknown.
 
-        If replay is more than `max_records` behind, the result may include a partial record. WAL
-        received since the start is past all local WAL, because recovery streams only after reading
-        that.
+        If no record ends in the last pages, and replay is more than `max_records` behind, the
+        result may include a partial record. WAL received since the start is past all local WAL,
+        because recovery streams only after reading that.
         """
         if status is None:
             status = await status_queries.observe(conn)
@@ -449,12 +450,21 @@ class Observer:
         timeline = wal_timeline_at(data_dir, lsn) or status.timeline
         if not 0 < replayed < lsn:
             return Position(timeline, lsn)
-        complete = last_complete_record_end(data_dir, timeline, replayed, lsn, max_records)
+        # An election waits for this scan, so it skips the backlog of replay.
+        start = max(replayed, recent_record_end(data_dir, timeline, lsn))
+        complete = last_complete_record_end(data_dir, timeline, start, lsn, max_records)
         return Position(wal_timeline_at(data_dir, complete) or status.timeline, complete)
 
 
 def _walsenders(status: status_queries.PgStatus) -> tuple[Walsender, ...]:
     return tuple(
-        Walsender(w.application_name, w.state == "streaming", w.flush_lsn, w.user, w.client_addr)
+        Walsender(
+            w.application_name,
+            w.state == "streaming",
+            w.flush_lsn,
+            w.user,
+            w.client_addr,
+            w.replay_lsn,
+        )
         for w in status.walsenders
     )

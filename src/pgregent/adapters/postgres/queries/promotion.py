@@ -1,9 +1,12 @@
 """Promotes a standby, and runs the checkpoint that pg_rewind needs afterwards."""
 
 import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import LiteralString
 
+from pgregent.adapters.postgres.queries.slots import create_slot
 from pgregent.adapters.postgres.sql import APPLICATION_NAME, Connection, fetch
 from pgregent.core.errors import Refused
 
@@ -38,12 +41,27 @@ async def terminate_sessions_blocking_replay(conn: Connection, *, timeout: float
     return int(rows[0]["ended"])
 
 
-async def promote(conn: Connection, *, timeout: float) -> Promoted:
-    """Request promotion and wait for up to `timeout` seconds. Raises Refused on a primary. After
-    TimeoutError or Unavailable, the promotion may still complete; it cannot be cancelled."""
+async def has_promotion_settings(conn: Connection, names: str, *, timeout: float = 1.0) -> bool:
+    """True if the server has these synchronous_standby_names, no source of WAL, and no delay of
+    replay. Raises Unavailable."""
+    query: LiteralString = """
+        SELECT current_setting('synchronous_standby_names') = %s
+           AND current_setting('primary_conninfo') = '' AND current_setting('restore_command') = ''
+           AND current_setting('recovery_min_apply_delay') = '0' AS ready
+    """
+    return bool((await fetch(conn, query, (names,), timeout=timeout))[0]["ready"])
+
+
+async def promote(conn: Connection, *, timeout: float, slots: Sequence[str] = ()) -> Promoted:
+    """Request promotion, try to create the physical `slots` meanwhile, and wait for up to `timeout`
+    seconds. Raises Refused on a primary. After TimeoutError or Unavailable, the promotion may still
+    complete; it cannot be cancelled."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + timeout
     await fetch(conn, "SELECT pg_promote(wait => false)", timeout=timeout)
+    with suppress(Refused):
+        for name in slots:
+            await create_slot(conn, name, timeout=timeout)
     while (left := deadline - loop.time()) > 0:
         rows = await fetch(conn, _TIMELINE, timeout=left)
         if rows[0]["timeline"] is not None:

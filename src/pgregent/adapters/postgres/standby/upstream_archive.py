@@ -1,6 +1,7 @@
 """The upstream cluster's WAL archive, as a standby cluster sees it: command and timelines."""
 
 import asyncio
+import os
 import time
 
 from pgregent.adapters.postgres.archive import restore_command
@@ -23,7 +24,7 @@ def save_command(config: ServerConfig) -> None:
     """Save a standby cluster's restore_command; in other clusters, remove it. Raises Refused."""
     if config.upstream_cluster is not None and config.restore_command:
         write_file(config.state_dir / COMMAND_FILE, config.restore_command)
-    else:
+    elif os.path.exists(config.state_dir / COMMAND_FILE):  # A sync would delay a new primary.
         remove_file(config.state_dir / COMMAND_FILE)
 
 

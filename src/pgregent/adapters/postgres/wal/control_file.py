@@ -71,6 +71,30 @@ def controldata(bin_dir: Path, data_dir: Path, timeout: float = 10.0) -> Control
     return parse_controldata(text)
 
 
+class ControlFile:
+    """Runs pg_controldata only if the control file has changed: a stopped server is polled often
+    during a failover, while the new primary may need the same CPUs."""
+
+    def __init__(self) -> None:
+        self._last: tuple[bytes, ControlData] | None = None
+
+    def read(self, bin_dir: Path, data_dir: Path) -> ControlData:
+        """Like `controldata`."""
+        content, last = _content(data_dir), self._last
+        if content and last is not None and last[0] == content:
+            return last[1]
+        control = controldata(bin_dir, data_dir)
+        self._last = (content, control) if _content(data_dir) == content else None
+        return control
+
+
+def _content(data_dir: Path) -> bytes:
+    try:
+        return (data_dir / "global" / "pg_control").read_bytes()
+    except OSError:
+        return b""  # pg_controldata gives the reason.
+
+
 def parse_controldata(text: str) -> ControlData:
     """Parse pg_controldata's output in the C locale (PostgreSQL 14 to 18). Raises Refused."""
     lines = (line.split(":", 1) for line in text.splitlines() if ":" in line)

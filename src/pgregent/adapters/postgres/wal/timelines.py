@@ -130,6 +130,13 @@ def forks(data_dir: Path) -> dict[int, HistoryEntry]:
     return dict(zip(children, lineage, strict=False))
 
 
+def last_fork_lsn(data_dir: Path) -> int:
+    """Return the highest LSN at which any history file has a fork; 0 if none has. If the WAL goes
+    beyond it, a promotion leaves nothing for `correct_fork` to correct. Raises Refused."""
+    histories = map(parse_history, history_files(data_dir).values())
+    return max((entry.switch_lsn for lineage in histories for entry in lineage), default=0)
+
+
 def segment_in_history(history: bytes, timeline: int, number: int, size: int) -> str:
     """Return the file name of segment `number` on the path to `timeline`, which has this `history`.
     At a fork this is the later timeline's file, which begins with the earlier one's WAL."""
