@@ -88,8 +88,8 @@ def test_a_primary_that_thaws_during_the_election_objects() -> None:
     story["n1"].thaw()
     story.until("n1 has objected", lambda: not story.register.electing, 3.0)
     story.acknowledges("n1")
-    story.expect("n2 failover", "n2 refused")
     story.well()
+    story.expect("n2 failover", "n2 refused")
     assert story.register.term == 1
 
 
