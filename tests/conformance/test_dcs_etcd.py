@@ -19,10 +19,10 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
+from pgregent.adapters.dcs.etcd import watch
 from pgregent.adapters.dcs.etcd.connection import Link
 from pgregent.adapters.dcs.etcd.options import Login
 from pgregent.adapters.dcs.etcd.store import EtcdDcs, EtcdOptions
-from pgregent.adapters.dcs.etcd.watch import POLL_S
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, CALLS_MAX, CONNECT_TIMEOUT_S
 from pgregent.agent.open_dcs import open_dcs
 from pgregent.config.load import check_config
@@ -40,8 +40,14 @@ PREFIX = "/service/demo/pgregent"
 KEY = f"{PREFIX}/register"
 BOUND_S = 15.0
 CALL_BOUND_S = CALL_TIMEOUT_S + 0.3
+POLL_S = 1.0
 SILENCE_BOUND_S = 2 * POLL_S + CALL_TIMEOUT_S + CONNECT_TIMEOUT_S + 1.0
 PASSWORD = "s3cret-w0rd"
+
+
+@pytest.fixture(autouse=True)
+def frequent_polls(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(watch, "POLL_S", POLL_S)
 
 
 @pytest.fixture

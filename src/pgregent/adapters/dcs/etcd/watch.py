@@ -17,7 +17,9 @@ from pgregent.adapters.dcs.etcd.connection import Link, Message, to_base64
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
 from pgregent.core.errors import Unavailable
 
-POLL_S = 1.0
+POLL_S = 5.0
+"""Every agent has several watches, so these polls add up. The register does not depend on them: it
+is also read every second."""
 RESTART_DELAY_S = 0.2
 
 log = logging.getLogger("pgregent")
