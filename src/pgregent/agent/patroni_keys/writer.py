@@ -33,8 +33,8 @@ POLL_S = 0.05
 LEAVE_S = 0.5
 PATRONI_CHECK_S = 10.0
 """Seconds between checks for a Patroni that was started in this scope."""
-POSITIONS_S = 5.0
-"""Seconds between writes of a key in which only WAL positions have changed."""
+POSITIONS_S = 10.0
+"""Seconds between writes of a key in which only WAL positions have changed: Patroni's loop_wait."""
 
 _PATRONI_RUNNING = (
     "Patroni is running in this scope as %s; stop it, or it may promote a second primary"
