@@ -185,7 +185,9 @@ def desired_sync_set(state: State) -> tuple[SyncSet, str]:
     streaming = streaming_members(state)
     streaming -= _without_agent(state, streaming)
     members = set(sync_set.members) if sync_set.writer == state.me else set[Incarnation]()
-    spared = {m for m in members | streaming if is_outranked(state, m, streaming)}
+    highest = max((_sync_priority(state, m) for m in streaming), default=0)
+    lower = (m for m in members | streaming if _sync_priority(state, m) < highest)
+    spared = {m for m in lower if is_outranked(state, m, streaming)}
     if state.switchover is not None:
         spared = {m for m in spared if m.name != state.switchover.request.candidate}
     why = [f"{m.name} has a lower sync_priority" for m in sorted(members & spared)]
