@@ -3,11 +3,13 @@
 import asyncio
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from pgregent.agent import loop
 from pgregent.agent.loop import Agent
 from pgregent.agent.state_file import StateFile
 from pgregent.core.codec import Keys, decode, encode
@@ -195,3 +197,33 @@ async def test_a_cancellation_from_a_library_is_not_a_clean_exit(tmp_path: Path)
     agent, _ = member(tmp_path, Cancelling(), Clock())
     with pytest.raises(Unavailable, match=r"Agent\._read_loop was cancelled"):
         await agent.run()
+
+
+async def test_a_changed_register_is_read_while_members_keys_have_to_wait(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class Counting(MemoryDcs):
+        answered: asyncio.Queue[Mapping[str, Versioned]] = asyncio.Queue()
+
+        async def read(self, prefix: str) -> Mapping[str, Versioned]:
+            found = await super().read(prefix)
+            self.answered.put_nowait(found)
+            return found
+
+    monkeypatch.setattr(loop, "READ_EVERY", 3600.0)
+    monkeypatch.setattr(loop, "READ_PAUSE_PER_PEER", 3600.0)
+    dcs = Counting()
+    await dcs.put(KEYS.register, encode(REGISTER))
+    agent, listener = member(tmp_path, dcs, Clock())
+    agent.state.settings = Settings("n1", suspect_after=3600.0, lease=3600.0)
+    agent.state.peer(OTHER.name)
+    async with running(agent):
+        await listener.knows.wait()
+        await dcs.put(KEYS.member("n2"), encode(Record(OTHER, 1, PgState.PRIMARY)))
+        for _ in range(20):
+            await asyncio.sleep(0)  # All tasks that this write wakes get their turns.
+        newer = encode(replace(REGISTER, seq=8))
+        await dcs.put(KEYS.register, newer)
+        while KEYS.member("n2") not in (found := await dcs.answered.get()):
+            pass
+        assert found[KEYS.register].value == newer

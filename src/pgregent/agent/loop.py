@@ -65,6 +65,7 @@ primary has to know how far they may have read."""
 POLL_POSTPONED_S = 0.2
 """Seconds that a poll waits for an effect, whose connection it would take, and whose end would make
 its result outdated."""
+READ_PAUSE_PER_PEER = 0.02
 SILENT_AFTER = 0.25
 """Seconds without a member's heartbeat after which its walsender is polled more often."""
 
@@ -205,7 +206,7 @@ class Agent:
                 self.unsettled.clear()
                 continue
             self.unsettled.set()
-            if isinstance(event, PeerHeard) and not self._is_stable():
+            if isinstance(event, PeerHeard) and self._calls_for_poll(event.record):
                 self._poll_now.set()
 
     def _schedule_tick(self) -> None:
@@ -372,8 +373,19 @@ class Agent:
                     await self._read_now.wait()
 
     async def _watch(self) -> None:
-        async for _ in self._dcs.watch(self._keys.prefix):
+        await asyncio.gather(self._watch_register(), self._watch_members())
+
+    async def _watch_register(self) -> None:
+        async for _ in self._dcs.watch(self._keys.register):
             self._read_now.set()
+
+    async def _watch_members(self) -> None:
+        """Read at once after a change, and then pause: in an election all members write their keys,
+        and each would read all keys after each of these writes."""
+        async for _ in self._dcs.watch(self._keys.members):
+            self._read_now.set()
+            pause = READ_PAUSE_PER_PEER * len(self.state.peers)
+            await asyncio.sleep(min(pause, self.state.settings.suspect_after / 4))
 
     # --- polling the server --------------------------------------------------------------------
 
@@ -390,6 +402,13 @@ class Agent:
                 async with asyncio.timeout(wait):
                     await self._poll_now.wait()
                 await asyncio.sleep(POLL_SOON_S)
+
+    def _calls_for_poll(self, record: Record) -> bool:
+        """Whether a heartbeat may announce a change of this server. Those of other standbys do not,
+        and a standby would poll more often the more members there are."""
+        register = self.state.register
+        from_primary = register is not None and record.incarnation == register.primary
+        return (from_primary or self.state.is_primary) and not self._is_stable()
 
     def _is_stable(self) -> bool:
         state, register = self.state, self.state.register

@@ -230,9 +230,14 @@ class Keys:
         """The register's key."""
         return f"{self.prefix}/register"
 
+    @property
+    def members(self) -> str:
+        """The prefix of the members' keys."""
+        return f"{self.prefix}/members"
+
     def member(self, name: str) -> str:
         """A member's own key."""
-        return f"{self.prefix}/members/{name}"
+        return f"{self.members}/{name}"
 
 
 def api_address(api_url: str) -> tuple[str, int] | None:
