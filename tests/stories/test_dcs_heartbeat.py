@@ -1,10 +1,14 @@
 """DCS writes: none while idle, and heartbeats only while a member cannot reach its peers."""
 
+from collections import deque
+
 import pytest
 
 from pgregent.core.events import Switchover
 from pgregent.core.explain import failover_candidates
 from pgregent.core.heartbeat import record_of
+from pgregent.core.operations.accepted_loss import missing_members
+from pgregent.core.types import Position
 from tests.stories.story import Story
 
 
@@ -80,3 +84,45 @@ def test_a_dcs_that_refuses_writes_counts_as_down(noticed: bool) -> None:
     assert not failover_candidates(agent.state, record_of(agent.state), frozenset())
     story.dcs.full = False
     story.until("the DCS counts again", lambda: agent.state.dcs_ok, 1.5)
+
+
+@pytest.mark.parametrize("synchronous", [True, False])
+def test_in_a_busy_cluster_only_the_primary_writes_its_key(synchronous: bool) -> None:
+    story = Story(5, synchronous=synchronous)
+    story.run(12.0)
+    before = dict(story.dcs.members)
+    story.run(20.0)
+    assert [name for name, record in story.dcs.members.items() if record != before[name]] == ["n1"]
+
+
+@pytest.mark.parametrize("cut_off_after", [7.0, 9.0, 11.0])
+def test_wal_high_water_marks_stay_recent_when_the_primary_loses_the_dcs(
+    cut_off_after: float,
+) -> None:
+    story = Story()
+    agent, reached = story["n2"].agent, deque[Position](maxlen=53)
+    assert agent is not None
+    identity = agent.state.me.id
+    for step in range(250):
+        if step == 10 * cut_off_after:
+            story.block("dcs", "n1", "dcs")
+        story.run(0.1)
+        reached.append(agent.state.wal_high_water[identity])
+        stored = max(r.proved.get(identity, Position(0, 0)) for r in story.dcs.members.values())
+        assert len(reached) < 53 or stored >= reached[0]
+
+
+def test_a_missing_standby_is_reported_with_its_high_water_mark() -> None:
+    """Its own key is old, and the new agent of n2 has never heard it."""
+    story = Story()
+    story.run(15.0)
+    end = story["n3"].disk.position
+    story.run(6.0)
+    for name in ("n1", "n2", "n3"):
+        story[name].kill()
+    story["n2"].start_agent()
+    story.run(3.0)
+    agent = story["n2"].agent
+    assert agent is not None
+    _, missing = missing_members(agent.state, story.register)
+    assert missing.position is not None and missing.position >= end

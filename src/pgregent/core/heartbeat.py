@@ -14,6 +14,9 @@ from pgregent.core.types import NOBODY, PgState, Position, Record, Register
 PUT_EVERY = 5.0
 """Seconds between writes of this member's key. It is changed only if it is outdated, or if another
 member may not hear this one: etcd keeps every version until somebody compacts it."""
+PRIMARY_PUTS_AFTER = 0.9
+"""The part of PUT_EVERY after which a primary writes its key. It has all members' WAL high-water
+marks, so the standbys need not write theirs if it comes first."""
 PUT_AGAIN_AFTER = 1.0
 IDLE_WAL = 64
 """Bytes of WAL that are not worth a write: some seconds after its last commit, PostgreSQL logs
@@ -192,20 +195,34 @@ def _put(state: State, record: Record, last: Record | None) -> None:
         # The DCS has another cluster's register. A member there may have this one's name, and its
         # key would be overwritten.
         return
-    if late_vote or announces or state.now - state.put_at >= every:
-        state.put_at, state.put_vote = state.now, record.vote
+    delegates = _primary_stores_mark(state)
+    overdue = state.mark_delegated and not delegates
+    period = min(every, PRIMARY_PUTS_AFTER * PUT_EVERY) if state.is_primary else every
+    if late_vote or announces or overdue or state.now - state.put_at >= period:
+        state.put_at, state.put_vote, state.mark_delegated = state.now, record.vote, delegates
         needed = late_vote or announces or unheard or every < PUT_EVERY
-        if_absent = not needed and _is_equivalent(state.own_dcs_record, record)
+        if_absent = not needed and _is_equivalent(state.own_dcs_record, record, delegates)
         state.out.append(PutMember(record, if_absent))
 
 
-def _is_equivalent(stored: Record | None, record: Record) -> bool:
-    """Whether the records differ only in what nobody takes from the DCS."""
+def _primary_stores_mark(state: State) -> bool:
+    """Whether the primary has written its key within PUT_EVERY, and tracks this member's WAL
+    high-water mark. It may stop doing so at any time; then this member's key is due at once."""
+    register = state.register
+    record = state.recent_record(register.primary.name) if register is not None else None
+    if record is None or not record.serving or state.me.id not in record.proved:
+        return False
+    return state.now - state.peer(record.incarnation.name).beat_changed_at < PUT_EVERY
+
+
+def _is_equivalent(stored: Record | None, record: Record, mark_delegated: bool) -> bool:
+    """Whether the records differ only in what nobody needs from this key."""
     if stored is None:
         return False
-    if _has_hardly_moved(stored, record):
+    if mark_delegated or _has_hardly_moved(stored, record):
         stored = replace(
             stored,
+            flushed_lsn=record.flushed_lsn if mark_delegated else stored.flushed_lsn,
             position=record.position,
             replay_lsn=record.replay_lsn,
             proved=record.proved,

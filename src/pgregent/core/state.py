@@ -363,6 +363,8 @@ class State:
     sent_at: dict[int, float] = field(default_factory=dict[int, float])
     published: Record | None = None
     published_at: float = float("-inf")
+    mark_delegated: bool = False
+    """Whether the last write of this member's key left its WAL position to the primary's key."""
     put_at: float = float("-inf")
     put_vote: Vote | None = None
     settled: bool = False

@@ -81,7 +81,9 @@ def _missing(state: State, name: str) -> Missing:
         return Missing(name, None, None)
     last = max(peer.heard_at, peer.beat_changed_at)
     seconds = state.now - last if last > float("-inf") else None
-    return Missing(name, peer.record.position, seconds)
+    # A standby's own key in the DCS may be much older than its high-water mark.
+    ends = (peer.record.position, state.wal_high_water.get(peer.record.incarnation.id))
+    return Missing(name, max((end for end in ends if end is not None), default=None), seconds)
 
 
 def loss_refusal(state: State, asked: AcceptLoss) -> str:
