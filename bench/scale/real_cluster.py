@@ -1,0 +1,145 @@
+"""A synchronous cluster of any size on 127.0.0.1: agents, PostgreSQL and one etcd."""
+
+import shutil
+import subprocess
+from collections.abc import Generator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import yaml
+
+from bench.tables import print_progress
+from pgregent.adapters.faults import kill_at_once
+from pgregent.up.cluster_dir import write_file
+from tests.cluster.command import COMMAND, clean_environment
+from tests.cluster.plain import own
+from tests.cluster.processes import belonging_to, kill_all_of
+from tests.conformance.etcd_servers import EtcdServer
+from tests.places import make_directory
+from tests.ports import free_ports
+
+HOST = "127.0.0.1"
+SCOPE = "scale"
+
+
+@dataclass(frozen=True, slots=True)
+class Node:
+    name: str
+    folder: Path
+    port: int
+    rest_port: int
+
+    @property
+    def file(self) -> Path:
+        return self.folder / "agent.yml"
+
+    @property
+    def conninfo(self) -> str:
+        return f"host={HOST} port={self.port} user=postgres dbname=postgres sslmode=disable"
+
+
+class RealCluster:
+    """Nobody restarts a killed node: see `boot`."""
+
+    def __init__(self, base: Path, bin_dir: Path, count: int) -> None:
+        self._bin_dir = bin_dir
+        self.etcd = EtcdServer(base / "etcd")
+        names = [f"n{number:02}" for number in range(1, count + 1)]
+        self.nodes = [Node(name, base / name, *free_ports(2)) for name in names]
+        self.agents: dict[Node, subprocess.Popen[bytes]] = {}
+
+    def start(self) -> None:
+        self.etcd.start()
+        self.etcd.wait_ready()
+        for node in self.nodes:
+            node.folder.mkdir()
+            own(node.folder)
+            write_file(node.file, yaml.safe_dump(self._configuration(node)))
+            self.boot(node)
+
+    def boot(self, node: Node) -> None:
+        if node in self.agents:
+            self.agents[node].wait(10)
+        with (node.folder / "agent.log").open("ab") as log:
+            self.agents[node] = subprocess.Popen(
+                [*COMMAND, "agent", str(node.file)],
+                cwd=node.folder,
+                env=clean_environment(),
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+
+    def favor_etcd(self) -> None:
+        """Lower the agents' priority, if the kernel allows it. Linux shares the CPU equally among
+        sessions, so many agents would starve etcd, which normally has its own machine."""
+        for agent in self.agents.values():
+            with suppress(OSError):
+                Path(f"/proc/{agent.pid}/autogroup").write_text("10")
+
+    def kill(self, node: Node) -> float:
+        """SIGKILL everything on the node, and return the time."""
+        agent = self.agents[node].pid
+        return kill_at_once([agent, *belonging_to(node.folder) - {agent}])
+
+    def _configuration(self, node: Node) -> dict[str, object]:
+        rest, server = f"{HOST}:{node.rest_port}", f"{HOST}:{node.port}"
+        # A clone takes two walsenders and a temporary slot.
+        senders = max(10, 2 * len(self.nodes))
+        parameters = {
+            "max_wal_senders": senders,
+            "max_replication_slots": senders,
+            "shared_buffers": "32MB",
+            "wal_keep_size": "1GB",
+        }
+        return {
+            "scope": SCOPE,
+            "name": node.name,
+            "restapi": {"listen": rest, "connect_address": rest},
+            "etcd3": {"hosts": [self.etcd.host]},
+            "bootstrap": {
+                "dcs": {
+                    "synchronous_mode": "quorum",
+                    "postgresql": {"use_pg_rewind": True, "parameters": parameters},
+                },
+                "initdb": [{"encoding": "UTF8"}, {"locale": "C.UTF-8"}, {"wal-segsize": "1"}],
+            },
+            "postgresql": {
+                "listen": server,
+                "connect_address": server,
+                "data_dir": str(node.folder / "data"),
+                "bin_dir": str(self._bin_dir),
+                "authentication": {
+                    "superuser": {"username": "postgres", "password": "unused"},
+                    "replication": {"username": "replicator", "password": "unused"},
+                },
+                "parameters": {"unix_socket_directories": ""},
+                "pg_hba": [
+                    f"host all all {HOST}/32 trust",
+                    f"host replication all {HOST}/32 scram-sha-256",
+                ],
+            },
+        }
+
+
+@contextmanager
+def running(bin_dir: Path, count: int) -> Generator[RealCluster]:
+    """Start a cluster; it is not ready yet. Afterwards, kill and delete it."""
+    base = make_directory("pgregent-scale-")
+    cluster = RealCluster(base, bin_dir, count)
+    try:
+        cluster.start()
+        yield cluster
+    except BaseException:
+        for log in sorted(base.glob("*/agent.log")):
+            lines = log.read_text(errors="replace").splitlines()[-10:]
+            print_progress("\n".join([f"--- {log.parent.name}", *lines]))
+        raise
+    finally:
+        cluster.etcd.kill()
+        kill_all_of(base)
+        for agent in cluster.agents.values():
+            agent.wait(10)
+        shutil.rmtree(base)
