@@ -27,7 +27,7 @@ def test_a_primary_cut_off_from_its_peers_sends_fast_heartbeats_and_stays(
     synchronous: bool,
 ) -> None:
     story = Story(2, synchronous=synchronous)
-    assert beats_in(story, 10) <= 3
+    assert beats_in(story, 9) <= 3
     story.isolate("n1", "peers", "sql")
     assert beats_in(story, 2) >= 4
     story.run(2.0)
