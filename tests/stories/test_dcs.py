@@ -291,8 +291,10 @@ def test_dcs_data_loss_ends_when_a_newer_register_arrives() -> None:
     story = Story(lease=2.0)
     agent = story["n2"].agent
     assert agent is not None
+    story.isolate("n1", "dcs")
     story.dcs.forget()
     story.until("n2 sees it", lambda: agent.state.register_lost, 3.0)
+    story.heal()
     story.isolate("n2", "dcs")
     story.until("it is back", lambda: story.dcs.register is not None, 5.0)
     story.run(3.0)

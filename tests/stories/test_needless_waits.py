@@ -76,10 +76,18 @@ def test_further_slots_and_the_old_primary_wait_while_clients_reconnect() -> Non
 def test_a_standby_that_was_missing_in_an_earlier_term_is_not_dropped() -> None:
     """The new primary would acknowledge commits alone, and then wait for a checkpoint."""
     story = Story()
-    for name, other in (("n2", "n3"), ("n3", "n2")):
-        agent, missing = story[name].agent, story[other].store.incarnation
-        assert agent is not None
-        agent.state.missing_since[missing] = agent.state.now - 60.0
+    agent = story["n1"].agent
+    assert agent is not None
+    agent.state.settings = replace(agent.state.settings, priority=2)
+    story["n3"].kill()
+    story.run(1.0)
     story["n1"].kill_server()
-    story.until("one serves", lambda: story.serves("n2") or story.serves("n3"), 5.0)
+    story["n3"].start_agent()
+    story.primary_is("n2", within=5.0)
+    story.well()
+    story.cluster.pace = 1000.0  # No more writes, so that the priority decides.
+    story.run(5.0)
+    story.chapter()
+    story["n2"].kill_server()
+    story.primary_is("n1", within=5.0)
     story.silent("rule")

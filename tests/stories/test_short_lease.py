@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from pgregent.core.state import State
+from pgregent.core.types import Postgres
 from tests.sim.port import Port
 from tests.sim.world import Work
 from tests.stories.story import Story
@@ -292,3 +293,16 @@ def test_a_new_agent_without_the_short_lease_suspends_nothing() -> None:
     story["n2"].kill_agent()
     story.run(2.0)
     story.acknowledges("n1")
+
+
+def test_a_new_agent_extends_the_deadline_before_its_server_responds(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    story = asynchronous()
+    story["n1"].kill_agent()
+    story.run(4.0)
+    with monkeypatch.context() as patch:
+        patch.setattr(Port, "look", lambda _: Postgres())
+        story["n1"].start_agent()
+        story.run(1.5)
+    keeps_its_primary(story)

@@ -201,7 +201,6 @@ def _note_promoted(state: State, effect: Promote, promoted: Promoted) -> None:
     state.postgres = replace(state.postgres, state=PgState.PRIMARY, position=position)
     state.started_server, state.restarted, state.fenced_on = True, False, -1
     state.promotion, state.promotions_failed = promoted, 0
-    state.missing_since.clear()  # Those times are from an earlier term as the primary.
     # As a standby this server had to drop the others' slots. Now they need slots to stream from it.
     state.slots_at = float("-inf")
 

@@ -109,7 +109,10 @@ def set_deadline(state: State) -> None:
     # A server that refuses its agent (a new password, pg_hba) lives and serves clients.
     refuses = running is PgState.UNKNOWN and bool(state.postgres.login_error)
     refuses = refuses and state.durable.promoted == register.term
-    serves = running is PgState.PRIMARY or left_alone or refuses
+    # A new agent has just resumed its server, and the deadline may be too near to await a response.
+    resumed = state.now - state.server.short_lease.resumed_at < DEADLINE_EVERY
+    resumed = resumed and running is PgState.UNKNOWN
+    serves = running is PgState.PRIMARY or left_alone or refuses or resumed
     if not state.is_primary or not (serves or promoting or starting):
         return
     at = guard_deadline(state)

@@ -50,7 +50,7 @@ def renew_short_lease(state: State) -> None:
     lease.holders = ()
     if register is None or not state.is_primary:
         return
-    if state.postgres.state not in (PgState.PRIMARY, PgState.UNKNOWN):
+    if state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
         return
     if lease.suspend_at is None:
         lease.seconds = short_lease_seconds(state.settings)
@@ -70,6 +70,8 @@ def _responsive_standbys(state: State, register: Register, lease: ShortLease) ->
     """The standbys that get a promise now."""
     settings = state.settings
     if len(register.rules) != 1 or not register.sync_set.asynchronous or register.electing:
+        return []
+    if state.postgres.state is not PgState.PRIMARY:
         return []
     if not settings.short_lease or lease.seconds != short_lease_seconds(settings):
         return []

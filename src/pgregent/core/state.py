@@ -167,6 +167,8 @@ class ServerRun:
     """The barrier in progress."""
     confirmed: SyncSet | None = None
     """The applied sync set, once a barrier was acknowledged under it."""
+    missing_since: dict[Incarnation, float] = field(default_factory=dict[Incarnation, float])
+    """Since when each member of this primary's sync set has not been streaming."""
     opened: bool = False
     """Whether this primary has begun to accept writes."""
     closed_to_clients: bool = True
@@ -331,7 +333,6 @@ class State:
     suspected_at: float = float("-inf")
     served_at: float = float("-inf")
     """When a primary was last known to accept writes."""
-    missing_since: dict[Incarnation, float] = field(default_factory=dict[Incarnation, float])
     unconfirmed: dict[str, tuple[int, float]] = field(default_factory=dict[str, tuple[int, float]])
     """For each walsender with unconfirmed WAL, by lower-case application_name: the LSN that it
     confirmed last, and when."""

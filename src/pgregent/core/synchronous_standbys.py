@@ -192,8 +192,8 @@ def desired_sync_set(state: State) -> tuple[SyncSet, str]:
         spared = {m for m in spared if m.name != state.switchover.request.candidate}
     why = [f"{m.name} has a lower sync_priority" for m in sorted(members & spared)]
     members, streaming = members - spared, streaming - spared
-    for member in [m for m in state.missing_since if m in streaming or m not in members]:
-        del state.missing_since[member]
+    for member in [m for m in state.server.missing_since if m in streaming or m not in members]:
+        del state.server.missing_since[member]
     met = len(members & streaming) >= _wanted_k(state, len(members))
     gone = [m for m in sorted(members - streaming) if _may_leave(state, m, met)]
     new = sorted(streaming - members)
@@ -255,7 +255,8 @@ def _surely_gone(state: State, members: list[Incarnation]) -> bool:
     sync set without standbys, nobody could take over from it."""
     grace = state.settings.standby_grace
     return all(
-        is_known_down(state, m) or state.now - state.missing_since[m] >= grace for m in members
+        is_known_down(state, m) or state.now - state.server.missing_since[m] >= grace
+        for m in members
     )
 
 
@@ -289,7 +290,7 @@ def _streams_elsewhere(state: State, record: Record) -> bool:
 
 
 def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
-    missing = state.now - state.missing_since.setdefault(member, state.now)
+    missing = state.now - state.server.missing_since.setdefault(member, state.now)
     peer = state.peers.get(member.name)
     record = peer.record if peer is not None else None
     if record is not None and (record.incarnation != member or record.leaving):
