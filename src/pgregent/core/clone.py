@@ -43,7 +43,8 @@ def awaits_donor(state: State) -> bool:
     DCS may be from before it began to stream."""
     unheard = (peer.record for peer in state.peers.values() if peer.heard_at < state.started_at)
     is_new = state.now - state.started_at < DONOR_WAIT
-    return is_new and any(record is not None and record.clone_source for record in unheard)
+    unread = state.read_at == float("-inf")  # Then it does not even know of such a standby.
+    return is_new and (unread or any(r is not None and r.clone_source for r in unheard))
 
 
 def handle_clone_result(state: State, answer: Done | Failed) -> None:
