@@ -278,6 +278,9 @@ def _may_follow_primary(state: State, register: Register) -> bool:
         state.why = f"waiting to learn the address of the primary {register.primary.name}"
         return False
     needed = rejoin(register, position)
+    if needed is Rejoin.FOLLOW and _history_may_be_wrong(state, register):
+        state.why = f"waiting for the promotion of {register.primary.name}"
+        return False
     if needed is Rejoin.FOLLOW:
         return True
     state.why = f"local WAL has diverged from term {register.term}: waiting to run pg_rewind"
@@ -290,6 +293,15 @@ def _may_follow_primary(state: State, register: Register) -> bool:
         state.needs_clone = ONLY_COPY if needed is Rejoin.CLONE else ""
         request(state, Stop(immediate=False))
     return False
+
+
+def _history_may_be_wrong(state: State, register: Register) -> bool:
+    """Whether the new primary may have yet to correct its history file, since it skips a timeline.
+    A walreceiver fetches that file at once, even without a slot, and never again."""
+    record = state.peer(register.primary.name).record
+    end = record.position if record is not None else None
+    promoted = fork_is_final(register) or (end is not None and end.timeline == register.term)
+    return not promoted and fork_from(register, register.term - 1) is None
 
 
 def _is_configured_for(state: State, source: Incarnation, term: int, name: str) -> bool:

@@ -22,8 +22,7 @@ async def create_after_promotion(
     config: ServerConfig,
     standbys: tuple[str, ...],
 ) -> None:
-    """Create the slots that a new primary's first commit waits for. Call this only after
-    its history file has been corrected: no standby streams until it has a slot."""
+    """Create the slots that a new primary's first commit waits for."""
     if not config.use_slots:
         return
     try:
