@@ -248,6 +248,8 @@ def handle_peer_record(state: State, record: Record) -> None:
 def _is_silence_harmless(state: State) -> bool:
     """Whether an unanswered probe is no evidence against the primary: WAL still comes from it, or
     only its agent is away."""
+    if state.server.vote is not None:
+        return False
     receives_wal = state.register is not None and streams_from_primary(state, state.register)
     return receives_wal or bool(awaited_term(state)) or may_be_suspended(state)
 
