@@ -3,11 +3,16 @@
 from copy import deepcopy
 from dataclasses import replace
 
+import pytest
+
 from pgregent.core.effects import Probe, Publish, WriteRegister
+from pgregent.core.errors import Unavailable
 from pgregent.core.events import CasAnswer, Observed, PeerClosed, PostgresExited, Probed
 from pgregent.core.requests import write_register
 from pgregent.core.state import State
 from pgregent.core.step import step
+from tests.sim.port import Port
+from tests.sim.world import Work
 from tests.stories.story import Story
 
 
@@ -91,3 +96,17 @@ def test_a_standby_that_was_missing_in_an_earlier_term_is_not_dropped() -> None:
     story["n2"].kill_server()
     story.primary_is("n1", within=5.0)
     story.silent("rule")
+
+
+def test_a_failing_barrier_is_reported_and_not_retried_at_once(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def no_free_connection(*_: object) -> Work:
+        yield 0.001
+        raise Unavailable("postgres", "too many clients already")
+
+    story = Story()
+    monkeypatch.setattr(Port, "barrier", no_free_connection)
+    story["n3"].leave()
+    story.run(2.0)
+    assert 1 <= story.transcript().count("barrier: ") <= 10

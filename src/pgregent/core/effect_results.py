@@ -59,6 +59,7 @@ def handle_server_exit(state: State, why: str, *, data_at_fault: bool = True) ->
 
 
 def _note_failed_promotion(state: State) -> None:
+    state.promotion = None
     state.promotions_failed += 1
     state.promotion_failed_at = state.now
 
@@ -211,6 +212,8 @@ def handle_failed(state: State, answer: Failed) -> None:
         if state.server.barrier == answer.effect:
             # Perhaps other names are in force: apply the sync set again before the next barrier.
             state.server.barrier = state.server.applied = None
+            state.pg_failed_at = state.now
+            state.announce("failed", f"barrier: {answer.reason}")
         return
     if isinstance(answer.effect, PrepareClone):
         handle_clone_result(state, answer)
