@@ -4,6 +4,7 @@ import asyncio
 import base64
 import ctypes
 import json
+import os
 import shutil
 import signal
 import ssl
@@ -117,6 +118,9 @@ class EtcdServer:
     def frozen(self) -> Iterator[None]:
         self.send(signal.SIGSTOP)
         try:
+            # Its threads run on until one of them has been scheduled to take the signal.
+            assert self._process is not None
+            os.waitid(os.P_PID, self._process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
             yield
         finally:
             if self._process is not None:

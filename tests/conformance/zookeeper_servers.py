@@ -2,6 +2,7 @@
 
 import asyncio
 import ctypes
+import os
 import shutil
 import signal
 import socket
@@ -110,6 +111,9 @@ class ZookeeperServer:
     def frozen(self) -> Iterator[None]:
         self.send(signal.SIGSTOP)
         try:
+            # Its threads run on until one of them has been scheduled to take the signal.
+            assert self._process is not None
+            os.waitid(os.P_PID, self._process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
             yield
         finally:
             if self._process is not None:
