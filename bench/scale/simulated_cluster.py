@@ -58,7 +58,7 @@ class Member:
             before_step=self._end_if_killed,
         )
         self.agent.peers = cast(Any, self)
-        self.node = Node(state, cluster.scope, clock.now, unsettled=self.agent.unsettled)
+        self.node = Node(state, cluster.scope, clock.now)
         config = DynamicConfig(dcs, f"{base}/config", folder, Dynamic())
         failover = FailoverKey(
             dcs, f"{base}/failover", self.node, post=self.agent.post, announce=cluster.note

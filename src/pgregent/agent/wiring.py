@@ -92,14 +92,7 @@ async def serve(
         guard, postmaster = server.processes()
         return {"agent": os.getpid(), "guard": guard, "postmaster": postmaster}
 
-    node = Node(
-        state,
-        config.scope,
-        clock.now,
-        server.version,
-        lambda: server.slots.kept,
-        unsettled=agent.unsettled,
-    )
+    node = Node(state, config.scope, clock.now, server.version, lambda: server.slots.kept)
     access = build_access(config, agent, key, [host for host, _ in configured_peers.values()])
     port_tls = server_context(config.restapi)
     applier = ConfigApplier(node, access, key, port_tls, tls)

@@ -1,6 +1,5 @@
 """This member as the REST API sees it: the core's state, read at the time of the request."""
 
-import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
@@ -51,8 +50,6 @@ class Node:
     scheduled_switchover: ScheduledSwitchover | None = None
     schedules: int = 0
     """Counts the signed schedule requests. Each must quote this number, which prevents replays."""
-    unsettled: asyncio.Event = field(default_factory=asyncio.Event)
-    """The agent sets this when `state.settled` becomes false."""
 
     @property
     def current_pending_restart(self) -> Mapping[str, tuple[str, str]]:

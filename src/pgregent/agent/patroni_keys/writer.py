@@ -30,6 +30,7 @@ SETTLED_ROUND_S = 2.0
 """The same while the member is settled, if that renews the keys' TTL in time."""
 RETRY_S = 0.2
 POLL_S = 0.05
+SETTLED_POLL_S = 0.1
 LEAVE_S = 0.5
 PATRONI_CHECK_S = 10.0
 """Seconds between checks for a Patroni that was started in this scope."""
@@ -128,14 +129,11 @@ class PatroniKeyWriter:
         )
 
     async def _wait_for_change(self, seen: tuple[object, ...], seconds: float) -> None:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                while True:
-                    if self._node.state.settled and self._snapshot() == seen:
-                        await self._node.unsettled.wait()
-                    await asyncio.sleep(POLL_S)
-                    if self._snapshot() != seen:
-                        return
+        until = time.monotonic() + seconds
+        while True:
+            await asyncio.sleep(SETTLED_POLL_S if self._node.state.settled else POLL_S)
+            if self._snapshot() != seen or time.monotonic() >= until:
+                return
 
     async def _check_for_patroni(self) -> None:
         """Log the members where Patroni is running, once per change. Raises Unavailable."""
