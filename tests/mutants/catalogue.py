@@ -933,7 +933,7 @@ state.read_at = state.now
     return max(granted) if len(granted) >= needed else float("-inf")""",
         why="One standby that is unaware of the new primary keeps the old one serving.",
         caught_by=LEASE + "test_two_have_to_grant_where_two_have_to_confirm",
-        says="assert 17.0 == (10.0 + 5.0)",
+        says="assert 15.0 == -inf",
     ),
     Mutant(
         name="minimum enforced before a member could clone",

@@ -15,6 +15,7 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.conf import conf_files
 from pgregent.adapters.postgres.conf_format import BASE_CONF, ROLE_CONF
 from pgregent.adapters.postgres.postmaster import children_titled
+from pgregent.adapters.postgres.process import liveness
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Unavailable
@@ -91,9 +92,14 @@ async def test_a_seal_waits_for_a_walreceiver_that_is_still_to_come(trio: Trio) 
         waits = Path(f"/proc/{receiver}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
         return waits and bool(pending >> (signal.SIGUSR1 - 1) & 1)
 
+    async def has_stopped() -> bool:
+        return liveness.is_stopped(postmaster)
+
     os.kill(postmaster, signal.SIGSTOP)
     sealing = None
     try:
+        # Until it has run, the postmaster would take SIGUSR1 before SIGSTOP.
+        await trio.eventually("the postmaster stops", has_stopped)
         os.kill(receiver, signal.SIGTERM)
         await trio.eventually("recovery asks for a walreceiver", is_requested)
         os.kill(startup, signal.SIGSTOP)
