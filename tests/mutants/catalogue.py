@@ -1126,4 +1126,13 @@ state.read_at = state.now
         caught_by=SHORT_LEASE + "test_a_killed_agent_that_returns_keeps_its_server[3]",
         says="[election]",
     ),
+    Mutant(
+        name="guard does not suspend",
+        file="adapters/postgres/process/guard.py",
+        old="        signal_descendants(signal.SIGSTOP)\n",
+        new="",
+        why="The old primary acknowledges commits after an asynchronous failover.",
+        caught_by=GUARD + "test_suspension_keeps_sessions_and_only_suspend_ends_it",
+        says="not within 10 s",
+    ),
 )
