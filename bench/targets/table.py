@@ -15,6 +15,7 @@ _TITLES = {EMPTY: "empty", IN_USE: "in use", BULK_LOAD: "in use, with a bulk loa
 _DOWNTIME = ("rounds", "median", "worst", "floor", "target", "result", "lost rows")
 
 Cells = Callable[[Results, str, Case], list[str]]
+_PHASE_TITLES = tuple("elected" if phase == "appointed" else phase for phase in PHASES)
 
 
 def text(results: Results) -> str:
@@ -23,7 +24,7 @@ def text(results: Results) -> str:
         f"Measured on {results.date} at pgbench scale {results.scale}: {results.machine}.\n",
         _table(results, "write downtime, ms", _DOWNTIME, _downtime),
         *_notes(results),
-        _table(results, "median of each phase, ms", PHASES, _phases),
+        _table(results, "median of each phase, ms", _PHASE_TITLES, _phases),
     ]
     return "\n".join(paragraphs) + "\n"
 
