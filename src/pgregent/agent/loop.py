@@ -37,6 +37,7 @@ from pgregent.core.events import (
     Observed,
     PeerClosed,
     PeerHeard,
+    PoolerHeard,
     PostgresExited,
     RegisterRead,
     Tick,
@@ -45,7 +46,7 @@ from pgregent.core.heartbeat import serving
 from pgregent.core.pace import next_tick
 from pgregent.core.state import State
 from pgregent.core.step import step
-from pgregent.core.types import SLOT_UNPROTECTED, Durable, Record, Register
+from pgregent.core.types import SLOT_UNPROTECTED, Durable, PoolerReport, Record, Register
 from pgregent.ports import peers as channel
 from pgregent.ports.clock import Clock
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs
@@ -155,6 +156,9 @@ class Agent:
                 died = evidence is channel.Evidence.PEER_CLOSED
                 self.post(PeerClosed(name, left or died))
                 self._poll_now.set()
+            case channel.SubscriberMessage(name, payload):
+                with contextlib.suppress(Refused):
+                    self.post(PoolerHeard(decode(PoolerReport, payload, f"a report from {name}")))
             case channel.PeerConnected():
                 pass
 

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from pgregent.core.effects import Barrier, PostgresEffect, PrepareClone, Suspend, WriteRegister
-from pgregent.core.types import Position, Postgres, Record, Register
+from pgregent.core.types import PoolerReport, Position, Postgres, Record, Register
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +58,13 @@ class PeerClosed:
 
     name: str
     positive: bool
+
+
+@dataclass(frozen=True, slots=True)
+class PoolerHeard:
+    """The report of a pooler's watcher arrived over the channel."""
+
+    report: PoolerReport
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,6 +176,8 @@ class Switchover:
 
     term: int
     candidate: str = ""
+    ends_sessions: bool = False
+    """Whether sessions that keep a pooler from pausing may be ended."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,6 +185,8 @@ class Restart:
     """This member's PostgreSQL is to be restarted; a primary stays primary."""
 
     why: str = "restart of PostgreSQL requested by the operator"
+    ends_sessions: bool = False
+    """See Switchover."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,6 +232,7 @@ Event = (
     | CasAnswer
     | PeerHeard
     | PeerClosed
+    | PoolerHeard
     | Probed
     | DeadlineConfirmed
     | SuspendConfirmed

@@ -6,6 +6,7 @@ from pgregent.core.agent_restart import awaited_term
 from pgregent.core.effects import Publish, PutMember, Start
 from pgregent.core.health import is_eligible, is_stalled
 from pgregent.core.lease import grant_for, has_lease
+from pgregent.core.poolers import pause_request
 from pgregent.core.problems import problems
 from pgregent.core.short_lease import has_short_lease_expired
 from pgregent.core.state import State
@@ -118,6 +119,8 @@ def record_of(state: State) -> Record:
         short_lease=short_lease.seconds if short_lease.holders else 0.0,
         short_lease_for=short_lease.holders,
         suspended=has_short_lease_expired(state),
+        poolers=tuple(sorted(state.poolers)),
+        pause=pause_request(state),
     )
 
 
@@ -287,6 +290,7 @@ def _has_changed(state: State, last: Record, serves: bool) -> bool:
         or (last.suspicion is None) != (state.suspicion is None)
         or last.incarnation != state.me
         or last.down != state.down
+        or last.pause != pause_request(state)
         or last.leaving != state.is_withdrawing
         or last.dcs_lost != state.register_lost
         or last.eligible != is_eligible(state)

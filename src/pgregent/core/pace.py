@@ -11,7 +11,7 @@ from dataclasses import fields
 from operator import attrgetter
 
 from pgregent.core.codec import BEAT_FIELDS, WAL_FIELDS
-from pgregent.core.events import DeadlineConfirmed, Event, PeerHeard, SuspendConfirmed
+from pgregent.core.events import DeadlineConfirmed, Event, PeerHeard, PoolerHeard, SuspendConfirmed
 from pgregent.core.heartbeat import SUSPECTED_AFTER, is_beat_due
 from pgregent.core.state import State
 from pgregent.core.types import Record, Register
@@ -61,7 +61,7 @@ def is_routine(state: State, event: Event) -> bool:
     if not state.settled or is_beat_due(state):
         return False
     if not isinstance(event, PeerHeard):
-        return isinstance(event, DeadlineConfirmed | SuspendConfirmed)
+        return isinstance(event, DeadlineConfirmed | SuspendConfirmed | PoolerHeard)
     if (record := event.record).answered_ago > SUSPECTED_AFTER:
         return False
     last = state.recent_record(record.incarnation.name, LATE_AFTER)

@@ -6,6 +6,22 @@ from pgregent.core.events import AcceptLoss, Switchover
 
 
 @dataclass(slots=True)
+class Pause:
+    """The attempts to pause the poolers; see core/poolers.py."""
+
+    since: float = float("inf")
+    attempts: int = 0
+    number: int = 0
+    began_at: float = 0.0
+    """The current request (0: none), and when it was made."""
+    retry_at: float = float("-inf")
+    skipped: tuple[str, ...] = ()
+    """The poolers that are not waited for, because their watchers are missing."""
+    complete: bool = False
+    refusal: str = ""
+
+
+@dataclass(slots=True)
 class Shutdown:
     """An operation that shuts PostgreSQL down cleanly, after a checkpoint."""
 
@@ -13,6 +29,11 @@ class Shutdown:
     checkpointed: bool = False
     holding: bool = False
     """Whether the shutdown has begun, so that the entry point holds new connections."""
+    ends_sessions: bool = False
+    """Whether the operator allows it to end the sessions that keep a pooler from pausing."""
+    pause_limit: float = 120.0
+    """Seconds after which the poolers resume, even if the operation has not ended."""
+    pause: Pause = field(default_factory=Pause)
 
 
 @dataclass(slots=True, kw_only=True)

@@ -24,6 +24,7 @@ from pgregent.core.types import (
     Durable,
     Incarnation,
     PgState,
+    PoolerReport,
     Position,
     Postgres,
     Problem,
@@ -215,6 +216,10 @@ class State:
     epoch: float = 0.0
     postgres: Postgres = field(default_factory=Postgres)
     peers: dict[str, Peer] = field(default_factory=dict[str, Peer])
+    poolers: dict[str, tuple[PoolerReport, float]] = field(
+        default_factory=dict[str, tuple[PoolerReport, float]]
+    )
+    """Each pooler's last report, and when it came."""
 
     # the DCS as last seen
     read_at: float = float("-inf")
@@ -349,6 +354,8 @@ class State:
     """How many switchovers this agent has ended, whether another primary came of them or not."""
     switchover_failure: str = ""
     """Why the last switchover ended without another primary; empty if there is one."""
+    restart_failure: str = ""
+    """Why the last restart was refused or cancelled; empty if it was not."""
     accepted_loss_failure: str = ""
     """Why the last accepted loss did not make this member the primary."""
     removing: dict[str, float] = field(default_factory=dict[str, float])

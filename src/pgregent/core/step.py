@@ -42,6 +42,7 @@ from pgregent.core.events import (
     Observed,
     PeerClosed,
     PeerHeard,
+    PoolerHeard,
     PostgresExited,
     Probed,
     RegisterRead,
@@ -67,6 +68,7 @@ from pgregent.core.operations.switchover import (
     plan_switchover,
 )
 from pgregent.core.pace import is_routine, is_settled
+from pgregent.core.poolers import forget_silent_poolers, handle_pooler_report
 from pgregent.core.primary import plan_primary
 from pgregent.core.problems import note_problems
 from pgregent.core.short_lease import handle_suspend_confirmed, is_suspended, renew_short_lease
@@ -105,6 +107,7 @@ def step(state: State, event: Event, now: float, epoch: float = 0.0) -> list[Eff
 
 def _decide(state: State) -> None:
     register = state.register
+    forget_silent_poolers(state)
     if state.register_lost:
         plan_restore(state)
     if state.leaving is not None:
@@ -163,6 +166,8 @@ def _apply_event(state: State, event: Event) -> None:
             handle_peer_record(state, record)
         case PeerClosed() | Probed():
             handle_peer_evidence(state, event)
+        case PoolerHeard(report):
+            handle_pooler_report(state, report)
         case DeadlineConfirmed(at, asked_at):
             if asked_at >= max(state.exited_at, state.server_started_at):
                 state.server.confirmed_deadline = at
@@ -209,8 +214,8 @@ def _apply_request(
             restore_by_operator(state, seq)
         case Leave(cluster):
             begin_leaving(state, cluster=cluster)
-        case Restart(why):
-            begin_restart(state, why)
+        case Restart():
+            begin_restart(state, event)
         case Reinitialize(from_leader):
             begin_reinitialize(state, from_leader)
 

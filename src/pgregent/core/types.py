@@ -386,6 +386,25 @@ class Suspicion:
 
 
 @dataclass(frozen=True, slots=True)
+class PauseRequest:
+    """A primary's request to pause all poolers, for at most `limit` seconds."""
+
+    number: int
+    limit: float
+
+
+@dataclass(frozen=True, slots=True)
+class PoolerReport:
+    """What a pooler's watcher tells the agents."""
+
+    name: str
+    drained: int = 0
+    """The number of the request for which the pooler is paused and runs no transaction; else 0."""
+    obstacle: str = ""
+    """What keeps it from that."""
+
+
+@dataclass(frozen=True, slots=True)
 class Record:
     """A member's heartbeat: its state, sent ten times a second and at every change."""
 
@@ -466,6 +485,9 @@ class Record:
     """The seconds of this primary's short lease, and the ids of the standbys it promises that."""
     suspended: bool = False
     """Whether this primary's short lease has expired."""
+    poolers: tuple[str, ...] | None = None
+    """The poolers whose watchers report to it; None: its release accepts no such reports."""
+    pause: PauseRequest | None = None
 
 
 @dataclass(frozen=True, slots=True)

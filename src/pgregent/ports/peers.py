@@ -49,7 +49,15 @@ class PeerClosed:
     reason: str = ""
 
 
-PeerEvent = PeerConnected | PeerMessage | PeerClosed
+@dataclass(frozen=True, slots=True)
+class SubscriberMessage:
+    """A payload of a subscriber, such as the report of a pooler's watcher."""
+
+    name: str
+    payload: bytes
+
+
+PeerEvent = PeerConnected | PeerMessage | PeerClosed | SubscriberMessage
 OnEvent = Callable[[PeerEvent], None]
 """Called on the event loop, also from within set_peers and close; returns at once, never raises."""
 

@@ -5,7 +5,9 @@ any stop, it first confirms in the DCS that it is still the primary.
 """
 
 from pgregent.core.effects import Checkpoint, Clone, Rewind, Stop
-from pgregent.core.operations.switchover import why_dcs_unavailable
+from pgregent.core.events import Restart
+from pgregent.core.operations.switchover import may_stop, why_dcs_unavailable
+from pgregent.core.poolers import pause_refusal
 from pgregent.core.requests import request
 from pgregent.core.running_operations import Restarting
 from pgregent.core.state import State
@@ -34,14 +36,18 @@ def restart_refusal(state: State) -> str:
     return why_dcs_unavailable(state) if state.is_primary else ""
 
 
-def begin_restart(state: State, why: str) -> None:
-    """Begin the restart because of `why`, or announce why not."""
+def begin_restart(state: State, asked: Restart) -> None:
+    """Begin the restart, or announce why not."""
     if refusal := restart_refusal(state):
         state.announce("refused", f"restart: {refusal}")
+        state.restart_failure = refusal
         return
-    state.announce("restart", why)
+    state.announce("restart", asked.why)
+    state.restart_failure = ""
     state.suspicion, state.put_at = None, float("-inf")
-    state.restarting = Restarting(state.now, stopped=not state.running)
+    state.restarting = Restarting(
+        state.now, ends_sessions=asked.ends_sessions, stopped=not state.running
+    )
     if not state.running:
         state.allow_start(True)
 
@@ -54,13 +60,15 @@ def plan_restart(state: State, register: Register, restart: Restarting) -> bool:
         return False
     if restart.stopped:
         return False
-    if why := _why_not_to_stop(state):
+    if why := _why_not_to_stop(state) or pause_refusal(state, restart):
         end_restart(state, why)
         return False
     if state.running and not restart.checkpointed:
         # This makes the shutdown short. It may take long itself, and the primary serves meanwhile.
         request(state, Checkpoint())
     elif state.running or isinstance(state.pg, Stop):
+        if not may_stop(state, restart):
+            return False
         state.why, restart.holding = "restarting: stopping PostgreSQL", True
         request(state, Stop(immediate=False), preempt=True)
         return True
@@ -82,4 +90,4 @@ def end_restart(state: State, why: str) -> None:
     """Cancel the restart, if one is in progress, because of `why`."""
     if state.restarting is not None:
         state.announce("refused", f"restart: cancelled: {why}")
-        state.restarting = None
+        state.restarting, state.restart_failure = None, why

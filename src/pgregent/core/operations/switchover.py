@@ -8,16 +8,18 @@ from pgregent.core.failover.election import renew_eligibility
 from pgregent.core.failover.replay_lag import is_behind
 from pgregent.core.failover.slot_preference import missing_slots, slots_refusal
 from pgregent.core.failover.standby_leader import leader_candidates
+from pgregent.core.heartbeat import serving
 from pgregent.core.operations.switchover_readiness import (
     is_overdue,
     lag_to_wait_for,
     plan_checkpoint,
     replay_lsns,
 )
+from pgregent.core.poolers import ensure_paused, is_pausing, pause_refusal
 from pgregent.core.primary import plan_primary
 from pgregent.core.rejoin import MAX_TERMS
 from pgregent.core.requests import request, write_register
-from pgregent.core.running_operations import Leaving, Shutdown, SwitchingOver
+from pgregent.core.running_operations import Leaving, Pause, Shutdown, SwitchingOver
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import (
     is_outranked,
@@ -44,10 +46,12 @@ HANDOVER_LIMIT = 5.0
 
 
 def begin_leaving(state: State, *, cluster: bool) -> None:
-    """Begin to stop this member. A switchover that runs may have made the checkpoint already."""
+    """Begin to stop this member. A switchover that runs may have made the checkpoint already, and
+    any operation may have paused the poolers."""
     if state.leaving is None:
         checkpointed = state.switchover is not None and state.switchover.checkpointed
-        state.leaving = Leaving(state.now, checkpointed, cluster=cluster)
+        pause = next((op.pause for op in state.shutdowns if is_pausing(state, op)), Pause())
+        state.leaving = Leaving(state.now, checkpointed, pause=pause, cluster=cluster)
     state.leaving.cluster, state.agent_restart_since = cluster, float("inf")
     renew_eligibility(state)
 
@@ -79,7 +83,10 @@ def plan_leaving(state: State, leaving: Leaving) -> None:
         state.why = "shutting down: stopping PostgreSQL"
         request(state, Stop(immediate=False), preempt=True)
         return
-    if candidate(state) is None:
+    alone = candidate(state) is None
+    if (alone or leaving.checkpointed) and not may_stop(state, leaving):
+        state.why = "shutting down: pausing the poolers"
+    elif alone:
         state.why = "shutting down: no standby can take over, stopping PostgreSQL"
         request(state, Stop(immediate=False), preempt=True)
     else:
@@ -154,6 +161,11 @@ def _candidate_rank(state: State, record: Record, able: list[Record]) -> tuple[i
 
 def _wal_end(record: Record) -> int:
     return record.position.lsn if record.position is not None else 0
+
+
+def may_stop(state: State, operation: Shutdown) -> bool:
+    """Whether the poolers are paused, or their clients cannot use this server anyway."""
+    return isinstance(state.pg, Stop) or not serving(state) or ensure_paused(state, operation)
 
 
 def stop_to_hand_over(state: State, operation: Shutdown, doing: str) -> None:
@@ -258,7 +270,12 @@ def begin_switchover(state: State, asked: Switchover) -> None:
         state.announce("refused", f"switchover: {refusal}")
         _note_end(state, refusal)
         return
-    state.switchover = SwitchingOver(state.now, request=asked, first_replayed=replay_lsns(state))
+    state.switchover = SwitchingOver(
+        state.now,
+        ends_sessions=asked.ends_sessions,
+        request=asked,
+        first_replayed=replay_lsns(state),
+    )
     # Before the primary stops, a write shows whether the DCS would take the handover.
     state.put_at = float("-inf")
     to = asked.candidate or "the best standby"
@@ -274,7 +291,7 @@ def plan_switchover(state: State, switchover: SwitchingOver) -> bool:
         return end_switchover(state, "an election has started")
     stopping = isinstance(state.pg, Stop)
     serves = state.postgres.state is PgState.PRIMARY and not stopping
-    if serves and (why := why_dcs_unavailable(state)):
+    if serves and (why := why_dcs_unavailable(state) or pause_refusal(state, switchover)):
         return end_switchover(state, why)
     joins = not switchover.holding and _has_to_join(state, register, asked.candidate)
     match state.postgres.state:
@@ -299,8 +316,9 @@ def plan_switchover(state: State, switchover: SwitchingOver) -> bool:
 
 
 def _stop_when_ready(state: State, switchover: SwitchingOver, name: str) -> bool:
-    """Stop the primary once its candidate and its checkpoint are recent; False if cancelled."""
-    if state.pg != Checkpoint() and not switchover.holding:
+    """Stop the primary once its candidate and its checkpoint are recent, and the poolers are
+    paused; False if cancelled."""
+    if state.pg != Checkpoint() and not switchover.holding and not is_pausing(state, switchover):
         if lag := lag_to_wait_for(state, switchover, name):
             behind = f"{lag >> 20} MB of WAL"
             if is_overdue(state, switchover):
@@ -311,6 +329,10 @@ def _stop_when_ready(state: State, switchover: SwitchingOver, name: str) -> bool
             switchover.checkpointed, switchover.checkpoints = False, 0
             return True
         plan_checkpoint(state, switchover)
+    if switchover.checkpointed and not may_stop(state, switchover):
+        plan_primary(state)
+        state.why = "switchover: pausing the poolers"
+        return True
     stop_to_hand_over(state, switchover, "switchover")
     return True
 

@@ -1,0 +1,143 @@
+"""Pauses the connection poolers before a planned shutdown of the primary.
+
+Each pooler's watcher reports to all agents. The primary requests a pause in its heartbeats, and
+stops once every pooler has answered that no transaction runs. A watcher resumes its pooler when
+nobody requests a pause and a primary serves, or else at its own deadline. Nothing is stored, and no
+commit's safety depends on any of this.
+"""
+
+from pgregent.core.running_operations import Leaving, Pause, Shutdown
+from pgregent.core.state import State
+from pgregent.core.types import PauseRequest, PoolerReport
+
+REPORT_EVERY = 1.0
+SILENT_AFTER = 2.5
+FORGET_AFTER = 60.0
+"""Seconds between a watcher's reports; without one, until it is missed; and until it is no longer
+waited for."""
+SILENT_WAIT = 5.0
+"""Seconds that an operation waits for a missing watcher."""
+DRAIN_LIMIT = 2.0
+"""Seconds for which one attempt holds up clients while it waits for running transactions."""
+ABANDONED_AFTER = DRAIN_LIMIT + 0.5
+"""Seconds after which an attempt is over even if its operation has not looked at it."""
+RETRY_AFTER = 1.0
+MAX_ATTEMPTS = 3
+
+
+def handle_pooler_report(state: State, report: PoolerReport) -> None:
+    """Store a watcher's report."""
+    if report.name not in state.poolers and state.is_primary:
+        state.announce("pooler", f"pooler {report.name} will be paused for planned changes")
+    state.poolers[report.name] = report, state.now
+
+
+def forget_silent_poolers(state: State) -> None:
+    """Forget the poolers whose watchers are gone, so that they do not block maintenance."""
+    for name, (_, at) in list(state.poolers.items()):
+        if state.now - at > FORGET_AFTER:
+            del state.poolers[name]
+            if state.is_primary:
+                why = f"its watcher has not reported for {FORGET_AFTER:.0f} s"
+                state.announce("pooler", f"pooler {name} will no longer be paused: {why}")
+
+
+def pause_request(state: State) -> PauseRequest | None:
+    """What this member's heartbeat asks of the poolers."""
+    for operation in state.shutdowns:
+        if is_pausing(state, operation):
+            return PauseRequest(operation.pause.number, operation.pause_limit)
+    return None
+
+
+def is_pausing(state: State, operation: Shutdown) -> bool:
+    """Whether the poolers are asked to hold up their clients for this operation."""
+    pause = operation.pause
+    return pause.number > 0 and (pause.complete or state.now - pause.began_at < ABANDONED_AFTER)
+
+
+def pause_refusal(state: State, operation: Shutdown) -> str:
+    """Why the poolers could not be paused; empty until `ensure_paused` has given up."""
+    return "" if _cannot_be_refused(operation) else operation.pause.refusal
+
+
+def ensure_paused(state: State, operation: Shutdown) -> bool:
+    """Do the next step of pausing all poolers. True from the moment that PostgreSQL may be stopped:
+    all are drained, or the operation goes ahead regardless and has announced that."""
+    pause = operation.pause
+    pause.since = min(pause.since, state.now)
+    if pause.complete or pause_refusal(state, operation):
+        return pause.complete
+    if pause.number:
+        _check_attempt(state, operation, pause)
+    elif not _known_poolers(state):
+        pause.complete = True
+    elif state.now >= pause.retry_at:
+        _begin_attempt(state, operation, pause)
+    return pause.complete
+
+
+def _cannot_be_refused(operation: Shutdown) -> bool:
+    return operation.ends_sessions or isinstance(operation, Leaving)
+
+
+def _known_poolers(state: State) -> list[str]:
+    """The poolers that any member knows: this agent may have just started."""
+    records = (state.recent_record(name) for name in state.peers)
+    return sorted({*state.poolers, *(name for r in records if r for name in r.poolers or ())})
+
+
+def _recent_report(state: State, name: str) -> PoolerReport | None:
+    report, at = state.poolers.get(name, (None, float("-inf")))
+    return report if state.now - at <= SILENT_AFTER else None
+
+
+def _begin_attempt(state: State, operation: Shutdown, pause: Pause) -> None:
+    """Request the pause. No client is held up while a watcher is missing."""
+    known = [name for name in _known_poolers(state) if name not in pause.skipped]
+    if silent := [name for name in known if _recent_report(state, name) is None]:
+        if state.now - pause.since < SILENT_WAIT:
+            return
+        why = f"the watcher of pooler {', '.join(silent)} does not report to {state.me.name}"
+        if not _cannot_be_refused(operation):
+            pause.refusal = (
+                f"{why}: start it, or use --terminate; a pooler is forgotten {FORGET_AFTER:.0f} s "
+                "after its last report"
+            )
+            return
+        pause.skipped += tuple(silent)
+        state.announce("pooler", f"going ahead although transactions may fail: {why}")
+    # Heartbeat numbers never repeat, so no answer to an earlier request counts for this one.
+    pause.number, pause.began_at, pause.attempts = state.beat + 1, state.now, pause.attempts + 1
+
+
+def _check_attempt(state: State, operation: Shutdown, pause: Pause) -> None:
+    """Complete the pause, or end the attempt once it has taken too long."""
+    names = [name for name in _known_poolers(state) if name not in pause.skipped]
+    why = "; ".join(filter(None, (_obstacle(state, pause, name) for name in names)))
+    if not is_pausing(state, operation):
+        pause.number = 0
+    elif not why:
+        pause.complete = True
+        if names:
+            state.announce("pooler", f"paused pooler {', '.join(names)}")
+    elif state.now - pause.began_at >= DRAIN_LIMIT:
+        last = pause.attempts >= MAX_ATTEMPTS or operation.ends_sessions
+        if last and _cannot_be_refused(operation):
+            pause.complete = True
+            state.announce("pooler", f"going ahead, which ends the remaining sessions: {why}")
+            return
+        pause.number, pause.retry_at = 0, state.now + RETRY_AFTER
+        if last:
+            pause.refusal = f"{why}: try again later, or use --terminate to end such sessions"
+        else:
+            state.announce("pooler", f"resuming the poolers before another attempt: {why}")
+
+
+def _obstacle(state: State, pause: Pause, name: str) -> str:
+    """Why this pooler does not count as drained; empty if it does."""
+    report = _recent_report(state, name)
+    if report is not None and report.drained == pause.number:
+        return ""
+    obstacle = report.obstacle if report is not None else ""
+    return f"pooler {name} could not be paused: {obstacle or 'its watcher has not answered'}"
