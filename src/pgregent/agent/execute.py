@@ -13,20 +13,30 @@ from pgregent.core.effects import (
     Checkpoint,
     Clone,
     CompleteWal,
+    ConcludeUpgrade,
+    CopyUpgrade,
     Deadline,
+    DrainConsumers,
     Follow,
     Initdb,
+    InstallUpgrade,
     PostgresEffect,
     PrepareClone,
+    PrepareUpgrade,
     Probe,
     Promote,
     ReadWalEnd,
+    RemoveOldVersion,
+    RevertUpgrade,
     Rewind,
+    RunUpgrade,
     Seal,
     Slots,
     Start,
     Stop,
     Suspend,
+    UpgradeEffect,
+    UpgradeStep,
 )
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import (
@@ -35,10 +45,13 @@ from pgregent.core.events import (
     Done,
     Event,
     Failed,
+    Installed,
     Probed,
     Promoted,
     Sealed,
     SuspendConfirmed,
+    Upgraded,
+    UpgradeEnded,
 )
 from pgregent.core.synchronous_standbys import placeholder_names, synchronous_standby_names
 from pgregent.core.types import Incarnation, Record, SyncSet
@@ -54,8 +67,8 @@ _NEEDS_NO_OBSERVATION = (Seal, CatchUp, CompleteWal, Follow, Promote, ApplySyncS
 
 
 class Executor:
-    """Runs one PostgreSQL effect, one barrier and one base backup at a time, side by side. A new
-    effect cancels an unfinished one of its kind."""
+    """Runs one PostgreSQL effect, one barrier, one base backup and one step of an upgrade at a
+    time, side by side. A new effect cancels an unfinished one of its kind."""
 
     def __init__(
         self,
@@ -71,11 +84,19 @@ class Executor:
         self._records = records
         self._me = me
         self._latest: dict[type | None, asyncio.Task[None]] = {}
-        """The latest barrier, the latest base backup, and (None) the latest PostgreSQL effect."""
+        """The latest effect of each kind; None stands for the PostgreSQL effects."""
         self._others: set[asyncio.Task[None]] = set()
 
     def start(
-        self, effect: PostgresEffect | Barrier | PrepareClone | Slots | Deadline | Suspend | Probe
+        self,
+        effect: PostgresEffect
+        | Barrier
+        | PrepareClone
+        | UpgradeEffect
+        | Slots
+        | Deadline
+        | Suspend
+        | Probe,
     ) -> None:
         """Start an effect. If Slots, Deadline or Suspend fails, the core requests it again."""
         match effect:
@@ -87,11 +108,16 @@ class Executor:
                 spawn(self._others, self._suspend(effect))
             case Probe():
                 spawn(self._others, self._probe(effect))
+            case UpgradeStep() | RevertUpgrade():
+                self._replace(UpgradeStep, self._run_upgrade_step(effect))
             case _:
                 kind = type(effect) if isinstance(effect, Barrier | PrepareClone) else None
-                if kind in self._latest:
-                    self._latest[kind].cancel()
-                self._latest[kind] = asyncio.create_task(self._run(effect))
+                self._replace(kind, self._run(effect))
+
+    def _replace(self, kind: type | None, work: Coroutine[None, None, None]) -> None:
+        if kind in self._latest:
+            self._latest[kind].cancel()
+        self._latest[kind] = asyncio.create_task(work)
 
     async def wait_until_idle(self, timeout: float) -> None:
         """Wait for up to `timeout` seconds until no PostgreSQL effect is in progress."""
@@ -181,6 +207,39 @@ class Executor:
                 return await server.catch_up(round_, names, self._upstream(source), until)
             case CompleteWal(round_, source, until):
                 return await server.complete_wal(round_, names, self._upstream(source), until)
+
+    async def _run_upgrade_step(self, effect: UpgradeEffect) -> None:
+        result, failure = None, ""
+        try:
+            result = await self._upgrade_step(effect)
+        except Exception as error:
+            if not isinstance(error, Refused | Unavailable):
+                log.exception("%s failed", type(effect).__name__)
+            failure = str(error) or repr(error)
+        observes = isinstance(effect, InstallUpgrade | RevertUpgrade)
+        postgres = await self._server.observe() if observes else None
+        self._post(UpgradeEnded(effect, failure, result, postgres))
+
+    async def _upgrade_step(self, effect: UpgradeEffect) -> Upgraded | Installed | None:
+        steps = self._server.upgrade
+        match effect:
+            case PrepareUpgrade(upgrade):
+                await steps.prepare(upgrade)
+            case DrainConsumers():
+                await steps.drain()
+            case RunUpgrade(upgrade):
+                return await steps.run(upgrade)
+            case CopyUpgrade(upgrade, source):
+                await steps.copy(upgrade, self._upstream(source))
+            case InstallUpgrade(upgrade, keep):
+                return Installed(await steps.install(upgrade, keep))
+            case ConcludeUpgrade():
+                await steps.conclude()
+            case RemoveOldVersion():
+                await steps.remove_old()
+            case RevertUpgrade():
+                await steps.revert()
+        return None
 
     def _primary(self) -> Upstream | None:
         """Return the serving member with the highest term: dead primaries' records remain."""

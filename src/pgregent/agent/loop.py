@@ -416,6 +416,12 @@ class Agent:
 
     def _is_stable(self) -> bool:
         state, register = self.state, self.state.register
+        if (
+            register is not None
+            and (upgrade := register.pending_upgrade)
+            and upgrade.checkpoint_lsn
+        ):
+            return True  # Nothing changes while pg_upgrade runs, which needs the CPUs.
         if state.is_primary and register is not None and register.rules:
             received = (state.peer(m.name).heard_at for m in register.sync_set.members)
             silent = any(self._clock.now() - at > SILENT_AFTER for at in received)

@@ -12,8 +12,9 @@ import uvloop
 from pgregent.adapters.clock import BoottimeClock
 from pgregent.adapters.postgres import tablespaces
 from pgregent.adapters.postgres.preflight import check_configuration
-from pgregent.adapters.postgres.process import installation
+from pgregent.adapters.postgres.process import upgraded_bin_dir
 from pgregent.adapters.postgres.process.guard_client import is_guard_running
+from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.agent.dynamic_config import DynamicConfig
 from pgregent.agent.log import configure_log
 from pgregent.agent.open_dcs import keys, open_dcs
@@ -29,6 +30,7 @@ from pgregent.agent.settings import (
 from pgregent.agent.start_checks import check_dcs, check_server, drop_unknown_parameters
 from pgregent.agent.state_file import StateFile
 from pgregent.agent.wiring import serve
+from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded
 from pgregent.config.lockfile import hold_lock
 from pgregent.config.schema import AgentConfig
@@ -52,13 +54,12 @@ def run_agent(loaded: Loaded, load_config: Callable[[], Loaded]) -> int:
     if watchdog_problem := watchdog_error(config):
         log.error("%s", watchdog_problem)
     _raise_file_limit()
-    bin_dir = installation.find_bin_dir(
-        config.postgresql.bin_dir, data_dir=config.postgresql.data_dir
-    )
+    bin_dir = upgraded_bin_dir.find(config.postgresql.bin_dir, config.postgresql.data_dir)
     state_dir = config.postgresql.data_dir.with_name(f"{config.postgresql.data_dir.name}.pgregent")
     make_dir(state_dir)
     with ExitStack() as locks:
         locks.callback(hold_lock(state_dir / "agent.lock").release)
+        upgraded_bin_dir.forget_if_superseded(config.postgresql.bin_dir, config.postgresql.data_dir)
         folder = config.postgresql.config_dir
         if folder is not None and os.access(folder, os.W_OK | os.X_OK):
             # Two members with one config_dir would overwrite each other's configuration files.
@@ -81,6 +82,13 @@ def _raise_file_limit() -> None:
 async def _run(
     config: AgentConfig, state_dir: Path, bin_dir: Path, load_config: Callable[[], Loaded]
 ) -> None:
+    def in_use(dynamic: Dcs) -> ServerConfig:
+        """Return the server's settings with the programs that an upgrade may have chosen since."""
+        chosen = upgraded_bin_dir.read(config.postgresql.data_dir)
+        return build_server_config(
+            config, dynamic, Path(chosen.bin_dir) if chosen else bin_dir, None
+        )
+
     store = StateFile(state_dir)
     durable = store.load(config.name)
     dcs = await open_dcs(config, config.name, skip_dns=is_guard_running(state_dir))
@@ -93,10 +101,7 @@ async def _run(
             f"{config.namespace}/{config.scope}/config",
             state_dir,
             initial_dynamic_config(config) if known is None else config.bootstrap.dcs,
-            lambda dynamic: check_configuration(
-                build_server_config(config, dynamic, bin_dir, None),
-                build_server_config(config, dynamic_config.current, bin_dir, None),
-            ),
+            lambda dynamic: check_configuration(in_use(dynamic), in_use(dynamic_config.current)),
         )
         dynamic = await dynamic_config.load(log.warning)
         adopted = known is not None and is_untouched(known) and known.primary.name == config.name

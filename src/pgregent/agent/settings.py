@@ -52,6 +52,7 @@ def build_server_config(
         name=config.name,
         data_dir=postgresql.data_dir,
         bin_dir=bin_dir,
+        configured_bin_dir=postgresql.bin_dir,
         log_file=postgresql.log_file,
         listen_host=postgresql.listen.host,
         port=postgresql.listen.port,

@@ -24,6 +24,7 @@ from pgregent.config.schema import AgentConfig
 from pgregent.core.codec import Keys, decode
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import Durable, Register, Stage
+from pgregent.core.upgrade.member import has_unsettled_files
 from pgregent.ports import dcs as port
 
 log = logging.getLogger("pgregent")
@@ -78,6 +79,8 @@ async def check_server(
 ) -> None:
     """Check PostgreSQL's configuration and data directory. Raises Refused and Unavailable."""
     check_parameters(config.parameters)
+    if has_unsettled_files(durable):
+        return  # The agent has to complete or undo the upgrade before the files make sense.
     await check_files(config)
     if not guarded:
         await _check_start(config, dynamic, is_new=dcs.known is None)

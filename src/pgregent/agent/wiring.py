@@ -36,6 +36,7 @@ from pgregent.api.node import Node
 from pgregent.api.restart import RestartService
 from pgregent.api.signed.config import SignedConfig
 from pgregent.api.signed.operations import SignedOperations
+from pgregent.api.signed.upgrade import BundleClient, SignedUpgrade
 from pgregent.api.signed.wal import WalClient
 from pgregent.api.switchover import SwitchoverService
 from pgregent.api.tls import client_context, server_context
@@ -72,6 +73,7 @@ async def serve(
     tls = client_context(config.restapi, config.ctl)
     server = LocalServer(server_config, events.set_aside, config.pgregent.lease)
     server.on_address, server.fetch_wal = on_address, WalClient(key, tls).fetch
+    server.upgrade.fetch = BundleClient(key, tls).fetch
     agent = Agent(
         state,
         store=store,
@@ -92,7 +94,14 @@ async def serve(
         guard, postmaster = server.processes()
         return {"agent": os.getpid(), "guard": guard, "postmaster": postmaster}
 
-    node = Node(state, config.scope, clock.now, server.version, lambda: server.slots.kept)
+    node = Node(
+        state,
+        config.scope,
+        clock.now,
+        server.version,
+        lambda: server.slots.kept,
+        lambda: server.upgrade.step,
+    )
     access = build_access(config, agent, key, [host for host, _ in configured_peers.values()])
     port_tls = server_context(config.restapi)
     applier = ConfigApplier(node, access, key, port_tls, tls)
@@ -109,8 +118,7 @@ async def serve(
         post=agent.post,
         announce=events.announce,
     )
-    forward = SignedClient(key, tls)
-    restarts = RestartService(node, agent.post)
+    forward, restarts = SignedClient(key, tls), RestartService(node, agent.post)
     switchovers = SwitchoverService(state, agent.post, forward.switchover, failover)
     keeper = patroni_key_writer(dcs, keys(config), node)
     site = Site(node, Events(node, events.recent, tls), forward)
@@ -118,6 +126,7 @@ async def serve(
         SignedOperations(node, key, agent.post, restarts, switchovers),
         SignedConfig(key, dynamic_config, reload.reload_file, reload.wait_for_pending_restart),
         site,
+        SignedUpgrade(node, key, server, agent.post),
         tls=tls,
         processes=processes,
         reload=reload.request,

@@ -10,6 +10,7 @@ from pgregent.api.signed import wal
 from pgregent.api.signed.config import SignedConfig
 from pgregent.api.signed.drill import Drill
 from pgregent.api.signed.operations import SignedOperations
+from pgregent.api.signed.upgrade import SignedUpgrade
 from pgregent.api.ui.site import Site
 
 
@@ -17,6 +18,7 @@ def routes(
     operations: SignedOperations,
     config: SignedConfig,
     site: Site,
+    upgrade: SignedUpgrade,
     *,
     tls: ssl.SSLContext | None,
     processes: status.Processes,
@@ -36,6 +38,7 @@ def routes(
         *operations.routes(),
         *config.routes(),
         *wal.routes(key, read_wal),
+        *upgrade.routes(),
         *site.routes(),
         *Drill(node, key, processes).routes(),
     ]

@@ -32,6 +32,8 @@ class Node:
     clock: Callable[[], float]
     server_version: Callable[[], int | None] = lambda: None
     slots: Callable[[], KeptSlots] = KeptSlots
+    upgrade_step: Callable[[], str] = str
+    """Returns what the running step of a major upgrade has last done."""
     synchronous_mode: str = "off"
     maximum_lag: int = 1048576
     ttl: float = 30.0

@@ -11,10 +11,10 @@ from pgregent.api.node import Node, format_lsn, is_silent
 from pgregent.api.server import read_routes
 from pgregent.core import explain
 from pgregent.core.codec import plain
-from pgregent.core.effects import Clone
+from pgregent.core.effects import Clone, RemoveOldVersion
 from pgregent.core.heartbeat import record_of, serving
 from pgregent.core.state import State
-from pgregent.core.types import PgState, Record, Register
+from pgregent.core.types import CANCELLED, PgState, Record, Register
 
 VERSION = 1
 
@@ -87,7 +87,29 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "scheduled_restart": restart.document if restart is not None else None,
         "scheduled_switchover": switchover.document if switchover is not None else None,
         "schedules": node.schedules,
+        "candidates": explain.failover_candidates(state, own, frozenset()),
+        "upgrade": _upgrade(node),
         "processes": dict(processes()),
+    }
+
+
+def _upgrade(node: Node) -> dict[str, Any] | None:
+    """Return the last major upgrade, and this member's part in it."""
+    register, own = node.state.register, node.state.upgrade_work
+    if register is None or (upgrade := register.upgrade) is None:
+        return None
+    pending = register.pending_upgrade is not None
+    cancelled = not pending and register.committed_upgrade is None
+    return {
+        "id": upgrade.id,
+        "phase": CANCELLED if cancelled else upgrade.phase,
+        "pending": pending,
+        "major": upgrade.major,
+        "members": [member.name for member in upgrade.members],
+        "why": upgrade.why or ("the primary has failed, or the DCS lost data" if cancelled else ""),
+        "step": node.upgrade_step(),
+        "failure": own.failure if isinstance(own.failed, RemoveOldVersion) else "",
+        "old_removed": own.removed == upgrade.id,
     }
 
 

@@ -29,6 +29,7 @@ COMMANDS = {
     "promote-cluster": "standby_cluster:promote_cluster",
     "demote-cluster": "standby_cluster:demote_cluster",
     "restart": "restart",
+    "upgrade": "upgrade.command",
     "reinit": "reinit",
     "remove": "remove",
     "pause": "pause:pause",

@@ -107,10 +107,13 @@ def handle_member_put(state: State, failure: str) -> None:
 
 
 def is_foreign_register(known: Register | None, shown: Register) -> bool:
-    """Whether `shown` is the register of another cluster than `known`."""
-    if known is None or not known.system_id:
+    """Whether `shown` is the register of another cluster than `known`. A major upgrade changes the
+    system identifier, but not the cluster."""
+    if known is None or not known.system_id or shown.system_id in ("", known.system_id):
         return False
-    return shown.system_id not in ("", known.system_id)
+    older, newer = (known, shown) if known.seq < shown.seq else (shown, known)
+    upgrade = newer.committed_upgrade
+    return upgrade is None or upgrade.old_system_id != older.system_id
 
 
 def _note_register_lost(state: State, shown: int) -> None:

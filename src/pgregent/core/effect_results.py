@@ -160,6 +160,8 @@ def _note_stopped(state: State) -> None:
     state.allow_start(True)
     if state.restarting is not None:
         state.restarting.stopped, state.restarting.holding = True, False
+    if state.upgrading is not None and state.upgrading.holding:
+        state.upgrading.stopped = True
     _forget_server(state)
 
 

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from pgregent.core.types import Incarnation, Record, Register, SyncSet
+from pgregent.core.types import Incarnation, Record, Register, SyncSet, Upgrade
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,6 +176,62 @@ class Clone:
 
 
 @dataclass(frozen=True, slots=True)
+class UpgradeStep:
+    """A step of a major upgrade. It runs beside other effects, and only another step replaces it.
+    Answer: UpgradeEnded."""
+
+    upgrade: Upgrade
+
+
+@dataclass(frozen=True, slots=True)
+class PrepareUpgrade(UpgradeStep):
+    """Create the new version's empty cluster, next to the running primary's."""
+
+
+@dataclass(frozen=True, slots=True)
+class DrainConsumers(UpgradeStep):
+    """If there are logical slots, close the primary to clients until AdmitClients, and wait until
+    the consumers have confirmed its last commit."""
+
+
+@dataclass(frozen=True, slots=True)
+class RunUpgrade(UpgradeStep):
+    """Run pg_upgrade on the stopped primary, and offer the new catalogs to the standbys. The old
+    cluster cannot be started before RevertUpgrade. Result: Upgraded."""
+
+
+@dataclass(frozen=True, slots=True)
+class CopyUpgrade(UpgradeStep):
+    """Build the new cluster from the catalogs of `source` and this running standby's own files."""
+
+    source: Incarnation
+
+
+@dataclass(frozen=True, slots=True)
+class InstallUpgrade(UpgradeStep):
+    """Change to the new version's programs. `keep`: the new cluster becomes the data directory;
+    otherwise it is removed. The server is stopped. Result: Installed."""
+
+    keep: bool
+
+
+@dataclass(frozen=True, slots=True)
+class ConcludeUpgrade(UpgradeStep):
+    """On the running primary, gather statistics, and prepare the archive for the new version."""
+
+
+@dataclass(frozen=True, slots=True)
+class RemoveOldVersion(UpgradeStep):
+    """Remove the old cluster's directories."""
+
+
+@dataclass(frozen=True, slots=True)
+class RevertUpgrade:
+    """Stop the programs of a cancelled upgrade, remove its files, and make the old cluster usable.
+    Runs like an UpgradeStep."""
+
+
+@dataclass(frozen=True, slots=True)
 class Slots:
     """On a primary, keep physical slots for `members`, and drop those of others. On a standby, keep
     those of `downstreams`, and drop the slots left from its time as a primary."""
@@ -275,8 +331,19 @@ PostgresEffect = (
     | Rewind
     | Clone
 )
+UpgradeEffect = (
+    PrepareUpgrade
+    | DrainConsumers
+    | RunUpgrade
+    | CopyUpgrade
+    | InstallUpgrade
+    | ConcludeUpgrade
+    | RemoveOldVersion
+    | RevertUpgrade
+)
 Effect = (
     WriteRegister
+    | UpgradeEffect
     | PostgresEffect
     | PrepareClone
     | Barrier

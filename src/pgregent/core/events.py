@@ -2,7 +2,14 @@
 
 from dataclasses import dataclass
 
-from pgregent.core.effects import Barrier, PostgresEffect, PrepareClone, Suspend, WriteRegister
+from pgregent.core.effects import (
+    Barrier,
+    PostgresEffect,
+    PrepareClone,
+    Suspend,
+    UpgradeEffect,
+    WriteRegister,
+)
 from pgregent.core.types import PoolerReport, Position, Postgres, Record, Register
 
 
@@ -158,6 +165,57 @@ class Failed:
 
 
 @dataclass(frozen=True, slots=True)
+class Upgraded:
+    """Result of RunUpgrade: the new cluster's system identifier and shutdown checkpoint."""
+
+    system_id: str
+    checkpoint_lsn: int
+
+
+@dataclass(frozen=True, slots=True)
+class Installed:
+    """Result of InstallUpgrade. Not `usable`: the data directory is still the old cluster's."""
+
+    usable: bool
+
+
+@dataclass(frozen=True, slots=True)
+class UpgradeEnded:
+    """A step of an upgrade was done, unless there is a `failure`. After a step that may have
+    changed the data directory, `postgres` is a fresh observation."""
+
+    effect: UpgradeEffect
+    failure: str = ""
+    result: Upgraded | Installed | None = None
+    postgres: Postgres | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class StartUpgrade:
+    """The operator wants a major upgrade of the cluster whose register has this `seq`."""
+
+    seq: int
+    bin_dir: str
+    major: int
+    ends_sessions: bool = False
+    """See Switchover."""
+
+
+@dataclass(frozen=True, slots=True)
+class AbortUpgrade:
+    """The operator wants this upgrade cancelled, unless it is committed."""
+
+    id: int
+
+
+@dataclass(frozen=True, slots=True)
+class FinishUpgrade:
+    """The operator wants the old cluster's directories removed."""
+
+    id: int
+
+
+@dataclass(frozen=True, slots=True)
 class Leave:
     """Shut this member down. `cluster`: all members stop, so there is no switchover."""
 
@@ -224,8 +282,23 @@ class Remove:
     beat: int
 
 
+Request = (
+    Leave
+    | RestartAgent
+    | Switchover
+    | Restart
+    | Reinitialize
+    | RestoreDcs
+    | AcceptLoss
+    | Remove
+    | StartUpgrade
+    | AbortUpgrade
+    | FinishUpgrade
+)
+"""What an operator can ask for."""
 Event = (
-    Tick
+    Request
+    | Tick
     | RegisterRead
     | DcsFailed
     | MemberPut
@@ -240,12 +313,5 @@ Event = (
     | PostgresExited
     | Done
     | Failed
-    | Leave
-    | RestartAgent
-    | Switchover
-    | Restart
-    | Reinitialize
-    | RestoreDcs
-    | AcceptLoss
-    | Remove
+    | UpgradeEnded
 )

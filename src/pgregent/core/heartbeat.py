@@ -121,6 +121,7 @@ def record_of(state: State) -> Record:
         suspended=has_short_lease_expired(state),
         poolers=tuple(sorted(state.poolers)),
         pause=pause_request(state),
+        upgrade=state.upgrade_work.report,
     )
 
 
@@ -141,7 +142,8 @@ def _reported_wal_ends(state: State) -> dict[str, Position]:
 def _starts_after_planned_stop(state: State) -> bool:
     """Whether the standbys should wait for this primary's restart: not while it awaits the DCS."""
     begins = state.dcs_ok or isinstance(state.pg, Start)
-    return state.restart_is_starting and state.is_primary and begins
+    upgrades = state.upgrading is not None and state.upgrading.holding
+    return upgrades or (state.restart_is_starting and state.is_primary and begins)
 
 
 def _restarts_in(state: State) -> int:
@@ -291,6 +293,7 @@ def _has_changed(state: State, last: Record, serves: bool) -> bool:
         or last.incarnation != state.me
         or last.down != state.down
         or last.pause != pause_request(state)
+        or last.upgrade != state.upgrade_work.report
         or last.leaving != state.is_withdrawing
         or last.dcs_lost != state.register_lost
         or last.eligible != is_eligible(state)

@@ -75,5 +75,6 @@ def next_tick(state: State) -> float:
         return beat if state.is_primary else beat + STANDBY_SLACK
     register = state.register
     waits = register is not None and not _has_primary(state, register)
+    waits = waits and not (register and register.pending_upgrade)
     lately = state.now - max(state.served_at, state.started_at) < FAILOVER_LIMIT
     return min(beat, state.now + (FAILOVER_TICK if waits and lately else TICK))

@@ -50,7 +50,7 @@ from pgregent.core.synchronous_standbys import (
     with_old_sets_dropped,
     with_set_appended,
 )
-from pgregent.core.types import Incarnation, PgState, Position, Register, Stage, SyncSet
+from pgregent.core.types import ANALYZING, Incarnation, PgState, Position, Register, Stage, SyncSet
 from pgregent.core.wal_high_water import reset_if_wal_lost
 
 FAILOVER_WAIT = 3.0
@@ -236,7 +236,8 @@ def _open(state: State, register: Register) -> None:
     state.has_served, state.fenced_on = True, -1
     outage = max(0.0, state.now - state.served_at) if state.served_at > 0 else 0.0
     why = f"accepting writes as the primary of term {register.term}"
-    if state.restarted:
+    upgrade = register.committed_upgrade
+    if state.restarted and not (upgrade is not None and upgrade.phase == ANALYZING):
         why = "restarted as the primary, because no standby had taken over"
     state.why = f"primary of term {register.term}; {register.sync_set.effect}"
     if state.started_server:

@@ -2,7 +2,9 @@
 
 from dataclasses import dataclass, field
 
-from pgregent.core.events import AcceptLoss, Switchover
+from pgregent.core.effects import UpgradeEffect
+from pgregent.core.events import AcceptLoss, Switchover, Upgraded
+from pgregent.core.types import SyncSet, Upgrade, UpgradeReport
 
 
 @dataclass(slots=True)
@@ -62,6 +64,38 @@ class Restarting(Shutdown):
     """PostgreSQL is stopped and started again."""
 
     stopped: bool = False
+
+
+@dataclass(slots=True, kw_only=True)
+class Upgrading(Shutdown):
+    """This primary leads a major upgrade. `upgrade` and `standbys` are as at its beginning."""
+
+    upgrade: Upgrade
+    standbys: SyncSet
+    prepared: bool = False
+    drained: bool = False
+    stopped: bool = False
+    result: Upgraded | None = None
+    upgraded_at: float = 0.0
+    failure: str = ""
+    """Why the upgrade has to be cancelled."""
+
+
+@dataclass(slots=True)
+class UpgradeWork:
+    """The steps of a major upgrade on any member."""
+
+    effect: UpgradeEffect | None = None
+    """The step in progress."""
+    failed: UpgradeEffect | None = None
+    failure: str = ""
+    failed_at: float = 0.0
+    failures: int = 0
+    """The last step if it has failed; why, when, and how often in succession."""
+    report: UpgradeReport | None = None
+    concluded: int = 0
+    removed: int = 0
+    """The upgrades (ids) for which this agent has done ConcludeUpgrade and RemoveOldVersion."""
 
 
 @dataclass(slots=True)

@@ -30,6 +30,7 @@ from pgregent.core.requests import address, new_incarnation, request, restart_if
 from pgregent.core.slots import maintain_slots
 from pgregent.core.state import State
 from pgregent.core.types import NEEDS_CLONE, Incarnation, PgState, Register, Stage
+from pgregent.core.upgrade.member import is_as_upgraded
 from pgregent.core.upstream import (
     NO_UPSTREAM,
     REMOTE,
@@ -194,7 +195,7 @@ def reclone_if_promoted_manually(state: State, register: Register) -> None:
     if postgres.state is PgState.PRIMARY and postgres.position is not None:
         timeline = postgres.position.timeline
     elif postgres.state is PgState.STOPPED and postgres.was_primary:
-        timeline = postgres.disk_timeline
+        timeline = 0 if is_as_upgraded(state, register) else postgres.disk_timeline
     own = {durable.promoting, durable.promoted}
     own |= {t.term for t in register.terms if t.writer == state.me}
     if timeline and timeline not in own and durable.stage is Stage.NONE:
@@ -348,7 +349,8 @@ def can_be_spared(state: State, register: Register) -> bool:
 
 
 def _start(state: State, register: Register) -> None:
-    unknown = state.postgres.disk_timeline == 0 and not state.reinitializing
+    replaced = state.reinitializing or state.durable.stage is Stage.CLONE
+    unknown = state.postgres.disk_timeline == 0 and not replaced
     if state.pg is not None or unknown:
         state.why = state.why if state.pg else "checking the data directory (pg_controldata)"
         return
@@ -386,6 +388,8 @@ def _wait_for_primary(state: State, register: Register) -> bool:
     is started without an upstream: the operator can accept a loss only where PostgreSQL runs."""
     name = register.primary.name
     opens = state.now - state.register_seen_at < NEW_PRIMARY_WAIT
+    # After an upgrade, the primary opens only once a standby has started.
+    opens = opens and not is_as_upgraded(state, register)
     # The register's last change is the one that lets the new primary open.
     reconnect = state.postgres.was_primary and state.now - state.seq_seen_at < RECONNECT_TIME
     if name == state.me.name:

@@ -19,6 +19,8 @@ from pgregent.core.running_operations import (
     Restarting,
     Shutdown,
     SwitchingOver,
+    UpgradeWork,
+    Upgrading,
 )
 from pgregent.core.types import (
     Durable,
@@ -348,6 +350,8 @@ class State:
     restarting: Restarting | None = None
     demoting: Shutdown | None = None
     """This primary shuts down to become the leader of a standby cluster."""
+    upgrading: Upgrading | None = None
+    upgrade_work: UpgradeWork = field(default_factory=UpgradeWork)
     reinitializing: Reinitializing | None = None
     accepted_loss: AcceptingLoss | None = None
     switchovers_ended: int = 0
@@ -450,7 +454,8 @@ class State:
     @property
     def shutdowns(self) -> list[Shutdown]:
         """The running operations that shut PostgreSQL down."""
-        return [op for op in (self.leaving, self.switchover, self.restarting, self.demoting) if op]
+        running = (self.leaving, self.switchover, self.restarting, self.demoting, self.upgrading)
+        return [operation for operation in running if operation]
 
     @property
     def holding(self) -> bool:

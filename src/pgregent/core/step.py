@@ -30,6 +30,7 @@ from pgregent.core.effects import (
     Stop,
 )
 from pgregent.core.events import (
+    AbortUpgrade,
     AcceptLoss,
     CasAnswer,
     DcsFailed,
@@ -37,6 +38,7 @@ from pgregent.core.events import (
     Done,
     Event,
     Failed,
+    FinishUpgrade,
     Leave,
     MemberPut,
     Observed,
@@ -48,12 +50,15 @@ from pgregent.core.events import (
     RegisterRead,
     Reinitialize,
     Remove,
+    Request,
     Restart,
     RestartAgent,
     RestoreDcs,
+    StartUpgrade,
     SuspendConfirmed,
     Switchover,
     Tick,
+    UpgradeEnded,
 )
 from pgregent.core.heartbeat import publish
 from pgregent.core.lease import set_deadline
@@ -77,6 +82,9 @@ from pgregent.core.standby_cluster import STAYS_STOPPED, plan_demotion, plan_sta
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import check_standby_names, note_walsenders
 from pgregent.core.types import PgState, Postgres, Register, Stage
+from pgregent.core.upgrade.member import handle_upgrade_result
+from pgregent.core.upgrade.plan import plan_upgrade
+from pgregent.core.upgrade.primary import handle_upgrade_request
 
 FROZEN_AFTER = 0.5
 """Seconds without an event, after which this process was frozen: ticks come much more often."""
@@ -110,7 +118,9 @@ def _decide(state: State) -> None:
     forget_silent_poolers(state)
     if state.register_lost:
         plan_restore(state)
-    if state.leaving is not None:
+    if register is not None and plan_upgrade(state, register):
+        pass
+    elif state.leaving is not None:
         plan_leaving(state, state.leaving)
     elif state.has_foreign_data:
         state.why = (
@@ -181,8 +191,8 @@ def _apply_event(state: State, event: Event) -> None:
             handle_done(state, event)
         case Failed():
             handle_failed(state, event)
-        case RestartAgent():
-            state.agent_restart_since = min(state.agent_restart_since, state.now)
+        case UpgradeEnded():
+            handle_upgrade_result(state, event)
         case _:
             _apply_request(state, event)
 
@@ -199,11 +209,12 @@ def _apply_dcs_event(state: State, event: RegisterRead | DcsFailed | MemberPut |
             handle_cas_result(state, event)
 
 
-def _apply_request(
-    state: State,
-    event: Switchover | AcceptLoss | Remove | RestoreDcs | Leave | Restart | Reinitialize,
-) -> None:
+def _apply_request(state: State, event: Request) -> None:
     match event:
+        case RestartAgent():
+            state.agent_restart_since = min(state.agent_restart_since, state.now)
+        case StartUpgrade() | AbortUpgrade() | FinishUpgrade():
+            handle_upgrade_request(state, event)
         case Remove():
             begin_removal(state, event)
         case AcceptLoss():

@@ -289,6 +289,11 @@ def _streams_elsewhere(state: State, record: Record) -> bool:
     return current and record.streaming and record.upstream not in ("", state.me.name)
 
 
+def _starts_new_version(state: State, record: Record) -> bool:
+    """Whether the member is stopped only because a major upgrade has just been committed."""
+    return record.upgrade is not None and not state.server.opened
+
+
 def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
     missing = state.now - state.server.missing_since.setdefault(member, state.now)
     peer = state.peers.get(member.name)
@@ -301,7 +306,7 @@ def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
         return True
     if met and _silent(state, member) >= state.settings.standby_grace:
         return True
-    if met:
+    if met or (record is not None and _starts_new_version(state, record)):
         return missing >= state.settings.standby_grace
     if _reports_fault(state, member):
         # Its agent has noticed that later than this one would notice silence.

@@ -129,6 +129,44 @@ class Term(Stored):
     """Whether the writer may lack commits of its predecessor's (asynchronous replication)."""
 
 
+PREPARING, UPGRADING, CANCELLED = "preparing", "upgrading", "cancelled"
+ANALYZING, UPGRADED, FINISHED = "analyzing", "upgraded", "finished"
+"""The phases of an Upgrade: before its commit, and after it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Upgrade(Stored):
+    """The cluster's last major upgrade, to version `major` in `bin_dir`; see core/upgrade.
+
+    `id` is the seq of the register that began it, in term `from_term` and round `round`. `term` is
+    the new cluster's first timeline. `why` is the cause of a cancellation, or what failed after the
+    commit.
+    """
+
+    id: int
+    phase: str
+    bin_dir: str
+    major: int
+    term: int
+    from_term: int
+    round: int
+    old_system_id: str
+    checkpoint_lsn: int = 0
+    start_lsn: int = 0
+    """The old cluster's last checkpoint, and the new one's first."""
+    members: tuple[Incarnation, ...] = ()
+    """Those that had built the new cluster at the commit; the primary comes first."""
+    why: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class UpgradeReport:
+    """A standby has built the new cluster of upgrade `id`, unless there is a `failure`."""
+
+    id: int
+    failure: str = ""
+
+
 @dataclass(frozen=True, slots=True)
 class Register(Stored):
     """The DCS value that names the primary. `seq` grows by one with every successful CAS."""
@@ -152,6 +190,21 @@ class Register(Stored):
     that an older release has created keeps the names that its agents and its users know."""
     last_term: int = 0
     """In a standby cluster, the highest term that it used before its demotion; 0: none."""
+    upgrade: Upgrade | None = None
+
+    @property
+    def pending_upgrade(self) -> Upgrade | None:
+        """The upgrade that can still be committed or cancelled. Any election cancels it."""
+        upgrade = self.upgrade
+        if upgrade is None or upgrade.phase not in (PREPARING, UPGRADING):
+            return None
+        return upgrade if (upgrade.from_term, upgrade.round) == (self.term, self.round) else None
+
+    @property
+    def committed_upgrade(self) -> Upgrade | None:
+        """The last upgrade, if it has created this cluster."""
+        upgrade = self.upgrade
+        return upgrade if upgrade and upgrade.phase in (ANALYZING, UPGRADED, FINISHED) else None
 
     @property
     def sync_set(self) -> SyncSet:
@@ -227,6 +280,10 @@ class Durable(Stored):
     """The cascading upstream from which this standby may have WAL that is not verified yet."""
     relayed_in: int = 0
     """The term in which this standby was configured to stream from `relayed`."""
+    upgrade: int = 0
+    """The id of the upgrade whose files this member has yet to install or remove; 0: none."""
+    upgraded: int = 0
+    """The id of the last committed upgrade whose version this member has changed to."""
 
 
 class PgState(Enum):
@@ -488,6 +545,7 @@ class Record:
     poolers: tuple[str, ...] | None = None
     """The poolers whose watchers report to it; None: its release accepts no such reports."""
     pause: PauseRequest | None = None
+    upgrade: UpgradeReport | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Protocol
 
-from pgregent.core.events import Promoted, Sealed
-from pgregent.core.types import Postgres
+from pgregent.core.events import Promoted, Sealed, Upgraded
+from pgregent.core.types import Postgres, Upgrade
 
 FOLLOWED = "the other cluster"
 """The name of the Upstream that a standby cluster follows."""
@@ -90,8 +90,34 @@ class OnExit(Protocol):
     def __call__(self, why: str, *, data_at_fault: bool = ...) -> None: ...
 
 
+class Upgrades(Protocol):
+    """The steps of a major upgrade; core/effects.py describes them. Each first waits until the one
+    that it replaces has ended."""
+
+    async def prepare(self, upgrade: Upgrade) -> None: ...
+
+    async def drain(self) -> None: ...
+
+    async def run(self, upgrade: Upgrade) -> Upgraded: ...
+
+    async def copy(self, upgrade: Upgrade, source: Upstream) -> None: ...
+
+    async def install(self, upgrade: Upgrade, keep: bool) -> bool:
+        """Return False if the data directory is still the old cluster's."""
+        ...
+
+    async def revert(self) -> None: ...
+
+    async def conclude(self) -> None: ...
+
+    async def remove_old(self) -> None: ...
+
+
 class PostgresServer(Protocol):
     """One member's server."""
+
+    @property
+    def upgrade(self) -> Upgrades: ...
 
     async def open(self, on_exit: OnExit) -> None:
         """Take over or start the guard; `on_exit` is called if the server exits unexpectedly."""

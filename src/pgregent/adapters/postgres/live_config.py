@@ -110,10 +110,10 @@ class LiveConfig:
                     return await config_queries.pending_restart(conn)
             await asyncio.sleep(POLL)
 
-    async def admit(self) -> None:
-        """Open pg_hba.conf to clients, and wait until the postmaster has reloaded it."""
-        self.open_to_clients = True
-        await self._files(conf_files.write_hba, self._config(), open_to_clients=True)
+    async def set_open_to_clients(self, is_open: bool) -> None:
+        """Open or close pg_hba.conf to clients, and wait until the postmaster has reloaded it."""
+        self.open_to_clients = is_open
+        await self._files(conf_files.write_hba, self._config(), open_to_clients=is_open)
         before, until = await self._loaded_at(), time.monotonic() + RELOAD_TIMEOUT
         await self._supervisor.reload()
         while await self._loaded_at() == before:  # It may be earlier: a clock can be set back.

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import logging
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -23,7 +24,12 @@ from pgregent.adapters.postgres.monitor import disks, end_of_wal, server_log
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.monitor.probe import probe
 from pgregent.adapters.postgres.monitor.safety_settings import SettingsMonitor
-from pgregent.adapters.postgres.preflight import current_custom_conf
+from pgregent.adapters.postgres.preflight import (
+    current_custom_conf,
+    unknown_parameters,
+    without_parameters,
+)
+from pgregent.adapters.postgres.process import upgraded_bin_dir
 from pgregent.adapters.postgres.queries import barrier as barrier_queries
 from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
@@ -35,6 +41,7 @@ from pgregent.adapters.postgres.slots.manager import MemberSlots
 from pgregent.adapters.postgres.standby import catch_up_from_peer
 from pgregent.adapters.postgres.standby.seal import wait_until_sealed
 from pgregent.adapters.postgres.supervisor import Supervisor
+from pgregent.adapters.postgres.upgrade.upgrader import Upgrader
 from pgregent.adapters.postgres.wal.timelines import correct_fork, newest_history
 from pgregent.core.divergence import diverged_at
 from pgregent.core.errors import Refused, Unavailable
@@ -54,6 +61,8 @@ OTHER_PASSWORD_AFTER = 2.0
 FetchWal = Callable[[str, int, int, int], Awaitable[tuple[int, bytes]]]
 P = ParamSpec("P")
 T = TypeVar("T")
+
+log = logging.getLogger("pgregent")
 
 
 async def _no_peer_client(api_url: str, number: int, start: int, end: int) -> tuple[int, bytes]:
@@ -89,6 +98,7 @@ class LocalServer:
         self.request_restart: Callable[[str], None] = lambda why: None
         """Called with the reason when the running standby needs a restart."""
         self.slots = MemberSlots(self._observer, self._files)
+        self.upgrade = Upgrader(self._config, self._observer, self._live, self.use_bin_dir)
         self._thread = ThreadPoolExecutor(1, "files")
         self._password_tried_at = float("-inf")
 
@@ -260,6 +270,16 @@ class LocalServer:
         if self._observer.postmaster is not None:
             await self._live.apply()
 
+    async def use_bin_dir(self, bin_dir: Path) -> None:
+        """Use other programs from the next start on, also under later agents. Raises Refused."""
+        unknown = await unknown_parameters(replace(self.config, bin_dir=bin_dir))
+        for name in sorted(unknown):
+            log.warning("postgresql.parameters.%s: no effect: unknown to %s", name, bin_dir)
+        configured, data_dir = self.config.configured_bin_dir, self.config.data_dir
+        await self._files(upgraded_bin_dir.save, configured, data_dir, bin_dir)
+        config = without_parameters(replace(self.config, bin_dir=bin_dir), unknown)
+        self.config = self._observer.config = config
+
     async def _try_other_password(self) -> None:
         """Let the walreceiver try the other replication password, if the agent knows two: the
         agent's file and the role in the database do not change at the same moment."""
@@ -427,7 +447,7 @@ class LocalServer:
             await asyncio.sleep(POLL)
 
     async def admit(self) -> None:
-        await self._live.admit()
+        await self._live.set_open_to_clients(True)
 
     async def barrier(self, names: str) -> None:
         await barrier_queries.commit_barrier(

@@ -160,6 +160,8 @@ class ServerConfig:
     """True if WAL comes only from the archive."""
     upstream_cluster: UpstreamCluster | None = None
     """The upstream cluster; None unless this member is in a standby cluster."""
+    configured_bin_dir: Path | None = None
+    """The agent's file has this; `pgregent upgrade` may have chosen another `bin_dir`."""
     running_address: Server | None = None
     """The running server's address, if it differs from the configured one."""
 

@@ -78,7 +78,7 @@ def _create_directories(
     config: ServerConfig, moves: Sequence[TablespaceMapping], stamp: str
 ) -> tuple[str, ...]:
     wal = real_data_dir(config) / "pg_wal"
-    waldir = _path_on_same_disk(wal.resolve(), stamp) if wal.is_symlink() else None
+    waldir = path_on_same_disk(wal.resolve(), stamp) if wal.is_symlink() else None
     made = [move.local_dir for move in moves] + ([waldir] if waldir else [])
     if made:
         write_file(config.state_dir / CLONE_DIRS_FILE, "".join(f"{place}\n" for place in made))
@@ -143,7 +143,7 @@ def _without_marker(place: Path) -> Path:
     return place.parent if place.name.startswith(CLONE_MARKER) else place
 
 
-def _path_on_same_disk(path: Path, stamp: str) -> Path:
+def path_on_same_disk(path: Path, stamp: str) -> Path:
     """Return a new path on the same disk: next to `path`, or inside it if it is a mount point."""
     path = _without_marker(path)
     if os.path.ismount(path):
@@ -188,10 +188,10 @@ def remove_old_data_dir(config: ServerConfig, aside: Path) -> None:
         if CLONE_MARKER in place.name:
             _remove(place)
         elif place == wal and place.is_dir():
-            _remove_wal(place)
+            remove_wal(place)
 
 
-def _remove_wal(place: Path) -> None:
+def remove_wal(place: Path) -> None:
     """Remove PostgreSQL's files from a directory that the operator made and may use for more."""
     for child in place.iterdir():
         if _WAL.fullmatch(child.name):

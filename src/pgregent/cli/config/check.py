@@ -10,7 +10,7 @@ from typing import Any, cast
 
 from pgregent.adapters.postgres import preflight
 from pgregent.adapters.postgres.conf import logging_collector
-from pgregent.adapters.postgres.process import installation
+from pgregent.adapters.postgres.process import upgraded_bin_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.agent.settings import (
     build_server_config,
@@ -74,7 +74,7 @@ def _server_to_test(config: AgentConfig) -> tuple[ServerConfig, bool, str]:
     note on the test start. Raises Refused if custom_conf cannot be read."""
     dcs, data_dir = initial_dynamic_config(config), config.postgresql.data_dir
     try:
-        bin_dir = installation.find_bin_dir(config.postgresql.bin_dir, data_dir=data_dir)
+        bin_dir = upgraded_bin_dir.find(config.postgresql.bin_dir, data_dir)
     except Refused as refused:
         skipped = f"test start skipped: {refused}"
         return build_server_config(config, dcs, Path("/"), None), False, skipped

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from pgregent.adapters.postgres.preflight import check_configuration
-from pgregent.adapters.postgres.process import installation
+from pgregent.adapters.postgres.process import upgraded_bin_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.agent.dynamic_config import DynamicConfig
 from pgregent.agent.open_dcs import keys, open_dcs
@@ -102,9 +102,7 @@ class Scope:
 async def open_scope(config: AgentConfig) -> AsyncGenerator[Scope]:
     """Read a member's scope, and prefix any Refused from the block with member, directory and keys.
     Raises Refused if an agent runs here, Unavailable if the DCS does not answer."""
-    bin_dir = installation.find_bin_dir(
-        config.postgresql.bin_dir, data_dir=config.postgresql.data_dir
-    )
+    bin_dir = upgraded_bin_dir.find(config.postgresql.bin_dir, config.postgresql.data_dir)
     dcs = await open_dcs(config, config.name)
     try:
         place = keys(config)

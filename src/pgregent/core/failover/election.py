@@ -72,7 +72,8 @@ def suspicion(state: State) -> Suspicion | None:
     since = max(peer.not_primary_since, state.register_seen_at, state.started_at)
     restarts = record is not None and record.restarts and not peer.closed
     limit = state.settings.primary_start_timeout if restarts else state.settings.startup_grace
-    if state.now - since >= limit:
+    upgrades = restarts and register.pending_upgrade is not None
+    if state.now - since >= limit and not upgrades:
         reported = record is not None and record.state in _NOT_RUNNING
         why = f"{name} has not come up as the primary after {state.now - since:.0f} s"
         return Suspicion(term, reported, why)

@@ -25,6 +25,8 @@ def restart_refusal(state: State) -> str:
         return "the member is shutting down"
     if state.restarting is not None:
         return "a restart is already in progress"
+    if state.upgrading is not None or register.pending_upgrade is not None:
+        return "an upgrade is in progress"
     if state.switchover is not None or state.reinitializing:
         return f"not possible in this state: {state.why}"
     if register.electing:

@@ -196,8 +196,8 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
         return f"not possible in this state: {state.why}"
     if state.switchover is not None:
         return "a switchover is already in progress"
-    if state.restarting is not None:
-        return "PostgreSQL is being restarted"
+    if state.restarting is not None or state.upgrading is not None:
+        return "PostgreSQL is being restarted" if state.restarting else "an upgrade is in progress"
     if why := why_dcs_unavailable(state):
         return why
     named = state.recent_record(asked.candidate)

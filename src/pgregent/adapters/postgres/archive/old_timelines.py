@@ -160,12 +160,14 @@ class OldTimelineArchiver:
                 await self._files(_mark_ready_unless_done, config, own)  # Archiving was off then.
                 self._wake()
             return False
-        numbers = range(max(2, done + 1) if done < self.timeline else 2, self.timeline)
+        history = await asyncio.to_thread((config.data_dir / "pg_wal" / own).read_bytes)
+        # Timelines up to the first ancestor belong to the cluster before a major upgrade.
+        root = next((entry.timeline for entry in timelines.parse_history(history)), 1)
+        numbers = range(max(root, done if done < self.timeline else 0) + 1, self.timeline)
         if numbers and (status.failing_on or not status.archived_recently):
             # A probe cannot tell a missing file from an archive that is down.
             self.needs_success = True
             return False
-        history = await asyncio.to_thread((config.data_dir / "pg_wal" / own).read_bytes)
         await self._files(
             timelines.write_history_chain, config.data_dir, self.timeline, history, config.owner
         )

@@ -8,6 +8,7 @@ import pwd
 import re
 import shutil
 import signal
+import stat
 import subprocess
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -141,6 +142,31 @@ def _check_bin_dir(bin_dir: Path) -> None:
         )
 
 
+def check_new_bin_dir(bin_dir: Path, owner: Owner | None) -> Version:
+    """Check a bin directory that a request names, and return its version. Blocks. Raises Refused.
+
+    An agent runs some programs itself. So one that is root accepts only those that nobody else can
+    replace.
+    """
+    if not bin_dir.is_absolute():
+        raise Refused(f"{bin_dir} is not an absolute path")
+    if not bin_dir.is_dir():
+        raise Refused(f"{bin_dir} does not exist: install PostgreSQL there on every host")
+    if os.geteuid() == 0:
+        programs = [path.resolve() for name in REQUIRED if (path := bin_dir / name).exists()]
+        for path in sorted({p for one in (bin_dir, *programs) for p in (one, *one.parents)}):
+            found = path.stat()
+            if found.st_uid != 0 or (found.st_mode & 0o002 and not found.st_mode & stat.S_ISVTX):
+                raise Refused(
+                    f"the agent runs as root, and other users can change {path}: make root its "
+                    "owner, and remove their write access"
+                )
+    _check_bin_dir(bin_dir)
+    if owner is not None and not _can_run_as(bin_dir, owner):
+        raise Refused(f"user id {owner.uid} cannot run the programs in {bin_dir}; see their modes")
+    return postgres_version(bin_dir)
+
+
 def postgres_version(bin_dir: Path, owner: Owner | None = None) -> Version:
     """Run `postgres --version`. Blocks for some milliseconds. Raises Refused."""
     return _version_of(bin_dir / "postgres", owner)
@@ -224,6 +250,8 @@ def spawn(
     env: Mapping[str, str] | None = None,
     stdin: bytes = b"",
     cwd: Path = Path("/"),
+    *,
+    pass_fds: Sequence[int] = (),
 ) -> subprocess.Popen[bytes]:
     """Start a program with the given standard input. `env` is its entire environment; the default
     is the minimal one for PostgreSQL's tools. Raises Refused."""
@@ -237,6 +265,7 @@ def spawn(
             stderr=subprocess.STDOUT,
             env={**tool_environment(), **user_environment(owner)} if env is None else env,
             cwd=cwd,
+            pass_fds=pass_fds,
             umask=0o077,
             start_new_session=True,
             user=None if owner is None else owner.uid,

@@ -72,7 +72,9 @@ RewindOutcome = NotRequired | Rewound | Failed
 
 
 @dataclass(frozen=True, slots=True)
-class _Result:
+class Result:
+    """A program's exit code, and the last lines of its output."""
+
     code: int
     lines: tuple[str, ...]
 
@@ -110,7 +112,7 @@ async def initdb(
     if postgres_version(bin_dir).major >= 15:
         argv.append("--locale-provider=libc")
     argv += options
-    ended = await _run(argv, owner=owner, timeout=timeout)
+    ended = await run(argv, owner=owner, timeout=timeout)
     if ended.code != 0:
         raise Refused(f"initdb of {data_dir} failed: {ended.output_tail}{_hint(ended)}")
 
@@ -145,7 +147,7 @@ async def basebackup(
         "--verbose",
         *options,
     ]
-    ended = await _run(argv, owner=owner, timeout=timeout, idle=idle_timeout, on_line=on_line)
+    ended = await run(argv, owner=owner, timeout=timeout, idle=idle_timeout, on_line=on_line)
     if ended.code != 0:
         text = f"pg_basebackup from {source.host}:{source.port} failed: {ended.output_tail}"
         if hint := _hint(ended):
@@ -186,7 +188,7 @@ async def rewind(
         unfinished = control.shut_down and control.min_recovery_end_timeline > control.timeline
         if unfinished:
             await finish_recovery(bin_dir, data_dir, config_file=config_file, owner=owner)
-        ended = await _run(argv, owner=owner, timeout=timeout, idle=idle_timeout)
+        ended = await run(argv, owner=owner, timeout=timeout, idle=idle_timeout)
     except (Refused, Unavailable) as error:
         return Failed(str(error))
     if ended.code != 0:
@@ -235,7 +237,7 @@ async def finish_recovery(
         *([f"--config_file={config_file}"] if config_file else []),
         "template1",
     ]
-    ended = await _run(argv, owner=owner, timeout=timeout)
+    ended = await run(argv, owner=owner, timeout=timeout)
     if ended.code != 0:
         raise Refused(f"recovery of {data_dir} in single-user mode failed: {ended.output_tail}")
 
@@ -251,7 +253,7 @@ async def has_backup_end(
 
     options = ("--rmgr=XLOG", f"--timeline={timeline}", f"--start={format_lsn(start)}")
     argv = [str(bin_dir / "pg_waldump"), f"--path={data_dir.absolute() / 'pg_wal'}", *options]
-    await _run(argv, owner=owner, timeout=LONG_TIMEOUT_S, on_line=on_line)
+    await run(argv, owner=owner, timeout=LONG_TIMEOUT_S, on_line=on_line)
     return start in found
 
 
@@ -270,7 +272,7 @@ async def last_record(
     segments = (segment_name(1, start // size, size), segment_name(1, last, size))
     options = ("--quiet", f"--path={folder.absolute()}", f"--start={format_lsn(start)}")
     argv = [str(bin_dir / "pg_waldump"), *options, *segments]
-    ended = await _run(argv, owner=None, timeout=timeout)
+    ended = await run(argv, owner=None, timeout=timeout)
     found = _LAST_RECORD.search(ended.output_tail)
     if found is None:
         raise Unavailable(
@@ -305,7 +307,7 @@ async def run_command(
     given = {**script_environment(owner), **env}
     full_env = {name: value for name, value in given.items() if value or name not in env}
     cwd = working_directory(owner)
-    ended = await _run(argv, owner=owner, timeout=timeout, env=full_env, cwd=cwd)
+    ended = await run(argv, owner=owner, timeout=timeout, env=full_env, cwd=cwd)
     if ended.code != 0:
         write_file(output_file, "".join(f"{line}\n" for line in ended.lines))
         text = f"{argv[0]} failed with exit code {ended.code}; its output is in {output_file}"
@@ -325,7 +327,7 @@ async def run_postgres(
     Refused, or Unavailable if it was killed after `timeout` seconds."""
     argv = [str(bin_dir / "postgres"), *arguments]
     full_env = {**server_environment(owner), "LC_ALL": "C", **(env or {})}
-    ended = await _run(argv, owner=owner, timeout=timeout, env=full_env, stdin=statements.encode())
+    ended = await run(argv, owner=owner, timeout=timeout, env=full_env, stdin=statements.encode())
     return ended.code, ended.lines
 
 
@@ -334,7 +336,7 @@ def _tool_conninfo(source: Upstream, application_name: str) -> str:
     return upstream_conninfo(replace(source, application_name=application_name))
 
 
-def _hint(ended: _Result) -> str:
+def _hint(ended: Result) -> str:
     output = ended.output_tail
     if "could not create shared memory segment" in output:
         return "; the kernel has no shared memory segment left: see `ipcs -m` and kernel.shmmni"
@@ -345,7 +347,7 @@ def _hint(ended: _Result) -> str:
     return ""
 
 
-async def _run(
+async def run(
     argv: Sequence[str],
     *,
     owner: Owner | None,
@@ -355,7 +357,9 @@ async def _run(
     on_line: OnLine | None = None,
     stdin: bytes = b"",
     cwd: Path = Path("/"),
-) -> _Result:
+    pass_fds: Sequence[int] = (),
+) -> Result:
+    """Run a program. Raises Unavailable after `timeout` seconds, or `idle` without output."""
     # Not asyncio's subprocesses: uvloop's do not switch users.
     loop = asyncio.get_running_loop()
     started = heard = loop.time()
@@ -370,7 +374,7 @@ async def _run(
             on_line(line)
 
     pass_on = partial(loop.call_soon_threadsafe, handle_line)
-    process = spawn(argv, owner, env, stdin, cwd)
+    process = spawn(argv, owner, env, stdin, cwd, pass_fds=pass_fds)
     ended = asyncio.ensure_future(asyncio.to_thread(_forward_output, process, pass_on))
     try:
         while not ended.done():
@@ -380,7 +384,7 @@ async def _run(
                 reason = f"{Path(argv[0]).name} was killed {waited}: {' | '.join(lines)}"
                 raise Unavailable("postgres", reason)
             await asyncio.wait({ended}, timeout=until - loop.time())
-        return _Result(ended.result(), tuple(lines))
+        return Result(ended.result(), tuple(lines))
     finally:
         if not ended.done():
             kill(process)

@@ -32,6 +32,8 @@ class ControlData:
     max_locks_per_xact: int
     wal_level: str
     track_commit_timestamp: str
+    next_xid: int = 0
+    """With its epoch, as pg_current_xact_id() gives it."""
 
     @property
     def shut_down(self) -> bool:
@@ -100,6 +102,7 @@ def parse_controldata(text: str) -> ControlData:
     lines = (line.split(":", 1) for line in text.splitlines() if ":" in line)
     fields = {label.strip(): value.strip() for label, value in lines}
     try:
+        epoch, xid = map(int, fields["Latest checkpoint's NextXID"].split(":"))
         return ControlData(
             system_identifier=int(fields["Database system identifier"]),
             state=fields["Database cluster state"],
@@ -118,6 +121,7 @@ def parse_controldata(text: str) -> ControlData:
             max_locks_per_xact=int(fields["max_locks_per_xact setting"]),
             wal_level=fields["wal_level setting"],
             track_commit_timestamp=fields["track_commit_timestamp setting"],
+            next_xid=epoch << 32 | xid,
         )
     except (KeyError, ValueError) as error:
         reason = f"could not parse pg_controldata output at {error}; expected PostgreSQL 14 to 18"

@@ -1,0 +1,225 @@
+"""The directories of an upgrade. All functions block, and can be repeated after an interruption.
+
+The new cluster is built next to the data directory, and shares the files of its tables with the old
+one by hard links. Until the upgrade is committed, nothing writes to these files, and `revert` can
+remove the new cluster. After that, `install` makes it the data directory.
+"""
+
+import ctypes
+import json
+import os
+import re
+import shutil
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
+
+from pgregent.adapters.postgres import tablespaces
+from pgregent.adapters.postgres.atomic_files import (
+    file_errors,
+    fsync_dir,
+    has_group_access,
+    remove_file,
+    set_owner,
+    write_file,
+)
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Refused
+
+PLAN_FILE = "upgrade.json"
+"""In the state directory."""
+_CONTROL, _DISABLED_CONTROL = "global/pg_control", "global/pg_control.old"
+_NOT_MOVED = re.compile(
+    r"postmaster\.(pid|opts)|backup_label.*|backup_manifest|tablespace_map.*|current_logfiles"
+    r"|(standby|recovery)\.signal|pg_upgrade_output\.d"
+)
+"""Files that describe the old cluster, although a new data directory does not have them."""
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """What this member creates for the upgrade `id`, besides `new_dir`: a directory of version
+    `major` in each of `tablespaces`, and `wal_dir` if pg_wal is a link. `complete`: all of that is
+    on disk."""
+
+    id: int
+    major: int
+    tablespaces: list[str]
+    wal_dir: str
+    complete: bool = False
+
+
+def new_dir(config: ServerConfig) -> Path:
+    data = tablespaces.real_data_dir(config).absolute()
+    return data.with_name(f"{data.name}.upgrade-new")
+
+
+def old_dir(config: ServerConfig) -> Path:
+    """Return where the old data directory is kept until the operator finishes the upgrade."""
+    data = tablespaces.real_data_dir(config).absolute()
+    return data.with_name(f"{data.name}.upgrade-old")
+
+
+def tablespace_links(data_dir: Path) -> list[Path]:
+    return sorted((data_dir / "pg_tblspc").glob("*"))
+
+
+def obstacles(config: ServerConfig, major: int) -> list[str]:
+    """Return what keeps this member's directories from being upgraded, with the remedies."""
+    data = tablespaces.real_data_dir(config).resolve()
+    found = [
+        f"{path} is a mount point, and cannot be renamed: mount that disk elsewhere, and link to it"
+        for path in (data, *data.iterdir())
+        if os.path.ismount(path)
+    ]
+    if not os.access(data.parent, os.W_OK):
+        found.append(f"the agent cannot create directories in {data.parent}: change its owner")
+    if old_dir(config).exists():
+        found.append(f"{old_dir(config)} exists: run `pgregent upgrade --finish`, or move it away")
+    taken = [new_dir(config)] if new_dir(config).exists() else []
+    for link in tablespace_links(data):
+        taken += link.resolve().glob(f"PG_{major}_*")
+        if link.resolve().is_relative_to(data):
+            found.append(
+                f"the tablespace in {link.resolve()} is inside the data directory: move its tables "
+                "to a tablespace elsewhere, and drop it"
+            )
+    return found + [
+        f"{path} exists, and the upgrade needs that name: move it away" for path in taken
+    ]
+
+
+def read_plan(config: ServerConfig) -> Plan | None:
+    path = config.state_dir / PLAN_FILE
+    try:
+        found = json.loads(path.read_bytes())
+        return Plan(**{name: found[name] for name in Plan.__slots__})
+    except FileNotFoundError:
+        return None
+    except (OSError, ValueError, KeyError, TypeError) as error:
+        raise Refused(f"could not read {path} ({error!r}): restore it, or move it away") from error
+
+
+def begin(config: ServerConfig, upgrade_id: int, major: int) -> Plan:
+    """Create the empty `new_dir`, and a directory for its WAL if that is on another disk."""
+    revert(config)
+    data = tablespaces.real_data_dir(config)
+    with file_errors("could not read", name_file=True):
+        if found := obstacles(config, major):
+            raise Refused(found[0])
+    wal_dir, wal = "", data / "pg_wal"
+    if wal.is_symlink():
+        wal_dir = str(tablespaces.path_on_same_disk(wal.resolve(), tablespaces.timestamp_name()))
+    plan = Plan(upgrade_id, major, [str(p.resolve()) for p in tablespace_links(data)], wal_dir)
+    write_file(config.state_dir / PLAN_FILE, json.dumps(asdict(plan)))
+    with file_errors("could not create", name_file=True):
+        for path in (new_dir(config), *([Path(wal_dir)] if wal_dir else [])):
+            make_dir(config, path)
+    return plan
+
+
+def make_dir(config: ServerConfig, path: Path) -> None:
+    """Create a directory with the data directory's owner and mode. Raises OSError."""
+    path.mkdir(mode=0o700)
+    if has_group_access(config.data_dir):
+        path.chmod(0o750)
+    set_owner(path, config.owner)
+
+
+def complete(config: ServerConfig) -> None:
+    """Sync the new cluster, and record that it can be installed."""
+    plan = read_plan(config)
+    assert plan is not None
+    with file_errors("could not sync", name_file=True):
+        places = filter(None, (str(new_dir(config)), plan.wal_dir, *plan.tablespaces))
+        for place in {os.stat(place).st_dev: place for place in places}.values():
+            _sync_file_system(place)
+    write_file(config.state_dir / PLAN_FILE, json.dumps(asdict(replace(plan, complete=True))))
+
+
+def _sync_file_system(path: str) -> None:
+    """One call is much faster than an fsync for each of thousands of files."""
+    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        if ctypes.CDLL(None, use_errno=True).syncfs(fd):
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), path)
+    finally:
+        os.close(fd)
+
+
+def revert(config: ServerConfig) -> None:
+    """Remove the new cluster unless it is installed, and make the old one usable again."""
+    if (plan := read_plan(config)) is None:
+        return
+    data = tablespaces.real_data_dir(config)
+    with file_errors("could not undo the upgrade of", name_file=True):
+        if _major(data) != plan.major:
+            if (data / _DISABLED_CONTROL).exists() and not (data / _CONTROL).exists():
+                (data / _DISABLED_CONTROL).rename(data / _CONTROL)
+                fsync_dir(data / "global")
+            created = [p for t in plan.tablespaces for p in Path(t).glob(f"PG_{plan.major}_*")]
+            for path in (
+                *created,
+                *([Path(plan.wal_dir)] if plan.wal_dir else []),
+                new_dir(config),
+            ):
+                if path.exists():
+                    shutil.rmtree(path)
+                    fsync_dir(path.parent)
+    remove_file(config.state_dir / PLAN_FILE)
+
+
+def install(config: ServerConfig, upgrade_id: int) -> None:
+    """Make the new cluster the data directory, if it is complete. The configuration and the
+    operator's other files move along."""
+    plan, data, new = read_plan(config), tablespaces.real_data_dir(config), new_dir(config)
+    if plan is None or not plan.complete or plan.id != upgrade_id:
+        return
+    with file_errors("could not rename", name_file=True):
+        if new.exists() and data.exists():
+            if (data / _CONTROL).exists():
+                # As pg_upgrade does: a server of the old version would corrupt the shared files.
+                (data / _CONTROL).rename(data / _DISABLED_CONTROL)
+                fsync_dir(data / "global")
+            for path in list(data.iterdir()):
+                if not _NOT_MOVED.fullmatch(path.name) and not os.path.lexists(new / path.name):
+                    path.rename(new / path.name)
+            fsync_dir(new)
+            data.rename(old_dir(config))
+        if new.exists():
+            new.rename(data)
+        fsync_dir(data.parent)
+    remove_file(config.state_dir / PLAN_FILE)
+
+
+def remove_old(config: ServerConfig) -> None:
+    """Remove the old cluster's directories, also those on other disks."""
+    old = old_dir(config)
+    if not (old / _DISABLED_CONTROL).exists():
+        return  # It is gone, or `install` has not made it.
+    with file_errors("could not remove", name_file=True):
+        if (major := _major(old)) not in (0, _major(config.data_dir)):
+            for path in [p for link in tablespace_links(old) for p in link.glob(f"PG_{major}_*")]:
+                shutil.rmtree(path.resolve())
+        if (wal := old / "pg_wal").is_symlink() and wal.exists():
+            tablespaces.remove_wal(wal.resolve())
+        for path in sorted(old.iterdir(), key=lambda path: path.name == "global"):
+            shutil.rmtree(path) if path.is_dir() and not path.is_symlink() else path.unlink()
+        old.rmdir()
+
+
+def system_id(config: ServerConfig) -> str:
+    """Return the data directory's system identifier, whatever its version; empty if it has none."""
+    for name in (_CONTROL, _DISABLED_CONTROL):
+        try:
+            with open(config.data_dir / name, "rb") as file:
+                return str(memoryview(file.read(8).ljust(8, b"\0")).cast("Q")[0])
+        except FileNotFoundError:
+            continue
+    return ""
+
+
+def _major(data_dir: Path) -> int:
+    try:
+        return int((data_dir / "PG_VERSION").read_text())
+    except FileNotFoundError:
+        return 0

@@ -1,0 +1,134 @@
+"""Reads from the running server what an upgrade has to reproduce, keep or warn of."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, LiteralString
+
+import psycopg
+from psycopg.sql import SQL, Literal
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.conf_format import CLUSTER_WIDE
+from pgregent.adapters.postgres.server_config import ServerConfig
+
+TIMEOUT_S = 60.0
+_SETTINGS = sorted(
+    CLUSTER_WIDE | {"shared_preload_libraries", "archive_mode", "archive_command", "data_checksums"}
+)
+_LOCALE_OPTIONS = {"i": ("icu", "--icu-locale"), "b": ("builtin", "--builtin-locale")}
+"""The provider's name and initdb's option for each value of pg_database.datlocprovider."""
+
+
+@dataclass(frozen=True, slots=True)
+class Cluster:
+    """`install_user` is the superuser that initdb has created; `template0` its row of
+    pg_database."""
+
+    install_user: str
+    template0: Mapping[str, Any]
+    encoding: str
+    segment_size: int
+    settings: Mapping[str, str]
+
+    @property
+    def has_checksums(self) -> bool:
+        return self.settings["data_checksums"] == "on"
+
+    def initdb_options(self, major: int) -> list[str]:
+        """Return the options with which initdb of this version creates a matching cluster."""
+        row = self.template0
+        options = [
+            f"--username={self.install_user}",
+            f"--encoding={self.encoding}",
+            f"--lc-collate={row['datcollate']}",
+            f"--lc-ctype={row['datctype']}",
+            f"--wal-segsize={self.segment_size >> 20}",
+        ]
+        if provider := _LOCALE_OPTIONS.get(row.get("datlocprovider", "")):
+            locale = row.get("datlocale") or row.get("daticulocale")
+            options += [f"--locale-provider={provider[0]}", f"{provider[1]}={locale}"]
+        if self.has_checksums:
+            options.append("--data-checksums")
+        elif major >= 18:
+            options.append("--no-data-checksums")
+        return options
+
+
+@dataclass(frozen=True, slots=True)
+class Database:
+    """`extensions` has the installed version of each. `catalog_size` is in bytes."""
+
+    name: str
+    libraries: list[str]
+    extensions: Mapping[str, str]
+    catalog_size: int
+    large_objects: int
+
+
+@dataclass(frozen=True, slots=True)
+class Slot:
+    """A permanent replication slot; a physical one has no `database`."""
+
+    name: str
+    database: str
+    plugin: str
+    two_phase: bool
+    active: bool
+    confirmed_lsn: int
+
+
+async def rows(conn: sql.Connection, query: LiteralString, *arguments: object) -> list[Any]:
+    """Return the first column of each row."""
+    found = await sql.fetch(conn, query, arguments, timeout=TIMEOUT_S)
+    return [next(iter(row.values())) for row in found]
+
+
+async def cluster(conn: sql.Connection) -> Cluster:
+    query = (
+        "SELECT (SELECT rolname FROM pg_roles WHERE oid = 10) AS install_user,"
+        " to_jsonb(d) AS template0, pg_encoding_to_char(encoding) AS encoding,"
+        " (SELECT bytes_per_wal_segment FROM pg_control_init()) AS segment_size,"
+        " (SELECT jsonb_object_agg(name, setting) FROM pg_settings WHERE name = ANY(%s))"
+        " AS settings FROM pg_database d WHERE datname = 'template0'"
+    )
+    return Cluster(**(await sql.fetch(conn, query, (_SETTINGS,), timeout=TIMEOUT_S))[0])
+
+
+async def slots(conn: sql.Connection) -> list[Slot]:
+    query = (
+        "SELECT slot_name AS name, coalesce(database, '') AS database,"
+        " coalesce(plugin, '') AS plugin, two_phase, active,"
+        " coalesce(confirmed_flush_lsn - '0/0', 0)::bigint AS confirmed_lsn"
+        " FROM pg_replication_slots WHERE NOT temporary ORDER BY 1"
+    )
+    return [Slot(**row) for row in await sql.fetch(conn, query, timeout=TIMEOUT_S)]
+
+
+async def database_names(conn: sql.Connection) -> list[str]:
+    """Return the databases that accept connections."""
+    query = "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1"
+    return await rows(conn, query)
+
+
+async def database(config: ServerConfig, name: str) -> Database:
+    query = (
+        "SELECT ARRAY(SELECT DISTINCT probin FROM pg_proc"
+        "  WHERE prolang = 13 AND probin IS NOT NULL AND oid >= 16384) AS libraries,"
+        " (SELECT coalesce(jsonb_object_agg(extname, extversion), '{}') FROM pg_extension)"
+        "  AS extensions,"
+        " (SELECT sum(pg_total_relation_size(oid))::bigint FROM pg_class WHERE oid < 16384"
+        "  AND relkind = 'r' AND NOT relisshared AND relname <> 'pg_largeobject') AS catalog_size,"
+        " (SELECT count(*) FROM pg_largeobject_metadata) AS large_objects"
+    )
+    async with config.local_session(name) as conn:
+        row = (await sql.fetch(conn, query, timeout=TIMEOUT_S))[0]
+    return Database(name, **row)
+
+
+async def load_error(conn: sql.Connection, library: str) -> str:
+    """Return why the server cannot load this library; empty if it can."""
+    try:
+        await conn.execute(SQL("LOAD {}").format(Literal(library)))
+    except psycopg.Error as error:
+        return sql.error_text(error)
+    return ""

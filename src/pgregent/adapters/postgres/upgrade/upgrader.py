@@ -1,0 +1,352 @@
+"""One member's steps of a major upgrade. core/upgrade decides when each is taken."""
+
+import asyncio
+import contextlib
+import logging
+import shutil
+import time
+from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from typing import ParamSpec, TypeVar
+
+from pgregent.adapters.postgres import conf_format, promotion, slot_files, sql
+from pgregent.adapters.postgres.archive import archive_status
+from pgregent.adapters.postgres.atomic_files import file_errors, has_group_access, write_file
+from pgregent.adapters.postgres.live_config import LiveConfig
+from pgregent.adapters.postgres.monitor.observer import Observer
+from pgregent.adapters.postgres.process import installation
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.tablespaces import real_data_dir
+from pgregent.adapters.postgres.upgrade import (
+    bundle,
+    consumers,
+    directories,
+    facts,
+    pgbackrest,
+    programs,
+)
+from pgregent.adapters.postgres.upgrade.programs import Installed
+from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
+from pgregent.adapters.postgres.wal.segments import format_lsn, segment_name, segment_number
+from pgregent.adapters.postgres.wal.timelines import history_name
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.events import Upgraded
+from pgregent.core.types import Upgrade
+from pgregent.ports.postgres import Upstream
+
+WORK_DIR, BUNDLE = "upgrade-work", "upgrade.bundle"
+"""In the state directory."""
+CHUNK_BYTES = 4 << 20
+BUNDLE_WAIT_S = 1.0
+"""Seconds for which a standby's request waits for the bundle."""
+REPLAY_TIMEOUT_S = 2.0
+"""Seconds without replay after which a standby that lacks the last checkpoint gives up."""
+KEEPS_STATISTICS_SINCE = 18
+_REPLACED_FILES = (
+    *(conf_format.POSTGRESQL_CONF, conf_format.AUTO_CONF, conf_format.HBA_CONF),
+    *(conf_format.IDENT_CONF, "postmaster.opts"),
+)
+"""The files of the new cluster for which each member has its own."""
+
+FetchBundle = Callable[[str, int, int], Awaitable[bytes | None]]
+"""Fetches a chunk from an agent, given its URL, the upgrade's id and an offset. Returns None if
+there is no bundle yet, and no bytes at its end."""
+P = ParamSpec("P")
+T = TypeVar("T")
+
+log = logging.getLogger("pgregent")
+
+
+async def _no_peer_client(api_url: str, upgrade_id: int, offset: int) -> bytes | None:
+    raise Unavailable("peer", f"cannot fetch files from {api_url}: no peer client is set up")
+
+
+class Upgrader:
+    """Implements ports.postgres.Upgrades, which documents the methods."""
+
+    def __init__(
+        self,
+        config: Callable[[], ServerConfig],
+        observer: Observer,
+        live: LiveConfig,
+        use_bin_dir: Callable[[Path], Awaitable[None]],
+    ) -> None:
+        self._config, self._observer, self._live = config, observer, live
+        self._use_bin_dir = use_bin_dir
+        self.fetch: FetchBundle = _no_peer_client
+        self.step = ""
+        """What the running step has last done, for people."""
+        self._lock = asyncio.Lock()
+        """A step begins only after the one that it replaces has stopped its programs."""
+        self._thread = ThreadPoolExecutor(1, "upgrade")
+        self._cluster: facts.Cluster | None = None
+        self._drained = consumers.Drained()
+        self._bundle_of = 0
+        self._bundle_written = asyncio.Event()
+
+    async def _files(self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+        """Run `work` in one thread, so that a cancelled step cannot write after the next one."""
+        loop = asyncio.get_running_loop()
+        return await loop.run_in_executor(self._thread, partial(work, *args, **kwargs))
+
+    def _report(self, step: str) -> None:
+        self.step = step
+        log.info("upgrade: %s", step)
+
+    def _workspace(self) -> contextlib.AbstractAsyncContextManager[programs.Programs]:
+        config = self._config()
+        assert self._cluster is not None
+        return programs.workspace(
+            _work_dir(config), config.owner, self._cluster, _data_dirs(config)
+        )
+
+    async def prepare(self, upgrade: Upgrade) -> None:
+        async with self._lock:
+            config, self.step = self._config(), ""
+            new = Installed(Path(upgrade.bin_dir), directories.new_dir(config))
+            await asyncio.to_thread(_check_version, config, upgrade)
+            async with config.local_session() as conn:
+                cluster = self._cluster = await facts.cluster(conn)
+            plan = await self._files(directories.begin, config, upgrade.id, upgrade.major)
+            options = [f"--waldir={plan.wal_dir}"] if plan.wal_dir else []
+            options += ["--allow-group-access"] if has_group_access(config.data_dir) else []
+            async with self._workspace() as run:
+                await run.initdb(new, upgrade.major, *options)
+                # pg_upgrade asks pg_resetwal for timeline 1, but that never lowers a timeline.
+                first = segment_name(upgrade.term, 1, cluster.segment_size)
+                await run.check(new.bin_dir / "pg_resetwal", "-l", first, new.data_dir)
+
+    async def drain(self) -> None:
+        async with self._lock, self._config().local_session() as conn:
+            self._drained = consumers.Drained()
+            if await consumers.logical_slots(conn):
+                await self._live.set_open_to_clients(False)
+                self._drained = await consumers.drain(conn)
+
+    async def run(self, upgrade: Upgrade) -> Upgraded:
+        async with self._lock:
+            config = self._config()
+            old = Installed(config.bin_dir, real_data_dir(config).absolute())
+            new = Installed(Path(upgrade.bin_dir), directories.new_dir(config))
+            before = await self._files(self._check_stopped_cluster, config, upgrade)
+            async with self._workspace() as run:
+                await run.pg_upgrade(old, new, config.conf_file, self._report)
+                await self._files(_check_old_cluster, config, before, run.work_dir)
+                if self._drained.slots and config.major < consumers.KEPT_BY_PG_UPGRADE_SINCE:
+                    await consumers.create_again(run, new, self._drained)
+            after = await self._files(_finish_new_cluster, config, upgrade, before)
+            path = config.state_dir / BUNDLE
+            await self._files(path.unlink, missing_ok=True)
+            await self._files(bundle.write, config, upgrade.major, after.checksum_version, path)
+            self._bundle_of = upgrade.id
+            self._bundle_written.set()
+            await self._files(directories.complete, config)
+            self.step = ""
+            return Upgraded(str(after.system_identifier), after.checkpoint_lsn)
+
+    def _check_stopped_cluster(self, config: ServerConfig, upgrade: Upgrade) -> ControlData:
+        control, drained = controldata(config.bin_dir, config.data_dir), self._drained
+        if (control.state, control.checkpoint_lsn) != ("shut down", upgrade.checkpoint_lsn):
+            raise Refused("PostgreSQL has been started since the agent shut it down")
+        slots = slot_files.logical_slot_names(config.data_dir)
+        if slots != frozenset(s.name for s in drained.slots) or (
+            slots and control.next_xid != drained.next_xid
+        ):
+            raise Refused(
+                "a transaction or a new logical slot came just before the shutdown, so a consumer "
+                "could miss changes; try again"
+            )
+        plan = directories.read_plan(config)
+        links = directories.tablespace_links(config.data_dir)
+        if plan is None or plan.tablespaces != [str(link.resolve()) for link in links]:
+            raise Refused("a tablespace was created or dropped during the upgrade; try again")
+        return control
+
+    async def read_bundle(self, upgrade_id: int, offset: int) -> bytes | None:
+        """Return a chunk of this primary's bundle; None if there is none yet. Raises Refused."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(BUNDLE_WAIT_S):
+                await self._bundle_written.wait()
+        if self._bundle_of != upgrade_id:
+            return None
+        return await asyncio.to_thread(_read_chunk, self._config().state_dir / BUNDLE, offset)
+
+    async def copy(self, upgrade: Upgrade, source: Upstream) -> None:
+        async with self._lock:
+            config, self.step = self._config(), ""
+            plan = await self._files(directories.read_plan, config)
+            if plan is not None and plan.complete and plan.id == upgrade.id:
+                return  # An earlier agent has built it.
+            await asyncio.to_thread(_check_version, config, upgrade)
+            plan = await self._files(directories.begin, config, upgrade.id, upgrade.major)
+            with contextlib.suppress(Refused):  # There is time until the bundle is complete.
+                await self._flush_last_checkpoint(config, upgrade)
+            path = config.state_dir / BUNDLE
+            await self._download(upgrade, source, path)
+            control = await self._flush_last_checkpoint(config, upgrade)
+            tracked = await self._files(slot_files.read_tracked, config)
+            slots = () if config.nostream else tracked.names - tracked.foreign
+            checksums = control.checksum_version
+            await self._files(bundle.unpack, config, path, checksums, plan.wal_dir, slots)
+            await self._files(path.unlink)
+            await self._files(directories.complete, config)
+
+    async def _flush_last_checkpoint(self, config: ServerConfig, upgrade: Upgrade) -> ControlData:
+        """Wait until this standby has replayed the primary's shutdown checkpoint, and has written
+        all pages. From then on, its files have the same rows as the primary's."""
+        async with config.local_session() as conn:
+            replayed, until = -1, 0.0
+            while (
+                lsn := (await status_queries.observe(conn)).replay_lsn
+            ) <= upgrade.checkpoint_lsn:
+                if lsn > replayed:
+                    replayed, until = lsn, time.monotonic() + REPLAY_TIMEOUT_S
+                if time.monotonic() > until:
+                    raise Refused(f"replay has stopped at {format_lsn(lsn)}, before the end of WAL")
+                await asyncio.sleep(0.02)
+            await promotion.checkpoint(conn, self._observer)
+        control = await asyncio.to_thread(controldata, config.bin_dir, config.data_dir)
+        is_ours = str(control.system_identifier) == upgrade.old_system_id
+        if not is_ours or control.timeline != upgrade.from_term:
+            raise Refused(f"this standby is not on the primary's timeline {upgrade.from_term}")
+        if control.redo_lsn < upgrade.checkpoint_lsn:
+            raise Refused("this standby has made no restartpoint at the primary's last checkpoint")
+        return control
+
+    async def _download(self, upgrade: Upgrade, source: Upstream, path: Path) -> None:
+        await self._files(write_file, path, b"", durably=False)
+        offset = 0
+        while (chunk := await self.fetch(source.api_url, upgrade.id, offset)) != b"":
+            if chunk is not None:
+                await self._files(_append, path, chunk)
+                offset += len(chunk)
+
+    async def install(self, upgrade: Upgrade, keep: bool) -> bool:
+        async with self._lock:
+            config = self._config()
+            await programs.clean_up(_work_dir(config), _data_dirs(config))
+            bin_dir = await asyncio.to_thread(_new_bin_dir, config, upgrade)
+            if keep:
+                await self._files(directories.install, config, upgrade.id)
+            await self._remove_leftovers(config)
+            if bin_dir != config.bin_dir:
+                await self._use_bin_dir(bin_dir)
+            self._observer.primary_flush_lsn = self._observer.upstream_lsn = 0
+            return await self._files(directories.system_id, config) != upgrade.old_system_id
+
+    async def revert(self) -> None:
+        async with self._lock:
+            config = self._config()
+            await programs.clean_up(_work_dir(config), _data_dirs(config))
+            await self._remove_leftovers(config)
+
+    async def _remove_leftovers(self, config: ServerConfig) -> None:
+        self._bundle_of, self.step = 0, ""
+        self._bundle_written.clear()
+        await self._files((config.state_dir / BUNDLE).unlink, missing_ok=True)
+        await self._files(directories.revert, config)
+
+    async def conclude(self) -> None:
+        async with self._lock:
+            config, failure = self._config(), None
+            async with config.local_session() as conn:
+                command = (await facts.cluster(conn)).settings["archive_command"]
+                names = await facts.database_names(conn)
+            try:
+                await pgbackrest.upgrade_stanza(config, command)
+            except (Refused, Unavailable) as error:
+                failure = Refused(f"run `pgbackrest stanza-upgrade`, which has failed: {error}")
+            # As `vacuumdb --analyze-in-stages` does, which would skip partitioned tables.
+            rough = ("1", "10") if config.major < KEEPS_STATISTICS_SINCE else ()
+            for stage, target in enumerate((*rough, ""), 1):
+                for name in names:
+                    self._report(f"analyzing database {name} (pass {stage} of {len(rough) + 1})")
+                    await _analyze(config, name, target)
+            self.step = ""
+            if failure is not None:
+                raise failure
+
+    async def remove_old(self) -> None:
+        async with self._lock:
+            await self._files(directories.remove_old, self._config())
+
+
+def _work_dir(config: ServerConfig) -> Path:
+    return config.state_dir.absolute() / WORK_DIR
+
+
+def _data_dirs(config: ServerConfig) -> tuple[Path, Path]:
+    return config.data_dir, directories.new_dir(config)
+
+
+def _check_version(config: ServerConfig, upgrade: Upgrade) -> None:
+    version = installation.check_new_bin_dir(Path(upgrade.bin_dir), config.owner)
+    if version.major != upgrade.major:
+        raise Refused(f"{upgrade.bin_dir} contains PostgreSQL {version}, expected {upgrade.major}")
+
+
+def _new_bin_dir(config: ServerConfig, upgrade: Upgrade) -> Path:
+    """A member that joins later may have the new version elsewhere."""
+    with contextlib.suppress(Refused):
+        if installation.postgres_version(config.bin_dir).major == upgrade.major:
+            return config.bin_dir
+    _check_version(config, upgrade)
+    return Path(upgrade.bin_dir)
+
+
+def _check_old_cluster(config: ServerConfig, before: ControlData, work_dir: Path) -> None:
+    """pg_upgrade has run the old server. That must have archived the last commits, and must not
+    have committed anything, since the standbys were not connected."""
+    with file_errors("could not read", name_file=True):
+        (work_dir / "global").mkdir()
+        shutil.copyfile(config.data_dir / "global/pg_control.old", work_dir / "global/pg_control")
+        ready = filter(archive_status.is_segment, archive_status.ready_files(config))
+    if controldata(config.bin_dir, work_dir).next_xid != before.next_xid:
+        raise Refused("the old server ran a transaction during pg_upgrade; try again")
+    size = before.wal_segment_size
+    if missing := [n for n in ready if segment_number(n, size) * size + size <= before.redo_lsn]:
+        raise Refused(
+            f"WAL segment {missing[0]} could not be archived, so backups would lack the last "
+            "commits: see the PostgreSQL log"
+        )
+
+
+def _finish_new_cluster(config: ServerConfig, upgrade: Upgrade, old: ControlData) -> ControlData:
+    new = directories.new_dir(config)
+    control = controldata(Path(upgrade.bin_dir), new)
+    found = (control.state, control.timeline, control.checkpoint_lsn > old.checkpoint_lsn)
+    if found != ("shut down", upgrade.term, True):
+        raise Refused(f"pg_upgrade has left the new cluster {found[0]} on timeline {found[1]}")
+    # Standbys need a history file. Its parent is a timeline that has no file, so that a recovery of
+    # an old backup stops looking there.
+    entry = f"{upgrade.term - 1}\t{format_lsn(old.wal_segment_size)}\tpg_upgrade\n"
+    path, group = new / "pg_wal" / history_name(upgrade.term), has_group_access(new)
+    write_file(path, entry, config.owner, durably=False, group_access=group)
+    with file_errors("could not remove", name_file=True):
+        for name in _REPLACED_FILES:
+            (new / name).unlink(missing_ok=True)
+    return control
+
+
+def _read_chunk(path: Path, offset: int) -> bytes:
+    with file_errors(f"could not read {path}"), open(path, "rb") as file:
+        file.seek(max(0, offset))
+        return file.read(CHUNK_BYTES)
+
+
+def _append(path: Path, chunk: bytes) -> None:
+    with file_errors(f"could not write {path}"), open(path, "ab") as file:
+        file.write(chunk)
+
+
+async def _analyze(config: ServerConfig, database: str, target: str) -> None:
+    settings = {"synchronous_commit": "local"}
+    if target:
+        settings |= {"default_statistics_target": target, "vacuum_cost_delay": "0"}
+    async with sql.session(
+        config.local, config.superuser, timeout=10.0, dbname=database, settings=settings
+    ) as conn:
+        await sql.fetch(conn, "ANALYZE", timeout=7 * 86400.0)

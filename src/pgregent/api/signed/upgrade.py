@@ -1,0 +1,159 @@
+"""Signed requests of `pgregent upgrade`, and the transfer of the new catalogs to the standbys."""
+
+import asyncio
+import ssl
+from collections.abc import Callable
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from aiohttp import web
+
+from pgregent.adapters.postgres.process.installation import check_new_bin_dir
+from pgregent.adapters.postgres.server import LocalServer
+from pgregent.adapters.postgres.upgrade.check import Report, check
+from pgregent.api import signing
+from pgregent.api.body import is_set, read_object, read_signed
+from pgregent.api.forward import SignedClient
+from pgregent.api.node import Node
+from pgregent.api.server import json_errors, started_response
+from pgregent.api.status import run_id
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.events import AbortUpgrade, Event, FinishUpgrade, StartUpgrade
+from pgregent.core.types import ARCHIVE_FAILING
+from pgregent.core.upgrade.primary import upgrade_refusal
+from pgregent.ports.keyring import Key
+
+_CHECK_POLL_S = 0.5
+"""Seconds for which a request waits for the end of a check."""
+
+
+@dataclass(slots=True)
+class _Check:
+    """`run` identifies the command that has asked for it."""
+
+    run: str
+    task: asyncio.Task[Report]
+
+
+class SignedUpgrade:
+    """The routes respond 409 with the reason if a request is rejected."""
+
+    def __init__(
+        self, node: Node, key: Key, server: LocalServer, post: Callable[[Event], None]
+    ) -> None:
+        self._node, self._key, self._server, self._post = node, key, server, post
+        self._check: _Check | None = None
+        self._check_step = ""
+
+    def routes(self) -> list[web.RouteDef]:
+        handlers = {
+            signing.UPGRADE_CHECK: self._poll_check,
+            signing.UPGRADE: self._change_phase,
+            signing.UPGRADE_FILES: self._send_bundle,
+            signing.BIN_DIR: self._use_bin_dir,
+        }
+        return [web.post(path, json_errors(handler)) for path, handler in handlers.items()]
+
+    async def _poll_check(self, request: web.Request) -> web.Response:
+        """Start a check, or continue to wait for it. Respond with its step, or with its report."""
+        body = await read_signed(request, self._key, run=str, bin_dir=str, started_at=str)
+        state, running = self._node.state, self._check
+        if running is None or running.run != body["run"]:
+            self._require_same_run(body["started_at"])
+            if state.register is not None and state.register.pending_upgrade is not None:
+                raise Refused("an upgrade is already in progress")
+            if running is not None and not running.task.done():
+                raise Refused("an earlier check is still running; try again when it has ended")
+            task = asyncio.create_task(self._run_check(Path(body["bin_dir"])))
+            running = self._check = _Check(body["run"], task)
+        await asyncio.wait({running.task}, timeout=_CHECK_POLL_S)
+        if not running.task.done():
+            return web.json_response({"step": self._check_step})
+        return web.json_response({"report": asdict(running.task.result())})
+
+    async def _run_check(self, bin_dir: Path) -> Report:
+        state, config = self._node.state, self._server.config
+
+        def on_step(step: str) -> None:
+            self._check_step = step
+
+        report = await check(config, bin_dir, [state.me.name, *state.peers], on_step)
+        if report.is_major and (state.is_primary or state.is_standby_leader):
+            failing = (p.text for p in state.postgres.problems if p.kind == ARCHIVE_FAILING)
+            report.blockers += filter(None, (upgrade_refusal(state), *failing))
+        return report
+
+    def _require_same_run(self, started_at: str) -> None:
+        if started_at != run_id(self._node.state):
+            raise Refused("the agent or PostgreSQL has restarted in the meantime; try again")
+
+    async def _change_phase(self, request: web.Request) -> web.Response:
+        body = await read_signed(request, self._key, action=str, id=int)
+        state, upgrade_id = self._node.state, body["id"]
+        match body["action"]:
+            case "start":
+                to = await read_signed(request, self._key, bin_dir=str, major=int)
+                terminate = is_set(await read_object(request), "terminate")
+                if state.register is None or state.register.seq + 1 != upgrade_id:
+                    raise Refused("the cluster has changed in the meantime; try again")
+                if why := upgrade_refusal(state):
+                    raise Refused(why)
+                self._post(StartUpgrade(upgrade_id - 1, to["bin_dir"], to["major"], terminate))
+            case "abort":
+                self._post(AbortUpgrade(upgrade_id))
+            case "finish":
+                self._post(FinishUpgrade(upgrade_id))
+            case other:
+                reason = f"action: found {other!r}, expected start, abort or finish"
+                raise web.HTTPBadRequest(reason=reason)
+        return started_response()
+
+    async def _use_bin_dir(self, request: web.Request) -> web.Response:
+        """Use another minor version from the next start of PostgreSQL on."""
+        body = await read_signed(request, self._key, bin_dir=str, started_at=str)
+        config, bin_dir, state = self._server.config, Path(body["bin_dir"]), self._node.state
+        self._require_same_run(body["started_at"])
+        if not state.running or (state.register and state.register.pending_upgrade):
+            raise Refused(f"not possible in this state: {state.why}")
+        version = await asyncio.to_thread(check_new_bin_dir, bin_dir, config.owner)
+        if version.major != config.major:
+            raise Refused(f"{bin_dir} contains PostgreSQL {version}, expected {config.major}")
+        if bin_dir.resolve() != config.bin_dir:
+            await self._server.use_bin_dir(bin_dir)
+        return started_response()
+
+    async def _send_bundle(self, request: web.Request) -> web.Response:
+        """Respond with a signed chunk, or with 202 if pg_upgrade has not ended yet."""
+        body = await read_signed(request, self._key, id=int, offset=int)
+        chunk = await self._server.upgrade.read_bundle(body["id"], body["offset"])
+        if chunk is None:
+            return started_response()
+        signature = signing.sign(self._key, _signed_context(body["id"], body["offset"]), chunk)
+        return web.Response(body=chunk, headers={signing.HEADER: signature})
+
+
+@dataclass(frozen=True, slots=True)
+class BundleClient:
+    """Fetches an upgrade's bundle from the primary's agent."""
+
+    key: Key
+    tls: ssl.SSLContext | None
+
+    async def fetch(self, api_url: str, upgrade_id: int, offset: int) -> bytes | None:
+        """See adapters.postgres.upgrade.upgrader.FetchBundle. Raises Unavailable."""
+        fields = {"id": upgrade_id, "offset": offset}
+        reply = await SignedClient(self.key, self.tls).post(api_url, signing.UPGRADE_FILES, fields)
+        covered, signature = _signed_context(upgrade_id, offset), reply.headers.get(signing.HEADER)
+        if reply.status == 202:
+            return None
+        if reply.status == 200 and signing.is_signed(
+            reply.key, covered, reply.body, signature or ""
+        ):
+            return reply.body
+        why = "the response has a wrong signature" if reply.status == 200 else reply
+        raise Unavailable("peer", f"could not fetch the new catalogs from the primary: {why}")
+
+
+def _signed_context(upgrade_id: int, offset: int) -> str:
+    """Return the text that the response's signature covers besides the data."""
+    return f"{signing.UPGRADE_FILES} {upgrade_id} {offset}"

@@ -1,0 +1,158 @@
+"""Starts, follows, aborts and finishes a major upgrade, which the agents carry out."""
+
+import time
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import click
+
+from pgregent.api.client import Statuses
+from pgregent.api.signing import UPGRADE
+from pgregent.cli.agent_requests import Steps, call_agent, find_member
+from pgregent.cli.options import confirm
+from pgregent.cli.target import Target, poll_agents, poll_agents_or_fail
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types import ANALYZING, CANCELLED, FINISHED, PREPARING, UPGRADED
+
+_POLL_S = 0.2
+_STORED_WITHIN_S = 10.0
+_NO_ANSWER_S = 60.0
+_RECOVERY_S = 60.0
+"""Seconds to wait for a primary after a cancellation, and for the standbys after the upgrade."""
+
+Status = Mapping[str, Any]
+
+
+def run(target: Target, bin_dir: str, version: str, terminate: bool) -> None:
+    """Start the upgrade, and follow it to its end."""
+    status = poll_agents_or_fail(target).best or {}
+    upgrade_id, major = status["register"]["seq"] + 1, int(version.partition(".")[0])
+    asked = {"bin_dir": bin_dir, "major": major, "terminate": terminate}
+    call_agent(target, status["primary"], UPGRADE, {"action": "start", "id": upgrade_id, **asked})
+    _report_end(target, _follow(target, upgrade_id))
+
+
+def show(target: Target) -> None:
+    """Follow the running upgrade, or say how the last one ended."""
+    _report_end(target, _follow(target, _last_upgrade(target)[1]["id"]))
+
+
+def abort(target: Target) -> None:
+    """Cancel the running upgrade, and wait until the old version accepts writes."""
+    status, upgrade = _last_upgrade(target)
+    if upgrade["pending"]:
+        call_agent(target, status["primary"], UPGRADE, {"action": "abort", "id": upgrade["id"]})
+        upgrade = _follow(target, upgrade["id"], until_decided=True)["upgrade"]
+    if upgrade["phase"] != CANCELLED:
+        raise Refused(
+            f"too late to abort: PostgreSQL {upgrade['major']} uses the old cluster's files; only "
+            "a backup can bring the old version back"
+        )
+    click.echo("The upgrade is cancelled, and the cluster runs the old version")
+
+
+def finish(target: Target, force: bool) -> None:
+    """Have all members remove their old data directories, and wait for that."""
+    status, upgrade = _last_upgrade(target)
+    if upgrade["phase"] not in (UPGRADED, FINISHED):
+        raise Refused(f"nothing to finish: the last upgrade is in the phase {upgrade['phase']}")
+    if upgrade["phase"] == UPGRADED:
+        confirm(f"{target.scope}: remove the old version's data directories?", force)
+        call_agent(target, status["primary"], UPGRADE, {"action": "finish", "id": upgrade["id"]})
+    steps = Steps()
+    for statuses in _polls(target):
+        own = {n: s["upgrade"] for n, s in statuses.by_node.items() if s and s.get("upgrade")}
+        stored = any(one["phase"] == FINISHED for one in own.values())
+        if not stored and steps.seconds > _STORED_WITHIN_S:
+            raise Unavailable("upgrade", "the primary could not write to the DCS; try again")
+        if failed := [f"{n}: {one['failure']}" for n, one in own.items() if one["failure"]]:
+            raise Unavailable("upgrade", "; ".join(failed))
+        if not (waiting := sorted(n for n, one in own.items() if not one["old_removed"])):
+            for name in statuses.unreachable:
+                click.echo(f"{name} does not answer, and will remove its own when it is back")
+            click.echo("The old version's data directories are removed")
+            return
+        steps.show(f"waiting for {', '.join(waiting)}")
+
+
+def _last_upgrade(target: Target) -> tuple[Status, Status]:
+    status = poll_agents_or_fail(target).best or {}
+    if not status.get("upgrade"):
+        raise Refused("this cluster has had no major upgrade; --to BIN_DIR starts one")
+    return status, status["upgrade"]
+
+
+def _polls(target: Target) -> Iterator[Statuses]:
+    """Yield the statuses whenever an agent answers. Raises Unavailable if none does for long."""
+    answered_at = time.monotonic()
+    while time.monotonic() - answered_at < _NO_ANSWER_S:
+        if (statuses := poll_agents(target)).best is not None:
+            answered_at = time.monotonic()
+            yield statuses
+        time.sleep(_POLL_S)
+    raise Unavailable(
+        "agents",
+        "none answers; they continue or cancel the upgrade when they are back, and `pgregent "
+        "upgrade` then shows which",
+    )
+
+
+def _follow(target: Target, upgrade_id: int, *, until_decided: bool = False) -> Status:
+    """Print the steps until the upgrade has ended, or with `until_decided`, is committed. Return
+    the last status."""
+    steps, ended_at, status = Steps(), float("inf"), dict[str, Any]()
+    for statuses in _polls(target):
+        status = statuses.best or {}
+        upgrade = status.get("upgrade")
+        if not upgrade or upgrade["id"] != upgrade_id:
+            if status["register"]["seq"] >= upgrade_id or steps.seconds > _STORED_WITHIN_S:
+                raise Unavailable("upgrade", "the primary could not begin it; see `pgregent why`")
+            continue
+        phase = upgrade["phase"]
+        if not upgrade["pending"] and phase != ANALYZING:
+            ended_at = min(ended_at, steps.seconds)
+        ended = ended_at < float("inf") and _is_back(status, phase)
+        if (
+            ended
+            or steps.seconds - ended_at > _RECOVERY_S
+            or (until_decided and phase == ANALYZING)
+        ):
+            break
+        steps.show(_describe(statuses, status, phase))
+    return status
+
+
+def _is_back(status: Status, phase: str) -> bool:
+    """True if the primary serves, and the upgraded standbys are running."""
+    primary, members = status["primary"], status["upgrade"]["members"]
+    standbys = [] if phase == CANCELLED else [name for name in members if name != primary]
+    states = {find_member(status, name).get("state") for name in standbys}
+    return status["serving"] and not states & {"stopped", "starting"}
+
+
+def _describe(statuses: Statuses, status: Status, phase: str) -> str:
+    own: Status = (statuses.by_node.get(status["primary"]) or {}).get("upgrade") or {}
+    why = str(find_member(status, status["primary"]).get("why", "")).removeprefix("upgrade: ")
+    if not status["serving"]:
+        return f"writes wait: {own.get('step') or why}"
+    if phase == PREPARING:
+        return "creating the new cluster; writes continue"
+    return f"accepting writes; {own['step']}" if own.get("step") else "accepting writes"
+
+
+def _report_end(target: Target, status: Status) -> None:
+    upgrade = status["upgrade"]
+    major, phase = upgrade["major"], upgrade["phase"]
+    if phase == CANCELLED:
+        now = "the old version accepts writes" if status["serving"] else status["why"]
+        raise Unavailable("upgrade", f"cancelled: {upgrade['why']}; {now}")
+    click.echo(f"{target.scope} runs PostgreSQL {major}")
+    if phase == FINISHED:
+        return
+    for member in status["members"]:
+        if member["name"] not in upgrade["members"]:
+            name = member["name"]
+            click.echo(f"{name} could not be upgraded in place, and is cloned: {member['why']}")
+    click.echo("Take a base backup now. `pgregent upgrade --finish` removes the old directories.")
+    if upgrade["why"] or not status["serving"]:
+        raise Unavailable("upgrade", f"incomplete: {upgrade['why'] or status['why']}")

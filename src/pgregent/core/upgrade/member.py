@@ -1,0 +1,186 @@
+"""Every member's part in a major upgrade: it brings its own directories in line with the register.
+
+`Durable.upgrade` is saved before any file is touched. While it is set, the member starts no server
+until the register has decided the upgrade, and the member has installed or removed its new cluster.
+"""
+
+from dataclasses import replace
+
+from pgregent.core.effects import (
+    ConcludeUpgrade,
+    CopyUpgrade,
+    DrainConsumers,
+    InstallUpgrade,
+    PrepareUpgrade,
+    RemoveOldVersion,
+    RevertUpgrade,
+    RunUpgrade,
+    Stop,
+    UpgradeEffect,
+)
+from pgregent.core.events import Installed, Upgraded, UpgradeEnded
+from pgregent.core.requests import new_incarnation, request
+from pgregent.core.running_operations import Restarting
+from pgregent.core.state import State
+from pgregent.core.types import (
+    NOBODY,
+    Durable,
+    PgState,
+    Postgres,
+    Register,
+    Stage,
+    Upgrade,
+    UpgradeReport,
+)
+
+RETRY_AFTER = 2.0
+"""Seconds before a step that has failed is tried again."""
+
+
+def work(state: State, effect: UpgradeEffect) -> None:
+    """Request a step in place of the running one, unless it runs already or has just failed."""
+    own = state.upgrade_work
+    lately = own.failed == effect and state.now - own.failed_at < RETRY_AFTER
+    if own.effect != effect and not lately:
+        own.effect = effect
+        state.out.append(effect)
+
+
+def mark(state: State, upgrade: Upgrade) -> None:
+    """Record on disk that this member may have files of this upgrade."""
+    if state.durable.upgrade != upgrade.id:
+        state.durable = replace(state.durable, upgrade=upgrade.id)
+
+
+def has_unsettled_files(durable: Durable) -> bool:
+    """Whether the data directory may be missing, disabled or of the other version."""
+    committed = durable.register.committed_upgrade if durable.register is not None else None
+    return bool(durable.upgrade) or (committed is not None and committed.id != durable.upgraded)
+
+
+def is_as_upgraded(state: State, register: Register) -> bool:
+    """Whether the stopped server is as pg_upgrade has left the primary: it looks like a primary
+    that was shut down, but has written no WAL."""
+    upgrade, postgres = register.committed_upgrade, state.postgres
+    at = (postgres.disk_timeline, postgres.checkpoint_lsn)
+    return upgrade is not None and at == (upgrade.term, upgrade.start_lsn)
+
+
+def plan_install(state: State, register: Register, upgrade: Upgrade) -> bool:
+    """Change to the new version; False once this member has."""
+    postgres = state.postgres
+    mark(state, upgrade)
+    if state.running and postgres.system_id == register.system_id:
+        state.durable = replace(state.durable, upgrade=0, upgraded=upgrade.id)
+        return False
+    state.why = f"upgrade: changing to PostgreSQL {upgrade.major}{_last_failure(state)}"
+    if postgres == Postgres() and state.now - state.started_at < state.settings.startup_grace:
+        pass  # This agent has yet to see whether a server runs.
+    elif postgres.state not in (PgState.STOPPED, PgState.ABSENT) or state.pg is not None:
+        request(state, Stop(immediate=False), preempt=not isinstance(state.pg, Stop))
+    else:
+        keep = state.me in upgrade.members and state.durable.stage is Stage.NONE
+        work(state, InstallUpgrade(upgrade, keep))
+    return True
+
+
+def plan_revert(state: State) -> bool:
+    """Remove the files of a cancelled upgrade; False if the server runs, which they cannot harm."""
+    work(state, RevertUpgrade())
+    if not state.running:
+        state.why = f"upgrade: restoring the old cluster{_last_failure(state)}"
+    return not state.running
+
+
+def _last_failure(state: State) -> str:
+    own = state.upgrade_work
+    retries = isinstance(own.failed, InstallUpgrade | RevertUpgrade)
+    return f"; the last attempt failed: {own.failure}" if retries else ""
+
+
+def plan_copy(state: State, register: Register, upgrade: Upgrade) -> None:
+    """Build this standby's new cluster. Its old server keeps running, and can take over."""
+    own = state.upgrade_work
+    if own.report is not None and own.report.id == upgrade.id:
+        return
+    if state.postgres.state is PgState.STANDBY and state.durable.stage is Stage.NONE:
+        mark(state, upgrade)
+        work(state, CopyUpgrade(upgrade, register.primary))
+
+
+def plan_removal_of_old_version(state: State, upgrade: Upgrade) -> None:
+    """Remove the old cluster, once for each agent."""
+    if state.upgrade_work.removed != upgrade.id:
+        work(state, RemoveOldVersion(upgrade))
+
+
+def handle_upgrade_result(state: State, answer: UpgradeEnded) -> None:
+    """Handle the end of a step, unless another one has replaced it."""
+    own, effect = state.upgrade_work, answer.effect
+    if own.effect != effect:
+        return
+    own.effect = None
+    if answer.postgres is not None and not state.running and state.pg is None:
+        state.postgres = answer.postgres
+        state.effects_done += 1  # Earlier observations may show the directory half-way.
+    if answer.failure:
+        _note_failure(state, effect, answer.failure)
+        return
+    own.failed, own.failures, operation = None, 0, state.upgrading
+    match effect, answer.result:
+        case PrepareUpgrade(), _ if operation is not None:
+            operation.prepared = True
+        case DrainConsumers(), _ if operation is not None:
+            operation.drained = True
+        case RunUpgrade(), Upgraded() as result if operation is not None:
+            operation.result, operation.upgraded_at = result, state.now
+        case CopyUpgrade(upgrade), _:
+            own.report = UpgradeReport(upgrade.id)
+        case InstallUpgrade(upgrade), Installed(usable):
+            _note_installed(state, upgrade, usable)
+        case RevertUpgrade(), _:
+            state.durable, own.report = replace(state.durable, upgrade=0), None
+        case ConcludeUpgrade(upgrade), _:
+            own.concluded = upgrade.id
+        case RemoveOldVersion(upgrade), _:
+            own.removed = upgrade.id
+        case _:
+            pass
+
+
+def _note_failure(state: State, effect: UpgradeEffect, failure: str) -> None:
+    own = state.upgrade_work
+    if (own.failed, own.failure) != (effect, failure):
+        state.announce("failed", f"upgrade: {failure}")
+    own.failures = own.failures + 1 if own.failed == effect else 1
+    own.failed, own.failure, own.failed_at = effect, failure, state.now
+    if isinstance(effect, CopyUpgrade):
+        own.report = UpgradeReport(effect.upgrade.id, failure)
+    if isinstance(effect, PrepareUpgrade | DrainConsumers | RunUpgrade) and state.upgrading:
+        state.upgrading.failure = state.upgrading.failure or failure
+
+
+def _note_installed(state: State, upgrade: Upgrade, usable: bool) -> None:
+    durable = replace(state.durable, upgrade=0, upgraded=upgrade.id, relayed=NOBODY, relayed_in=0)
+    state.promotion = state.clone_ready = None
+    state.slots_at, state.needs_rewind = float("-inf"), 0
+    state.durable = replace(durable, may_start=True)
+    if not usable:
+        why = f"this member was not upgraded to PostgreSQL {upgrade.major}, and will be recloned"
+        state.announce("upgrade", why)
+        state.durable = new_incarnation(state.durable, Stage.CLONE)
+    elif upgrade.members[:1] == (state.me,):
+        state.durable = replace(state.durable, promoted=upgrade.term)
+    end_upgrading(state)
+
+
+def end_upgrading(state: State) -> None:
+    """End the primary's operation. If that has stopped PostgreSQL, a restart takes its place: the
+    standbys keep waiting, and the poolers stay paused."""
+    operation, state.upgrading = state.upgrading, None
+    register = state.register
+    stays = state.is_primary and register is not None and not register.electing
+    if operation is not None and operation.stopped and stays and state.leaving is None:
+        state.restarting = Restarting(
+            state.now, pause=operation.pause, pause_limit=operation.pause_limit, stopped=True
+        )

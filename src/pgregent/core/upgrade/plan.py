@@ -1,0 +1,48 @@
+"""Chooses a member's next step in a major upgrade, from the register and its own files."""
+
+from pgregent.core.effects import Stop
+from pgregent.core.operations.switchover import HANDOVER_LIMIT
+from pgregent.core.state import State
+from pgregent.core.types import ANALYZING, FINISHED, UPGRADING, Register
+from pgregent.core.upgrade.member import (
+    end_upgrading,
+    plan_copy,
+    plan_install,
+    plan_removal_of_old_version,
+    plan_revert,
+)
+from pgregent.core.upgrade.primary import plan_conclusion, plan_pending, store_beginning
+
+
+def plan_upgrade(state: State, register: Register) -> bool:
+    """Continue an upgrade, if there is one; False if the member also continues as usual."""
+    holds = _plan(state, register)
+    if holds and state.leaving is not None:
+        # The next agent continues. After this time, a primary no longer hands over.
+        return state.now - max(state.leaving.since, state.exited_at) <= HANDOVER_LIMIT
+    return holds
+
+
+def _plan(state: State, register: Register) -> bool:
+    pending, committed = register.pending_upgrade, register.committed_upgrade
+    if committed is not None and state.durable.upgraded != committed.id:
+        return plan_install(state, register, committed)
+    if (operation := state.upgrading) is not None:
+        if isinstance(state.pg, Stop) and operation.holding and pending is None:
+            return True  # Whether it is a restart shows when the server has stopped.
+        ours = pending is not None and pending.id == operation.upgrade.id
+        if not ours and not store_beginning(state, register, operation):
+            end_upgrading(state)
+    if state.durable.upgrade not in (0, pending.id if pending is not None else 0):
+        return plan_revert(state)
+    if pending is None and (state.postgres.streaming or state.is_primary):
+        state.upgrade_work.report = None
+    if pending is not None and state.is_primary:
+        return plan_pending(state, register, pending)
+    if pending is not None and pending.phase == UPGRADING:
+        plan_copy(state, register, pending)
+    elif committed is not None and committed.phase == ANALYZING:
+        plan_conclusion(state, register, committed)
+    elif committed is not None and committed.phase == FINISHED:
+        plan_removal_of_old_version(state, committed)
+    return False

@@ -1,0 +1,254 @@
+"""The primary's part in a major upgrade, which alone changes `Register.upgrade`.
+
+One compare-and-swap commits the upgrade: it stores the new system identifier, term and sync set.
+Until then no server has written to the files that both versions share, so the old cluster can
+always continue. An election and a cancellation are writes to the same register, and so exclude the
+commit. tests/model/upgrade.py checks this argument.
+"""
+
+from dataclasses import replace
+
+from pgregent.core.effects import (
+    Checkpoint,
+    ConcludeUpgrade,
+    DrainConsumers,
+    PrepareUpgrade,
+    RunUpgrade,
+    Stop,
+)
+from pgregent.core.events import AbortUpgrade, FinishUpgrade, StartUpgrade, Upgraded
+from pgregent.core.heartbeat import serving
+from pgregent.core.operations.switchover import why_dcs_unavailable
+from pgregent.core.poolers import ensure_paused, pause_refusal
+from pgregent.core.rejoin import MAX_TERMS
+from pgregent.core.requests import request, write_register
+from pgregent.core.running_operations import Upgrading
+from pgregent.core.state import State
+from pgregent.core.synchronous_standbys import make_sync_set
+from pgregent.core.types import (
+    ANALYZING,
+    CANCELLED,
+    FINISHED,
+    PREPARING,
+    UPGRADED,
+    UPGRADING,
+    Incarnation,
+    PgState,
+    Register,
+    Term,
+    Upgrade,
+)
+from pgregent.core.upgrade.member import mark, work
+
+PAUSE_LIMIT = 3600.0
+"""Seconds after which the poolers resume although pg_upgrade is still running."""
+STRAGGLER_WAIT = 15.0
+STANDBY_WAIT = 120.0
+"""Seconds after pg_upgrade for which the primary waits for all standbys, and for enough of them."""
+CONCLUDE_ATTEMPTS = 3
+
+
+def upgrade_refusal(state: State) -> str:
+    """Why this member does not begin an upgrade now; empty if it does."""
+    register = state.register
+    if register is not None and register.follows:
+        return (
+            "a standby cluster has the version of its upstream cluster: upgrade that one, and "
+            "create this one again"
+        )
+    if register is None or not state.is_primary:
+        return f"{state.me.name} is not the primary"
+    if state.upgrading is not None or state.durable.upgrade or register.pending_upgrade:
+        return "an upgrade is already in progress"
+    if register.upgrade is not None and register.upgrade.phase in (ANALYZING, UPGRADED):
+        return "the last upgrade is not finished: run `pgregent upgrade --finish`"
+    if state.settings.paused:
+        return "the cluster is paused: run `pgregent resume`"
+    if not serving(state) or state.shutdowns or register.sync_set.strict:
+        return f"not possible in this state: {state.why}"
+    return why_dcs_unavailable(state)
+
+
+def handle_upgrade_request(
+    state: State, asked: StartUpgrade | AbortUpgrade | FinishUpgrade
+) -> None:
+    """Begin, abort or finish an upgrade, if the request still applies."""
+    register, operation = state.register, state.upgrading
+    if register is None:
+        return
+    match asked:
+        case StartUpgrade() if why := upgrade_refusal(state):
+            state.announce("refused", f"upgrade: {why}")
+        case StartUpgrade(seq, bin_dir, major, ends_sessions) if seq == register.seq:
+            # A recovery stops looking for newer timelines at the first that has no history file. So
+            # if one is skipped, an old backup never follows the new cluster's.
+            term = 2 + max([register.term, *(t.term for t in register.terms)])
+            upgrade = Upgrade(
+                *(seq + 1, PREPARING, bin_dir, major, term),
+                *(register.term, register.round, register.system_id),
+            )
+            state.upgrading = Upgrading(
+                state.now,
+                ends_sessions=ends_sessions,
+                pause_limit=PAUSE_LIMIT,
+                upgrade=upgrade,
+                standbys=register.sync_set,
+            )
+        case AbortUpgrade(upgrade_id) if operation and operation.upgrade.id == upgrade_id:
+            operation.failure = operation.failure or "aborted by the operator"
+        case FinishUpgrade(upgrade_id) if (upgrade := register.committed_upgrade) is not None:
+            if state.is_primary and (upgrade.id, upgrade.phase) == (upgrade_id, UPGRADED):
+                _write(state, register, replace(upgrade, phase=FINISHED), "is finished")
+        case _:
+            pass
+
+
+def _write(state: State, register: Register, upgrade: Upgrade, what: str) -> None:
+    why = f"the upgrade to PostgreSQL {upgrade.major} {what}"
+    write_register(state, replace(register, seq=register.seq + 1, upgrade=upgrade, why=why))
+
+
+def store_beginning(state: State, register: Register, operation: Upgrading) -> bool:
+    """Store the upgrade in the register; False if it is too late for that."""
+    if register.seq + 1 != operation.upgrade.id or why_dcs_unavailable(state):
+        return False
+    _write(state, register, operation.upgrade, "has begun")
+    return True
+
+
+def plan_pending(state: State, register: Register, upgrade: Upgrade) -> bool:
+    """Do the next step up to the commit; False while the primary goes on as usual."""
+    operation = state.upgrading
+    why = _why_cancelled(state, operation) if operation else "the primary's agent has restarted"
+    if operation is None or why:
+        _write(state, register, replace(upgrade, phase=CANCELLED, why=why), "was cancelled")
+        # The commit may have been sent, so the old server must not start before this is stored.
+        holds = not state.running or isinstance(state.upgrade_work.effect, DrainConsumers)
+        if holds := holds or isinstance(state.pg, Stop):
+            state.why = f"upgrade: cancelling: {why}"
+        return holds
+    mark(state, upgrade)
+    if not operation.stopped:
+        return _plan_shutdown(state, operation, upgrade)
+    if upgrade.phase == PREPARING:
+        _store_shutdown(state, register, operation, upgrade)
+    elif operation.result is None:
+        state.why = "upgrade: running pg_upgrade"
+        work(state, RunUpgrade(upgrade))
+    else:
+        _commit_when_ready(state, register, operation, upgrade, operation.result)
+    return True
+
+
+def _why_cancelled(state: State, operation: Upgrading) -> str:
+    """The reason is kept, so that a cancellation is never taken back."""
+    stops = operation.stopped or isinstance(state.pg, Stop)
+    if state.leaving is not None:
+        why = "the primary is shutting down"
+    elif not stops and state.postgres.state is not PgState.PRIMARY:
+        why = "PostgreSQL on the primary has stopped, or does not respond"
+    else:
+        why = "" if stops else why_dcs_unavailable(state) or pause_refusal(state, operation)
+    operation.failure = operation.failure or why
+    return operation.failure
+
+
+def _plan_shutdown(state: State, operation: Upgrading, upgrade: Upgrade) -> bool:
+    if not operation.prepared:
+        work(state, PrepareUpgrade(upgrade))
+        return False
+    if not operation.checkpointed:
+        request(state, Checkpoint())
+        return False
+    if not ensure_paused(state, operation):
+        return False
+    # Both steps end the clients' sessions.
+    operation.holding = state.server.closed_to_clients = True
+    if operation.drained:
+        state.why = "upgrade: stopping PostgreSQL"
+        request(state, Stop(immediate=False), preempt=True)
+    elif state.pg is None:
+        state.why = "upgrade: waiting for logical consumers to confirm the last commit"
+        work(state, DrainConsumers(upgrade))
+    return True
+
+
+def _store_shutdown(
+    state: State, register: Register, operation: Upgrading, upgrade: Upgrade
+) -> None:
+    """Tell the standbys which checkpoint they have to replay."""
+    postgres = state.postgres
+    state.why = "upgrade: stopping PostgreSQL"
+    if postgres.checkpoint_lsn and postgres.disk_timeline == register.term:
+        stopped = replace(upgrade, phase=UPGRADING, checkpoint_lsn=postgres.checkpoint_lsn)
+        _write(state, register, stopped, "has stopped the primary")
+    else:
+        operation.failure = "PostgreSQL did not shut down cleanly"
+
+
+def _commit_when_ready(
+    state: State, register: Register, operation: Upgrading, upgrade: Upgrade, result: Upgraded
+) -> None:
+    """Commit once all standbys are done, or enough of them and the others take too long."""
+    ready, working, failures = list[Incarnation](), list[str](), list[str]()
+    for name in sorted(state.peers):
+        record = state.recent_record(name)
+        if record is None or record.leaving:
+            failures.append(f"{name} is unavailable")
+        elif (report := record.upgrade) is None or report.id != upgrade.id:
+            working.append(name)
+        elif report.failure:
+            failures.append(f"{name}: {report.failure}")
+        else:
+            ready.append(record.incarnation)
+    before, waited = operation.standbys, state.now - operation.upgraded_at
+    counted = tuple(m for m in ready if m in (*before.members, *register.sync_set.members))
+    enough = len(counted) >= (max(1, before.k) if before.members else 0)
+    if working and waited < (STRAGGLER_WAIT if enough else STANDBY_WAIT):
+        state.why = f"upgrade: waiting for {', '.join(working)} to link the new cluster's files"
+        return
+    if not enough:
+        causes = "; ".join([*failures, *(f"{name} takes too long" for name in working)])
+        operation.failure = f"too few standbys could be upgraded: {causes}"
+        return
+    state.why = "upgrade: storing the new cluster in the DCS"
+    if state.durable.handing != register.seq:
+        # The write may take effect without an answer.
+        state.durable = replace(state.durable, handing=register.seq)
+    done = replace(upgrade, start_lsn=result.checkpoint_lsn, members=(state.me, *ready))
+    write_register(state, _committed(state, register, done, result.system_id, counted))
+
+
+def _committed(
+    state: State,
+    register: Register,
+    upgrade: Upgrade,
+    system_id: str,
+    counted: tuple[Incarnation, ...],
+) -> Register:
+    """The old sync sets are dropped: every member of the new one has all commits."""
+    why = f"upgraded to PostgreSQL {upgrade.major}"
+    term = upgrade.term
+    return replace(
+        register,
+        seq=register.seq + 1,
+        term=term,
+        system_id=system_id,
+        rules=(make_sync_set(state, state.me, counted),),
+        terms=(*register.terms, Term(term, state.me, 0, 0, why, state.epoch))[-MAX_TERMS:],
+        upgrade=replace(upgrade, phase=ANALYZING),
+        why=why,
+    )
+
+
+def plan_conclusion(state: State, register: Register, upgrade: Upgrade) -> None:
+    """Have any primary of the new version gather statistics, and prepare the archive."""
+    own, effect = state.upgrade_work, ConcludeUpgrade(upgrade)
+    gives_up = own.failed == effect and own.failures >= CONCLUDE_ATTEMPTS
+    if not serving(state):
+        return
+    if own.concluded == upgrade.id or gives_up:
+        why = own.failure if gives_up else ""
+        _write(state, register, replace(upgrade, phase=UPGRADED, why=why), "is complete")
+    else:
+        work(state, effect)
