@@ -124,6 +124,11 @@ class Site:
         kill_all_of(self.base / name)
         self._agents[name].wait(10)
 
+    def restart_agent(self, name: str) -> None:
+        """Start the next agent once the member's agent has ended."""
+        self._agents[name].wait(WITHIN_S)
+        self.start(name)
+
     def stop(self, name: str) -> None:
         """Stop a member's agent cleanly, and PostgreSQL with it."""
         self._agents[name].send_signal(signal.SIGTERM)

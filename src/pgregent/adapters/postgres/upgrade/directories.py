@@ -193,18 +193,17 @@ def install(config: ServerConfig, upgrade_id: int) -> None:
 
 def remove_old(config: ServerConfig) -> None:
     """Remove the old cluster's directories, also those on other disks."""
-    old = old_dir(config)
-    if not (old / _DISABLED_CONTROL).exists():
-        return  # It is gone, or `install` has not made it.
+    old, data = old_dir(config), config.data_dir
+    removed = old.with_name(f"{old.name}.removed")
     with file_errors("could not remove", name_file=True):
-        if (major := _major(old)) not in (0, _major(config.data_dir)):
+        if (old / _DISABLED_CONTROL).exists() and (major := _major(old)) != _major(data):
             for path in [p for link in tablespace_links(old) for p in link.glob(f"PG_{major}_*")]:
                 shutil.rmtree(path.resolve())
-        if (wal := old / "pg_wal").is_symlink() and wal.exists():
-            tablespaces.remove_wal(wal.resolve())
-        for path in sorted(old.iterdir(), key=lambda path: path.name == "global"):
-            shutil.rmtree(path) if path.is_dir() and not path.is_symlink() else path.unlink()
-        old.rmdir()
+            if (wal := old / "pg_wal").is_symlink() and wal.exists():
+                tablespaces.remove_wal(wal.resolve())
+            old.rename(removed)
+        if removed.exists():
+            shutil.rmtree(removed)
 
 
 def system_id(config: ServerConfig) -> str:

@@ -1,0 +1,136 @@
+"""`pgregent upgrade` on a cluster that is in use."""
+
+import shutil
+import time
+from pathlib import Path
+
+import pytest
+
+from pgregent.drill.verdict import lost_or_repeated
+from tests.cluster.upgrades import DIGEST, ODD_DATABASE, UpgradeSite
+from tests.cluster.writers import Writers
+from tests.suites.postgresql import reachable
+
+_FILE_OF_ITEMS = "SELECT pg_relation_filepath('items')"
+_ANALYZED = "SELECT DISTINCT tablename FROM pg_stats WHERE tablename IN ('items', 'parts')"
+
+
+def _inodes(site: UpgradeSite) -> list[int]:
+    paths = (site.base / n / "data" / site.sql(n, _FILE_OF_ITEMS)[0][0] for n in site.names)
+    return [path.stat().st_ino for path in paths]
+
+
+@pytest.mark.postgresql(16)
+@pytest.mark.slow
+def test_a_major_upgrade_keeps_data_files_and_redundancy(bin_dir: Path) -> None:
+    new = str(reachable(18))
+    with UpgradeSite(bin_dir) as site:
+        digest, primary = site.fill(), site.wait_healthy()
+        for name in site.names:
+            site.wait_sql(name, DIGEST, digest)
+            (site.base / name / "data" / "notes.txt").write_text(name)
+        site.sql("b", "ALTER SYSTEM SET work_mem = '5MB'")
+        inodes = _inodes(site)
+
+        with Writers(site.dsn, through_entry=2) as writers:
+            done = site.cli("upgrade", "--to", new, "--force", timeout=200)
+            assert done.code == 0, done.message + site.tail()
+            began = time.monotonic()
+            site.until("writes", lambda: writers.acknowledged_since(began))
+
+        assert "writes will wait for about" in done.out
+        assert site.wait_healthy() == primary
+        assert site.versions() == {18}
+        assert _inodes(site) == inodes, "no member has copied its tables"
+        assert not lost_or_repeated(writers.history, site.keys(primary))
+        for name in site.names:
+            assert site.sql(name, DIGEST) == digest
+            assert (site.base / name / "data" / "notes.txt").read_text() == name
+        assert site.sql("b", "SHOW work_mem") == [("5MB",)]
+        assert site.sql(primary, "SELECT * FROM scratch") == [(1,)]
+        assert sorted(site.sql(primary, _ANALYZED)) == [("items",), ("parts",)]
+        assert (ODD_DATABASE,) in site.sql(primary, "SELECT datname FROM pg_database")
+        events = (site.base / primary / "data.pgregent" / "events.jsonl").read_text()
+        assert "wait for no standby" not in events.partition("upgraded to PostgreSQL 18")[2]
+        assert site.leftovers() == [f"{name}/data.upgrade-old" for name in site.names]
+        too_late = site.cli("upgrade", "--abort")
+        assert too_late.code == 2 and "too late" in too_late.message
+
+        # After a power cut, the members' files still name the old version.
+        for name in site.names:
+            site.kill(name)
+        site.start(*(name for name in site.names if name != primary))
+        successor = site.wait_for("/primary")
+        site.sql(successor, "INSERT INTO scratch VALUES (2); INSERT INTO items (body) VALUES ('')")
+        site.start(primary).wait_healthy()
+        assert site.versions() == {18}
+        assert not lost_or_repeated(writers.history, site.keys(successor))
+
+        assert site.cli("upgrade", "--finish", "--force").code == 0
+        assert site.leftovers() == []
+        assert site.sql(successor, "SELECT count(*) FROM items") == [(4287,)]
+
+
+def test_the_check_names_each_obstacle_and_changes_nothing(bin_dir: Path) -> None:
+    new = str(reachable(18))
+    with UpgradeSite(bin_dir) as site:
+        primary = site.start().wait_healthy()
+
+        def refusal(to: str = new) -> str:
+            done = site.cli("upgrade", "--to", to, "--force")
+            assert done.code == 2, done.message
+            assert site.versions() == {15} and site.upgrade(primary) == {}
+            return done.message
+
+        assert "a, b, c: /nowhere does not exist" in refusal("/nowhere")
+
+        site.sql(primary, "SELECT pg_create_logical_replication_slot('idle', 'pgoutput')")
+        site.sql(primary, "SELECT pg_create_physical_replication_slot('second_site')")
+        site.sql("b", "ALTER SYSTEM SET vacuum_defer_cleanup_age = 1")
+        (taken := site.base / "c" / "data.upgrade-new").mkdir()
+        (taken / "mine").touch()
+        said = refusal()
+        assert "logical slot idle cannot be kept" in said
+        assert "physical replication to slot second_site ends" in said
+        assert "b: PostgreSQL 18 would not start" in said and "vacuum_defer_cleanup_age" in said
+        assert f"c: {taken} exists" in said and (taken / "mine").exists()
+        site.sql(primary, "SELECT pg_drop_replication_slot('idle')")
+        site.sql("b", "ALTER SYSTEM RESET ALL")
+        shutil.rmtree(taken)
+
+        site.sql(primary, "CREATE EXTENSION pg_trgm")  # The embedded PostgreSQL lacks it.
+        said = refusal()
+        assert "$libdir/pg_trgm" in said and "database postgres uses the extension pg_trgm" in said
+        site.sql(primary, "DROP EXTENSION pg_trgm")
+
+        site.sql(primary, "CREATE TABLE callbacks (name regproc)")  # Only pg_upgrade knows this.
+        assert "public.callbacks.name" in refusal()
+        assert site.leftovers() == []
+
+
+@pytest.mark.postgresql(18)
+@pytest.mark.slow
+def test_a_minor_update_restarts_each_member_once(bin_dir: Path) -> None:
+    with UpgradeSite(bin_dir) as site:
+        # Another directory with the same version stands in for a newer one.
+        new = site.base / "new" / bin_dir.parent.parent.name / bin_dir.parent.name / "bin"
+        shutil.copytree(bin_dir, new)
+        for place, original in zip(new.parents[:3], bin_dir.parents[:3], strict=True):
+            for path in original.iterdir():
+                if not (place / path.name).exists():
+                    (place / path.name).symlink_to(path)
+        primary = site.start().wait_healthy()
+        term = site.status(primary)["term"]
+        older = site.cli("upgrade", "--to", str(reachable(16)), "--force")
+        assert older.code == 2 and "cannot read data of version 18" in older.message
+
+        done = site.cli("upgrade", "--to", str(new), "--force")
+
+        assert done.code == 0, done.message + site.tail()
+        successor = site.wait_healthy()
+        assert successor != primary and site.status(successor)["term"] == term + 1
+        site.stop(primary)
+        site.start(primary).wait_healthy()
+        for name in site.names:
+            assert Path(f"/proc/{site.process(name, 'postgres -D')}/exe").resolve().parent == new
+        assert "already run" in site.cli("upgrade", "--to", str(new), "--force").out
