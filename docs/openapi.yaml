@@ -287,6 +287,17 @@ paths:
           description: the recent `events`, oldest first; monitoring.md explains them
           content:
             application/json: {schema: {type: object}}
+  /pgregent/doctor:
+    get:
+      tags: [documents]
+      summary: the findings of `pgregent doctor`, except those about open access
+      description: All requests within 10 s get the same answer. `at` is the time of the checks.
+      responses:
+        "200":
+          description: the document of `pgregent doctor --format json`; monitoring.md explains it
+          content:
+            application/json: {schema: {type: object}}
+        "409": {$ref: "#/components/responses/Error"}
   /ui:
     get:
       tags: [page]
@@ -696,6 +707,20 @@ paths:
         "408": {$ref: "#/components/responses/Error"}
         "422": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
+  /pgregent/facts:
+    post:
+      tags: [signed]
+      summary: gather what `pgregent doctor` needs to know about this member; changes nothing
+      security: [{signature: []}]
+      responses:
+        "200":
+          description: the facts; internal to pgregent
+          content:
+            application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
   /pgregent/accept-loss:
     post:
       tags: [signed]

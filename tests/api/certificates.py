@@ -18,7 +18,9 @@ class Authority:
             *("-subj", f"/CN={name}", "-addext", "basicConstraints=critical,CA:TRUE"),
         )
 
-    def issue(self, name: str, names: str = "IP:127.0.0.1,DNS:localhost") -> tuple[Path, Path]:
+    def issue(
+        self, name: str, names: str = "IP:127.0.0.1,DNS:localhost", days: int = 2
+    ) -> tuple[Path, Path]:
         """Certificate and key."""
         certificate, key = self._place / f"{name}.pem", self._place / f"{name}.key"
         self._run(
@@ -28,7 +30,7 @@ class Authority:
         (self._place / f"{name}.ext").write_text(f"subjectAltName={names}\n")
         self._run(
             *("x509", "-req", "-in", f"{name}.csr", "-CA", self.file.name),
-            *("-CAkey", f"{self._name}.key", "-CAcreateserial", "-days", "2"),
+            *("-CAkey", f"{self._name}.key", "-CAcreateserial", "-days", str(days)),
             *("-extfile", f"{name}.ext", "-out", certificate.name),
         )
         return certificate, key

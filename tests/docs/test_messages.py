@@ -106,7 +106,9 @@ def template(text: str) -> str:
 @cache
 def templates() -> dict[str, re.Pattern[str]]:
     """By the text, those with the most letters first."""
-    core = (ast.parse(file.read_text()) for file in (SOURCE / "core").rglob("*.py"))
+    # The findings of `doctor` carry their own remedies.
+    files = (file for file in (SOURCE / "core").rglob("*.py") if file.parent.name != "doctor")
+    core = (ast.parse(file.read_text()) for file in files)
     around = (f for name, own in AROUND.items() for f in functions(SOURCE / name) if f.name in own)
     found = (text for node in chain(core, around) for text in strings(node))
     said = {template(text) for text in found if is_sentence(text)}

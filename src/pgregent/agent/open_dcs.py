@@ -1,5 +1,7 @@
 """Opens the DCS that a configuration names, for agents and for commands."""
 
+from typing import TYPE_CHECKING
+
 from pgregent.adapters import dns
 from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.etcd import Etcd3
@@ -7,6 +9,10 @@ from pgregent.config.sections.zookeeper import Zookeeper
 from pgregent.core.codec import Keys
 from pgregent.core.errors import Refused
 from pgregent.ports.dcs import Dcs
+
+if TYPE_CHECKING:
+    from pgregent.adapters.dcs.etcd.options import EtcdOptions
+    from pgregent.adapters.dcs.zookeeper.options import ZookeeperOptions
 
 
 async def open_dcs(config: AgentConfig, client: str, *, skip_dns: bool = False) -> Dcs:
@@ -18,10 +24,14 @@ async def open_dcs(config: AgentConfig, client: str, *, skip_dns: bool = False) 
     """
     if config.zookeeper is not None:
         await dns.resolve_first(() if skip_dns else (s.host for s in config.zookeeper.hosts))
-        return await _open_zookeeper(config.zookeeper, client)
+        from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs
+
+        return await ZookeeperDcs.open(zookeeper_options(config.zookeeper), client)
     if config.etcd3 is not None:
         await dns.resolve_first(() if skip_dns else (m.host for m in config.etcd3.members))
-        return await _open_etcd(config.etcd3, client)
+        from pgregent.adapters.dcs.etcd.store import EtcdDcs
+
+        return await EtcdDcs.open(etcd_options(config.etcd3), client)
     if config.local is None:
         raise Refused("no DCS is configured; expected `zookeeper`, `etcd3` or `local`")
     from pgregent.adapters.dcs.local import LocalDcs
@@ -37,12 +47,11 @@ def keys(config: AgentConfig) -> Keys:
 # Each adapter is imported only when used: an agent needs only one, and has to restart fast.
 
 
-async def _open_zookeeper(zookeeper: Zookeeper, client: str) -> Dcs:
+def zookeeper_options(zookeeper: Zookeeper) -> "ZookeeperOptions":
     from pgregent.adapters.dcs.zookeeper.options import ZookeeperOptions
-    from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs
 
     password = zookeeper.key_password
-    options = ZookeeperOptions(
+    return ZookeeperOptions(
         hosts=tuple(str(host) for host in zookeeper.hosts),
         use_ssl=zookeeper.use_ssl,
         cacert=zookeeper.cacert,
@@ -53,14 +62,13 @@ async def _open_zookeeper(zookeeper: Zookeeper, client: str) -> Dcs:
         set_acls=zookeeper.set_acls,
         auth_data={k: v.get_secret_value() for k, v in zookeeper.auth_data.items()},
     )
-    return await ZookeeperDcs.open(options, client)
 
 
-async def _open_etcd(etcd: Etcd3, client: str) -> Dcs:
-    from pgregent.adapters.dcs.etcd.store import EtcdDcs, EtcdOptions
+def etcd_options(etcd: Etcd3) -> "EtcdOptions":
+    from pgregent.adapters.dcs.etcd.options import EtcdOptions
 
     username, password = etcd.login or (None, None)
-    options = EtcdOptions(
+    return EtcdOptions(
         hosts=tuple(str(member) for member in etcd.members),
         protocol=etcd.scheme,
         username=username,
@@ -69,4 +77,3 @@ async def _open_etcd(etcd: Etcd3, client: str) -> Dcs:
         cert=etcd.cert,
         key=etcd.key,
     )
-    return await EtcdDcs.open(options, client)

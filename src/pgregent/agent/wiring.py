@@ -30,6 +30,7 @@ from pgregent.agent.reload import Hooks, Reload
 from pgregent.agent.state_file import StateFile
 from pgregent.api import app
 from pgregent.api import server as rest
+from pgregent.api.access import Access
 from pgregent.api.events import Events
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
@@ -131,6 +132,7 @@ async def serve(
         processes=processes,
         reload=reload.request,
         read_wal=server.read_wal,
+        gather_facts=partial(_gather_facts, config, server, state, access, load_config),
     )
     runner = rest.runner(rest.application([*channel.routes(), *routes], access))
     await runner.setup()
@@ -168,6 +170,18 @@ async def serve(
         await server.close()
         await runner.cleanup()
         await callbacks.close()
+
+
+async def _gather_facts(
+    config: AgentConfig,
+    server: LocalServer,
+    state: State,
+    access: Access,
+    load_config: Callable[[], Loaded],
+) -> object:
+    from pgregent.agent.facts import gather_facts  # Not at the start: most agents never need it.
+
+    return await gather_facts(config, server.config, state, access, load_config)
 
 
 def _start_task(work: Coroutine[None, None, None]) -> asyncio.Task[None]:

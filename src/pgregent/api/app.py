@@ -1,11 +1,12 @@
 """All routes of an agent except the peer channel. docs/openapi.yaml lists them."""
 
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 
 from aiohttp import web
 
 from pgregent.api import cluster, configuration, server, status
+from pgregent.api.doctor import Doctor
 from pgregent.api.signed import wal
 from pgregent.api.signed.config import SignedConfig
 from pgregent.api.signed.drill import Drill
@@ -24,6 +25,7 @@ def routes(
     processes: status.Processes,
     reload: Callable[[], None],
     read_wal: wal.ReadWal,
+    gather_facts: Callable[[], Coroutine[None, None, object]],
 ) -> list[web.RouteDef]:
     """Return all routes."""
     node, key = operations.node, operations.key
@@ -40,5 +42,6 @@ def routes(
         *wal.routes(key, read_wal),
         *upgrade.routes(),
         *site.routes(),
+        *Doctor(node, key, tls, gather_facts).routes(),
         *Drill(node, key, processes).routes(),
     ]

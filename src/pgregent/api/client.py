@@ -47,9 +47,23 @@ class Statuses:
         return self.best.get("standby_leader") if self.best else None
 
     @property
+    def problems(self) -> dict[str, list[dict[str, str]]]:
+        """Each member's problems, with `kind` and `text`. A member's own answer wins: the agent
+        with the newest register may not reach it, or may be too old to pass problems on."""
+        found = {name: m.get("problems", []) for name, m in _members(self.best).items()}
+        for name, status in self.by_node.items():
+            if "problems" in (own := _members(status).get(name, {})):
+                found[name] = own["problems"]
+        return found
+
+    @property
     def unreachable(self) -> list[str]:
         """The members whose agents did not respond."""
         return [name for name, status in self.by_node.items() if status is None]
+
+
+def _members(status: Status | None) -> dict[str, dict[str, Any]]:
+    return {member["name"]: member for member in (status or {}).get("members") or ()}
 
 
 def _recency(status: Status) -> tuple[int, int, int, bool]:

@@ -2,8 +2,7 @@
 
 Replaying a captured request has no effect. Each request names the term, register, configuration
 version, server start, incarnation or schedule count that it applies to, and is rejected once that
-has changed. Only a reload, the check of an upgrade, and reads of an upgrade's catalogs or a stopped
-server's WAL can be repeated, which is harmless.
+has changed. Only a reload, the check of an upgrade, and reads can be repeated, which is harmless.
 """
 
 import hmac
@@ -22,13 +21,15 @@ REINITIALIZE = "/pgregent/reinitialize"
 SCHEDULE = "/pgregent/schedule"
 WAL = "/pgregent/wal"
 DRILL = "/pgregent/drill"
+FACTS = "/pgregent/facts"
 UPGRADE = "/pgregent/upgrade"
 UPGRADE_CHECK = "/pgregent/upgrade-check"
 UPGRADE_FILES = "/pgregent/upgrade-files"
 BIN_DIR = "/pgregent/bin-dir"
 SIGNED = frozenset(
     {SWITCHOVER, ACCEPT_LOSS, REMOVE, RESTORE_DCS, SHOW_CONFIG, EDIT_CONFIG, RELOAD, RESTART}
-    | {REINITIALIZE, SCHEDULE, WAL, DRILL, UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR}
+    | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS}
+    | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR}
 )
 """The paths of all signed requests."""
 

@@ -45,6 +45,7 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "term": register.term if register else 0,
         "why": explain.explain_cluster(state, own),
         "succession": explain.explain_failover(state, own),
+        "candidates": explain.failover_candidates(state, own, frozenset()),
         "if_dies": explain.explain_failures(state, own),
         "forgotten": {
             n: explain.explain_silence(state, n) for n in sorted(records) if node.is_expired(n)

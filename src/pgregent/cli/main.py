@@ -18,6 +18,7 @@ COMMANDS = {
     "topology": "list:topology",
     "top": "top",
     "why": "why",
+    "doctor": "doctor",
     "ps": "ps",
     "dsn": "dsn",
     "history": "history",

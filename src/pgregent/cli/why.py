@@ -6,7 +6,7 @@ import click
 
 from pgregent.api.client import Statuses
 from pgregent.cli.options import format_option, print_json
-from pgregent.cli.problems import problems_by_member, warnings
+from pgregent.cli.problems import warnings
 from pgregent.cli.target import Target, poll_agents_or_fail, target_options
 
 
@@ -29,7 +29,7 @@ def command(target: Target, form: str) -> None:
 def _summary(statuses: Statuses) -> dict[str, Any]:
     best = statuses.best or {}
     keys = ("primary", "serving", "term", "why", "succession", "if_dies", "dcs")
-    problems = problems_by_member(statuses)
+    problems = statuses.problems
     members = {
         m["name"]: {"state": m.get("state"), "why": m.get("why"), "problems": problems[m["name"]]}
         for m in best.get("members") or ()

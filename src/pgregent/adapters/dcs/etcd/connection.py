@@ -33,6 +33,8 @@ LOGIN_RETRY_S = 2.0
 KEEPALIVE_S = 60.0
 MESSAGE_BYTES_MAX = 64 << 20
 LINE_CHARS_MAX = 200
+ALARMS = "maintenance/alarm"
+"""The only request whose response has no header in etcd 3.4."""
 
 Message = Mapping[str, Any]
 """An etcd message in proto3 JSON: int64 is a string; false, zero and empty fields are omitted."""
@@ -192,9 +194,9 @@ class Link:
         except (aiohttp.ClientError, OSError, RuntimeError) as error:
             self.end(_error_text(error))
             raise OutcomeUnknown(self.why) from None
-        return self._parse_response(status, body)
+        return self._parse_response(status, body, needs_header=path != ALARMS)
 
-    def _parse_response(self, status: int, body: bytes) -> Message:
+    def _parse_response(self, status: int, body: bytes, *, needs_header: bool) -> Message:
         """Parse a response. Raises Rejected or OutcomeUnknown."""
         try:
             answer: Any = json.loads(body)
@@ -205,7 +207,7 @@ class Link:
         for part in ("result", "error"):
             if isinstance(message.get(part), dict):
                 message = message[part]
-        if status == 200 and "header" in message:
+        if status == 200 and ("header" in message if needs_header else isinstance(answer, dict)):
             return message
         etcd_error = str(message.get("message") or message.get("error") or "")
         # Before etcd 3.6 the error of a stream has its code under "grpc_code".

@@ -5,6 +5,7 @@ import { forCluster } from "./actions.js";
 import { icon, make, show } from "./dom.js";
 import { events } from "./events.js";
 import { follow } from "./connection.js";
+import { followDoctor } from "./doctor.js";
 import { members } from "./members.js";
 import { outages } from "./outages.js";
 import { acceptsWrites, verdict } from "./verdict.js";
@@ -118,6 +119,7 @@ const others = () =>
   (cluster?.members ?? []).filter((member) => member.ui && member.name !== cluster.name);
 
 setInterval(updateDowntime, 100);
+followDoctor();
 follow({
   onEvent(event, data) {
     handlers[event]?.(data);

@@ -1,0 +1,81 @@
+"""Asks each configured etcd member about its health, on connections of their own."""
+
+import asyncio
+import re
+import ssl
+import time
+from dataclasses import replace
+
+import aiohttp
+
+from pgregent.adapters import http
+from pgregent.adapters.dcs.etcd import options as etcd_options
+from pgregent.adapters.dcs.etcd.connection import ALARMS, Link
+from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
+from pgregent.core.doctor.facts import DcsFacts, DcsServer, Unchecked
+from pgregent.core.errors import Unavailable
+
+_SIZE, _QUOTA = "etcd_mvcc_db_total_size_in_bytes", "etcd_server_quota_backend_bytes"
+
+
+async def health(options: etcd_options.EtcdOptions) -> DcsFacts:
+    """Return what the members report. Raises Refused for invalid options."""
+    tls, login = etcd_options.tls(options), etcd_options.login(options)
+    links = [Link(url, tls=tls, login=login) for url in etcd_options.urls(options)]
+    try:
+        answers = await asyncio.gather(*(_ask(link, tls) for link in links))
+    finally:
+        await asyncio.gather(*(link.close() for link in links))
+    return DcsFacts(
+        "etcd3",
+        servers=tuple(server for one in answers for server in one.servers),
+        ensemble=max(one.ensemble for one in answers),
+        alarms=tuple(sorted({alarm for one in answers for alarm in one.alarms})),
+        unchecked=tuple(gap for one in answers for gap in one.unchecked),
+    )
+
+
+async def _ask(link: Link, tls: ssl.SSLContext | None) -> DcsFacts:
+    try:
+        await link.connect()
+    except Unavailable as error:
+        why = error.reason.removeprefix(f"{link.name}: ")
+        return DcsFacts("etcd3", (DcsServer(link.name, why),))
+    cluster, server = await asyncio.gather(_ask_about_cluster(link), _read_size(link, tls))
+    return replace(cluster, servers=server.servers, unchecked=cluster.unchecked + server.unchecked)
+
+
+async def _ask_about_cluster(link: Link) -> DcsFacts:
+    deadline = time.monotonic() + CALL_TIMEOUT_S
+    try:
+        members = await link.request("cluster/member/list", {}, deadline)
+        alarms = await link.request(ALARMS, {"action": "GET"}, deadline)
+    except (Unavailable, OutcomeUnknown) as error:
+        return DcsFacts("etcd3", unchecked=(Unchecked("etcd's members and alarms", str(error)),))
+    return DcsFacts(
+        "etcd3",
+        ensemble=sum(not member.get("isLearner") for member in members.get("members", ())),
+        alarms=tuple(str(alarm.get("alarm")) for alarm in alarms.get("alarms", ())),
+    )
+
+
+async def _read_size(link: Link, tls: ssl.SSLContext | None) -> DcsFacts:
+    """Read the metrics: maintenance/status has no quota before 3.6, and may need the role root."""
+    try:
+        async with (
+            http.session(tls, CALL_TIMEOUT_S) as session,
+            session.get(f"{link.url}/metrics", allow_redirects=False) as response,
+        ):
+            text = await response.text()
+        size, quota = _metric(text, _SIZE), max(0, _metric(text, _QUOTA))
+    except (aiohttp.ClientError, OSError, ValueError) as error:
+        gap = Unchecked(f"the quota of {link.name}", str(error) or "no answer")
+        return DcsFacts("etcd3", (DcsServer(link.name),), unchecked=(gap,))
+    return DcsFacts("etcd3", (DcsServer(link.name, size=size, quota=quota),))
+
+
+def _metric(text: str, name: str) -> int:
+    found = re.search(rf"^{name} (\S+)$", text, re.MULTILINE)
+    if found is None:
+        raise ValueError(f"/metrics lacks {name}")
+    return int(float(found[1]))

@@ -1,0 +1,57 @@
+"""Asks each configured ZooKeeper server for its mode, with the command `srvr`."""
+
+import asyncio
+import os
+import re
+import ssl
+
+from pgregent.adapters import dns
+from pgregent.adapters.dcs.address import host_of
+from pgregent.adapters.dcs.network import CONNECT_TIMEOUT_S
+from pgregent.adapters.dcs.zookeeper import options as zookeeper_options
+from pgregent.core.doctor.facts import DcsFacts, DcsServer, Unchecked
+
+_MODE = re.compile(r"^Mode: (\S+)", re.MULTILINE)
+_BYTES_MAX = 1 << 16
+
+
+async def health(options: zookeeper_options.ZookeeperOptions) -> DcsFacts:
+    """Return what the servers report. Raises Refused for invalid options."""
+    tls, addresses = zookeeper_options.tls(options), zookeeper_options.servers(options)
+    answers = await asyncio.gather(*(_ask(address, tls) for address in addresses))
+    servers: list[DcsServer] = []
+    unchecked: list[Unchecked] = []
+    standalone = False
+    for address, (text, error) in zip(addresses, answers, strict=True):
+        name, mode = f"ZooKeeper {address}", found[1] if (found := _MODE.search(text)) else ""
+        if mode == "read-only" or "not currently serving" in text:
+            error = "it is not part of a majority"
+        elif not mode and not error:
+            unchecked.append(
+                Unchecked(name, "it does not answer `srvr`; add that to 4lw.commands.whitelist")
+            )
+        standalone = standalone or mode == "standalone"
+        servers.append(DcsServer(name, error))
+    return DcsFacts("zookeeper", tuple(servers), int(standalone), unchecked=tuple(unchecked))
+
+
+async def _ask(address: str, tls: ssl.SSLContext | None) -> tuple[str, str]:
+    """Return the server's answer, and why there is none."""
+    answer = b""
+    try:
+        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            port = int(address.rpartition(":")[2])
+            reader, writer = await dns.open_connection(host_of(address), port, tls)
+            try:
+                writer.write(b"srvr")
+                while len(answer) < _BYTES_MAX and (chunk := await reader.read(_BYTES_MAX)):
+                    answer += chunk
+            finally:
+                writer.close()
+    except TimeoutError:
+        return "", f"no answer within {CONNECT_TIMEOUT_S:g} s"
+    except OSError as error:
+        if not answer:
+            known = isinstance(error, ConnectionError) and error.errno
+            return "", os.strerror(known) if known else str(error)
+    return answer.decode(errors="replace"), ""

@@ -1,0 +1,208 @@
+"""Gathers this member's facts for `pgregent doctor`. The first request imports this module."""
+
+import asyncio
+import threading
+import time
+from collections.abc import Awaitable, Callable, Iterator
+from concurrent.futures import Future
+from dataclasses import replace
+from pathlib import Path
+from typing import TypeVar
+
+from pgregent.adapters.certificates import expiry_times
+from pgregent.adapters.postgres.monitor.disk_space import disk_space
+from pgregent.adapters.postgres.process.installation import postgres_version
+from pgregent.adapters.postgres.queries.doctor import server_facts
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.agent.open_dcs import etcd_options, zookeeper_options
+from pgregent.api.access import Access
+from pgregent.config.load import Loaded
+from pgregent.config.parameters import parameter_warnings
+from pgregent.config.schema import AgentConfig
+from pgregent.core.doctor.facts import (
+    AccessFacts,
+    CertificateFile,
+    DcsFacts,
+    Facts,
+    ServerFacts,
+    Unchecked,
+)
+from pgregent.core.doctor.maintenance import UNSAFE
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.state import State
+
+SERVER_S, FILES_S, DCS_S = 3.0, 2.0, 5.0
+"""Time limits. The files are read after the server has answered, and the DCS is asked meanwhile."""
+_ELECTION_S = 0.5
+_THREAD = "doctor"
+_TLS_FILES = ("ssl_cert_file", "ssl_ca_file")
+_PARAMETERS = (
+    *("archive_mode", "max_wal_senders", "max_replication_slots", "recovery_min_apply_delay"),
+    *("ssl", *_TLS_FILES, *UNSAFE),
+)
+_WARNED_OF = ("archive_command", "password_encryption")
+"""Only the warnings about these leave the agent: a command may contain a password."""
+
+T = TypeVar("T")
+
+
+async def gather_facts(
+    config: AgentConfig,
+    server: ServerConfig,
+    state: State,
+    access: Access,
+    load_config: Callable[[], Loaded],
+) -> Facts:
+    """Return the facts within DCS_S. `config` is the one that the agent started with."""
+    unchecked: list[Unchecked] = []
+
+    async def attempt(what: str, work: Awaitable[T], limit: float) -> T | None:
+        try:
+            async with asyncio.timeout(limit):
+                return await work
+        except TimeoutError:
+            unchecked.append(Unchecked(what, f"no answer within {limit:g} s"))
+        except (Refused, Unavailable) as error:
+            unchecked.append(Unchecked(what, str(error)))
+        return None
+
+    async def on_this_host() -> Facts:
+        what = "PostgreSQL's settings, certificates, slots and archive"
+        running = await attempt(what, _ask_server(server), SERVER_S)
+        reading = _in_own_thread(lambda: _read_files(config, server, running, load_config))
+        files = await attempt("disks, certificates and installed programs", reading, FILES_S)
+        return replace(files or Facts(), server=running)
+
+    facts, dcs = await asyncio.gather(
+        on_this_host(), attempt("the DCS's servers", _ask_dcs(config), DCS_S)
+    )
+    settings = state.settings
+    return replace(
+        facts,
+        dcs=dcs,
+        access=access_facts(config, access),
+        short_lease_allowed=settings.short_lease,
+        short_lease_standbys=len(state.published.short_lease_for) if state.published else 0,
+        failover_without_short_lease=settings.suspect_after + settings.lease + _ELECTION_S,
+        unchecked=(*unchecked, *facts.unchecked),
+    )
+
+
+async def _ask_server(config: ServerConfig) -> ServerFacts:
+    facts = await server_facts(config, (*_PARAMETERS, *_WARNED_OF))
+    settings = dict(facts.settings)
+    warnings = parameter_warnings({key: settings.pop(key) for key in _WARNED_OF}, local=False)
+    return replace(facts, settings=settings, warnings=dict(warnings))
+
+
+async def _ask_dcs(config: AgentConfig) -> DcsFacts:
+    if config.zookeeper is not None:
+        from pgregent.adapters.dcs.zookeeper import health as zookeeper
+
+        return await zookeeper.health(zookeeper_options(config.zookeeper))
+    if config.etcd3 is not None:
+        from pgregent.adapters.dcs.etcd import health as etcd
+
+        return await etcd.health(etcd_options(config.etcd3))
+    return DcsFacts("local")
+
+
+def access_facts(config: AgentConfig, access: Access) -> AccessFacts:
+    rest, zookeeper, etcd = access.rest, config.zookeeper, config.etcd3
+    unverified = {
+        "ctl.insecure": config.ctl.insecure and rest.certfile is not None,
+        "zookeeper.verify: false": zookeeper and zookeeper.use_ssl and not zookeeper.verify,
+    }
+    servers = zookeeper.hosts if zookeeper else etcd.members if etcd else ()
+    proof = (
+        (zookeeper.set_acls or zookeeper.cert) if zookeeper else etcd and (etcd.login or etcd.cert)
+    )
+    return AccessFacts(
+        rest_host=config.restapi.listen.host,
+        rest_authenticates=rest.authentication is not None or rest.verify_client != "none",
+        rest_has_allowlist=bool(rest.allowlist or rest.allowlist_include_members),
+        rest_has_tls=rest.certfile is not None,
+        key_is_public=bool(access.unprotected()),
+        dcs_hosts=tuple(server.host for server in servers),
+        dcs_authenticates=bool(proof),
+        unverified=tuple(setting for setting, is_set in unverified.items() if is_set),
+    )
+
+
+async def _in_own_thread(work: Callable[[], T]) -> T:
+    """Run `work`, which a disk may block permanently, in at most one thread. It must not use up the
+    threads that monitor the server, or keep the agent from exiting. Raises Refused."""
+    if any(thread.name == _THREAD for thread in threading.enumerate()):
+        raise Refused("a disk has not answered since an earlier check")
+    result = Future[T]()
+    result.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            result.set_result(work())
+        except Exception as error:
+            result.set_exception(error)
+
+    threading.Thread(target=run, name=_THREAD, daemon=True).start()
+    return await asyncio.wrap_future(result)
+
+
+def _read_files(
+    config: AgentConfig,
+    server: ServerConfig,
+    running: ServerFacts | None,
+    load_config: Callable[[], Loaded],
+) -> Facts:
+    facts, unchecked = Facts(), list[Unchecked]()
+    try:
+        facts = replace(facts, config_warnings=len(load_config().warnings))
+    except Refused:
+        facts = replace(facts, config_is_invalid=True)
+    try:
+        facts = replace(facts, disks=disk_space(server.data_dir))
+    except OSError as error:
+        unchecked.append(Unchecked("disk space", f"{error.filename}: {error.strerror}"))
+    try:
+        version = postgres_version(server.bin_dir, server.owner)
+        facts = replace(facts, installed_version=version.major * 10000 + version.minor)
+    except Refused as error:
+        unchecked.append(Unchecked("the installed PostgreSQL", str(error)))
+    certificates: list[CertificateFile] = []
+    for key, path in _certificate_files(config, server, running):
+        try:
+            now, is_ca = time.time(), key.endswith(("cafile", "cacert", "rootcert", "ca_file"))
+            left = tuple(at - now for at in expiry_times(path))
+            certificates.append(
+                CertificateFile(key, str(path), is_ca, left, now - path.stat().st_mtime)
+            )
+        except (OSError, ValueError) as error:
+            why = error.strerror if isinstance(error, OSError) else error
+            unchecked.append(Unchecked(f"{key} ({path})", str(why)))
+    return replace(facts, certificates=tuple(certificates), unchecked=tuple(unchecked))
+
+
+def _certificate_files(
+    config: AgentConfig, server: ServerConfig, running: ServerFacts | None
+) -> Iterator[tuple[str, Path]]:
+    """Yield each setting that names a file of certificates, and that file."""
+    files: dict[str, Path | str | None] = {
+        "restapi.certfile": config.restapi.certfile,
+        "restapi.cafile": config.restapi.cafile,
+        "ctl.certfile": config.ctl.certfile,
+        "ctl.cacert": config.ctl.cacert,
+    }
+    for name, dcs in (("zookeeper", config.zookeeper), ("etcd3", config.etcd3)):
+        if dcs is not None:
+            files |= {f"{name}.cert": dcs.cert, f"{name}.cacert": dcs.cacert}
+    roles = {
+        "superuser": server.superuser,
+        "replication": server.replication,
+        "rewind": server.rewind,
+    }
+    for name, role in roles.items():
+        if role is not None and (name != "rewind" or role.user != server.superuser.user):
+            for key in ("sslcert", "sslrootcert"):
+                files[f"postgresql.authentication.{name}.{key}"] = role.options.get(key)
+    if running is not None and running.settings["ssl"] == "on":
+        files |= {key: running.settings[key] for key in _TLS_FILES}
+    return ((key, server.data_dir / path) for key, path in files.items() if path)

@@ -1,0 +1,50 @@
+// Shows the findings of `pgregent doctor`, which it requests only while the page is visible.
+
+import { icon, make, show } from "./dom.js";
+import { clock } from "./format.js";
+
+const EVERY_MS = 15000;
+const TIMEOUT_MS = 12000;
+const LEVELS = { critical: "bad", warning: "warn", unknown: "warn", note: "ok" };
+
+export async function followDoctor() {
+  for (;;) {
+    if (!document.hidden) await refresh();
+    await new Promise((done) => setTimeout(done, document.hidden ? 1000 : EVERY_MS));
+  }
+}
+
+async function refresh() {
+  const summary = document.getElementById("doctor-summary");
+  try {
+    const answer = await fetch("/pgregent/doctor", { cache: "no-store", signal: AbortSignal.timeout(TIMEOUT_MS) });
+    const report = await answer.json();
+    if (!answer.ok) throw new Error(report.error);
+    show("findings", report.findings, (list) => grouped(list).map(item));
+    const result = report.status === "ok" ? "Nothing needs attention. " : "";
+    summary.textContent = `${result}Checked at ${clock(report.at)}. Only the command pgregent doctor also checks for open access.`;
+  } catch (error) {
+    show("findings", [], () => []);
+    summary.textContent = `The checks could not run: ${error.message}`;
+  }
+}
+
+// Returns each finding once, with all members that have it.
+function grouped(findings) {
+  const groups = new Map();
+  for (const { member, ...finding } of findings) {
+    const key = JSON.stringify(finding);
+    if (!groups.has(key)) groups.set(key, { ...finding, members: [] });
+    if (member) groups.get(key).members.push(member);
+  }
+  return [...groups.values()];
+}
+
+const withCode = (text) => text.split("`").map((part, i) => (i % 2 ? make("code", {}, part) : part));
+
+const item = ({ kind, severity, members, text, remedy }) =>
+  make("li", { class: `card ${severity}`, "data-kind": kind },
+    icon(LEVELS[severity] ?? "warn"),
+    make("div", {},
+      make("p", {}, make("b", {}, `${severity}: `), members.length ? `${members.join(", ")}: ` : "", ...withCode(text)),
+      make("p", { class: "facts" }, "Remedy: ", ...withCode(remedy))));

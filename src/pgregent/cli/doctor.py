@@ -1,0 +1,88 @@
+"""`pgregent doctor`: what endangers the cluster, with the exit codes of a monitoring plugin."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Iterator
+from typing import Any
+
+import click
+
+from pgregent.api.examine import examine
+from pgregent.cli.options import format_option, print_json
+from pgregent.cli.target import Target, target_options
+from pgregent.config.closest_name import did_you_mean
+from pgregent.core.doctor.findings import CRITICAL, KINDS, OK, UNKNOWN, WARNING
+from pgregent.core.doctor.report import report
+from pgregent.core.errors import Refused, Unavailable
+
+EXIT_CODES = {OK: 0, WARNING: 1, CRITICAL: 2, UNKNOWN: 3}
+
+
+class _Plugin(click.Command):
+    """Exits with code 3 after any error: monitoring would take 1 or 2 for the cluster's state."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        try:
+            return super().parse_args(ctx, args)
+        except click.UsageError as error:
+            error.show()
+            ctx.exit(EXIT_CODES[UNKNOWN])
+
+    def invoke(self, ctx: click.Context) -> Any:
+        try:
+            return super().invoke(ctx)
+        except BrokenPipeError:
+            raise
+        except (Refused, Unavailable, OSError) as error:
+            click.echo(f"pgregent: error: {error}", err=True)
+            ctx.exit(EXIT_CODES[UNKNOWN])
+
+
+@click.command("doctor", cls=_Plugin)
+@target_options
+@format_option("pretty", "json")
+@click.option(
+    "--ignore",
+    multiple=True,
+    metavar="KIND",
+    help="Omit the findings of this kind. May be repeated.",
+)
+def command(target: Target, form: str, ignore: tuple[str, ...]) -> None:
+    """Check whether the cluster would survive the night.
+
+    Checks redundancy, lag, the archive, slots, disks, certificates, the DCS, versions, pending
+    restarts, settings and access, and gives a remedy for each finding. Changes nothing.
+
+    The exit code is that of a monitoring plugin: 0 OK, 1 warning, 2 critical, 3 unknown (a check
+    could not run, or the command's input is invalid).
+    """
+    for kind in ignore:
+        if kind not in KINDS:
+            raise Refused(
+                f"--ignore: unknown kind {kind!r}{did_you_mean(kind, KINDS)}; a finding's kind is "
+                "shown in brackets"
+            )
+    findings = asyncio.run(examine(target.agents, target.key(), target.tls))
+    document = report(target.scope, findings, ignore)
+    if form == "json":
+        print_json(document)
+    else:
+        click.echo("\n".join(_lines(document)))
+    raise SystemExit(EXIT_CODES[document["status"]])
+
+
+def _lines(document: dict[str, Any]) -> Iterator[str]:
+    """Yield a summary, and then each finding once for all members that have it."""
+    members: dict[tuple[str, str, str, str], list[str]] = {}
+    for one in document["findings"]:
+        names = members.setdefault((one["severity"], one["kind"], one["text"], one["remedy"]), [])
+        names += [one["member"]] if one["member"] else []
+    counts = Counter(severity for severity, *_ in members)
+    summary = ", ".join(
+        f"{n} {severity}{'s' if n > 1 and severity not in (CRITICAL, UNKNOWN) else ''}"
+        for severity, n in counts.items()
+    )
+    yield f"{document['status'].upper()}: {document['scope']}: {summary or 'no findings'}"
+    for (severity, kind, text, remedy), names in members.items():
+        where = f"{', '.join(names)}: " if names else ""
+        yield f"\n{severity}: {where}{text} [{kind}]\n  remedy: {remedy}"

@@ -1,0 +1,173 @@
+"""What `pgregent doctor` knows about a cluster. Sizes are bytes, durations are seconds.
+
+`Facts` and its parts are JSON that other releases read (see `core.codec`).
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from pgregent.core.types import Register
+
+Status = Mapping[str, Any]
+"""An agent's /pgregent/status, or a member in it. Older releases lack some keys."""
+
+
+@dataclass(frozen=True, slots=True)
+class Unchecked:
+    """Something that could not be examined, and why."""
+
+    what: str
+    why: str
+
+
+@dataclass(frozen=True, slots=True)
+class Slot:
+    """A row of pg_replication_slots."""
+
+    name: str
+    logical: bool
+    active: bool
+    wal_status: str
+    retained: int
+    of_archive: bool
+    """Whether it is the slot with which the agent retains WAL until that is archived."""
+
+
+@dataclass(frozen=True, slots=True)
+class HbaLine:
+    """A line of pg_hba.conf. `address` and `netmask` are empty for a Unix socket."""
+
+    number: int
+    address: str
+    netmask: str
+    method: str
+    invalid: bool
+
+
+@dataclass(frozen=True, slots=True)
+class ServerFacts:
+    """A running PostgreSQL. `warnings` are those of `config check` about its parameters."""
+
+    replay_paused: bool
+    settings: Mapping[str, str]
+    warnings: Mapping[str, str]
+    walsenders: int
+    slots: tuple[Slot, ...]
+    hba: tuple[HbaLine, ...]
+    unarchived_files: int
+    unarchived_for: float
+    discards_wal: bool
+    """Whether archive_command is a program that does nothing."""
+    loaded_ago: float
+    """Since the server last read its configuration, and with it its certificates."""
+
+
+@dataclass(frozen=True, slots=True)
+class Disk:
+    """A file system, and the first of the member's directories on it."""
+
+    directory: str
+    size: int
+    free: int
+
+
+@dataclass(frozen=True, slots=True)
+class CertificateFile:
+    """The file that the setting `key` names, and the time left for each of its certificates."""
+
+    key: str
+    path: str
+    is_ca: bool
+    left: tuple[float, ...]
+    changed_ago: float
+
+
+@dataclass(frozen=True, slots=True)
+class DcsServer:
+    """`error` is empty if it serves. `size` and `quota` are 0 if there is no known quota."""
+
+    name: str
+    error: str = ""
+    size: int = 0
+    quota: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class DcsFacts:
+    """The configured servers as one member sees them. `product` is the configuration's section."""
+
+    product: str
+    servers: tuple[DcsServer, ...] = ()
+    ensemble: int = 0
+    """The number of voting servers; 0 if the DCS does not tell."""
+    alarms: tuple[str, ...] = ()
+    unchecked: tuple[Unchecked, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class AccessFacts:
+    """How an agent's port and its DCS are protected."""
+
+    rest_host: str
+    rest_authenticates: bool
+    rest_has_allowlist: bool
+    rest_has_tls: bool
+    key_is_public: bool
+    dcs_hosts: tuple[str, ...]
+    dcs_authenticates: bool
+    unverified: tuple[str, ...]
+    """The settings that turn off the verification of certificates."""
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """What one agent has gathered. For each part that is missing, `unchecked` has the reason."""
+
+    access: AccessFacts | None = None
+    server: ServerFacts | None = None
+    dcs: DcsFacts | None = None
+    disks: tuple[Disk, ...] = ()
+    certificates: tuple[CertificateFile, ...] = ()
+    installed_version: int = 0
+    """That of PostgreSQL's programs, as a number such as 150004; 0: unknown."""
+    config_is_invalid: bool = False
+    config_warnings: int = 0
+    short_lease_allowed: bool = True
+    short_lease_standbys: int = 0
+    failover_without_short_lease: float = 0.0
+    unchecked: tuple[Unchecked, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Cluster:
+    """The input of every check. `status` is the one with the newest register."""
+
+    status: Status
+    register: Register | None
+    statuses: Mapping[str, Status | None]
+    """Each agent's own status; None if it did not answer."""
+    problems: Mapping[str, list[dict[str, str]]]
+    facts: Mapping[str, Facts] = field(default_factory=dict[str, Facts])
+
+    @property
+    def members(self) -> list[Status]:
+        return list(self.status.get("members") or ())
+
+    @property
+    def leader(self) -> str | None:
+        """The primary, or the leader of a standby cluster."""
+        return self.status.get("primary") or self.status.get("standby_leader")
+
+    def answers(self) -> Iterator[tuple[str, Status]]:
+        """Yield the name and the own status of each agent that answered."""
+        return ((name, one) for name, one in self.statuses.items() if one is not None)
+
+    def servers(self) -> dict[str, ServerFacts]:
+        """Return the facts about each PostgreSQL that answered."""
+        return {name: one.server for name, one in self.facts.items() if one.server is not None}
+
+
+def has_facts(status: Status) -> bool:
+    """Whether this agent's release gathers facts. The key came with the same release."""
+    return "candidates" in status

@@ -1,0 +1,140 @@
+"""The kinds of findings, with their severities and remedies. Users' programs read the kinds."""
+
+from dataclasses import dataclass
+
+from pgregent.core import types
+
+OK, NOTE, UNKNOWN, WARNING, CRITICAL = "ok", "note", "unknown", "warning", "critical"
+SEVERITIES = (CRITICAL, WARNING, UNKNOWN, NOTE)
+"""The worst first, as monitoring plugins rank them. A note needs no action."""
+
+
+@dataclass(frozen=True, slots=True)
+class Kind:
+    """`private`: it would help an attacker, so it is shown only to those with the agents' key."""
+
+    severity: str
+    remedy: str
+    private: bool = False
+
+
+def _see(section: str) -> str:
+    return f"see docs/troubleshooting.md#{section}"
+
+
+KINDS = {
+    "no_agent": Kind(CRITICAL, "start the agents, or check the way to their REST ports"),
+    "no_primary": Kind(CRITICAL, f"run `pgregent why`; {_see('no-primary')}"),
+    "commits_blocked": Kind(CRITICAL, f"bring a standby back; {_see('commits-hang')}"),
+    "no_candidate": Kind(
+        CRITICAL, "resolve the other findings, or add a standby that may be promoted"
+    ),
+    "paused": Kind(WARNING, "run `pgregent resume`"),
+    "agent_unreachable": Kind(
+        WARNING, "start the agent and check its REST port, or `pgregent remove` the member"
+    ),
+    "postgres_down": Kind(WARNING, _see("a-standby-does-not-come-back")),
+    "not_streaming": Kind(WARNING, _see("a-standby-does-not-come-back")),
+    "asynchronous": Kind(
+        NOTE, "to lose none, run `pgregent edit-config --set synchronous_mode=quorum`"
+    ),
+    "slow_failover": Kind(WARNING, "docs/safety.md#the-short-lease lists the causes"),
+    "replication_limit": Kind(
+        WARNING, "raise it with `pgregent edit-config --pg`, then run `pgregent restart --pending`"
+    ),
+    types.MEMBER_UNFIT: Kind(WARNING, _see("a-member-is-unfit")),
+    types.STANDBY_STUCK: Kind(WARNING, _see("a-standby-gets-no-wal")),
+    types.FAILOVER_LAG: Kind(WARNING, _see("lag-prevents-a-failover")),
+    "replay_lag": Kind(
+        WARNING,
+        f"end long queries on it, and check its disk and network; {_see('replication-lags')}",
+    ),
+    "replay_paused": Kind(WARNING, "run `SELECT pg_wal_replay_resume()` on this standby"),
+    "no_archive": Kind(NOTE, "see docs/backup.md"),
+    "archive_discarded": Kind(WARNING, "set a real archive_command, then take a base backup"),
+    "archive_backlog": Kind(
+        WARNING, f"repair archive_command, or make it faster; {_see('archiving-fails')}"
+    ),
+    types.ARCHIVE_FAILING: Kind(WARNING, _see("archiving-fails")),
+    types.ARCHIVE_GAP: Kind(CRITICAL, f"take a base backup; {_see('the-archive-has-a-gap')}"),
+    "slot_retains_wal": Kind(
+        WARNING, f"start its consumer, or drop the slot; {_see('wal-fills-the-disk')}"
+    ),
+    "slot_invalidated": Kind(
+        WARNING, "drop the slot, and set its consumer up again; a member recovers by itself"
+    ),
+    types.SLOT_MISSING: Kind(WARNING, _see("a-standby-lacks-a-logical-slot")),
+    types.SLOT_LOST: Kind(CRITICAL, _see("a-logical-slot-was-lost")),
+    types.SLOT_UNPROTECTED: Kind(NOTE, _see("a-logical-consumer-can-get-ahead")),
+    "disk_space": Kind(WARNING, f"free some space, or grow the disk; {_see('a-disk-is-full')}"),
+    "certificate_expiry": Kind(WARNING, "renew it; see docs/security.md#renew-certificates"),
+    "certificate_not_loaded": Kind(WARNING, "run `pgregent reload`"),
+    "dcs_unreachable": Kind(CRITICAL, _see("the-dcs-is-unreachable")),
+    "dcs_lost": Kind(CRITICAL, _see("the-dcs-was-wiped")),
+    "dcs_server_down": Kind(
+        WARNING, f"start it, or check the way to it; {_see('the-dcs-is-unreachable')}"
+    ),
+    "dcs_not_redundant": Kind(WARNING, "run three servers on three hosts"),
+    "dcs_alarm": Kind(
+        CRITICAL,
+        f"remove the cause, then run `etcdctl alarm disarm`; {_see('the-dcs-refuses-writes')}",
+    ),
+    "dcs_quota": Kind(
+        WARNING,
+        f"compact and defragment etcd, or raise its quota; {_see('the-dcs-refuses-writes')}",
+    ),
+    "agent_version_skew": Kind(
+        WARNING, "upgrade all agents; see docs/operations.md#upgrade-pgregent"
+    ),
+    "postgres_version_skew": Kind(
+        WARNING, "install the same version on all members, then run `pgregent restart`"
+    ),
+    "postgres_outdated": Kind(WARNING, "run `pgregent restart` for this member"),
+    "pending_restart": Kind(WARNING, "run `pgregent restart --pending`"),
+    "config_invalid": Kind(WARNING, "run `pgregent config check` on this member's file"),
+    "config_warnings": Kind(
+        NOTE, "run `pgregent config check` on this member's file", private=True
+    ),
+    "hba_invalid": Kind(WARNING, "correct the line, then run `pgregent reload`"),
+    "unsafe_setting": Kind(
+        WARNING, "change it with `pgregent edit-config --pg`, or where else it is set"
+    ),
+    types.DURABILITY_REDUCED: Kind(WARNING, _see("a-setting-lets-commits-be-lost")),
+    "rest_without_authentication": Kind(WARNING, "set restapi.authentication", private=True),
+    "rest_without_tls": Kind(WARNING, "set restapi.certfile on all members", private=True),
+    "no_key": Kind(WARNING, "set pgregent.key; see docs/security.md#the-agents-key", private=True),
+    "tls_unverified": Kind(WARNING, "remove that setting, and name the CA file", private=True),
+    "dcs_without_authentication": Kind(WARNING, "see docs/security.md#dcs", private=True),
+    "remote_trust": Kind(
+        WARNING, "write scram-sha-256 instead, then run `pgregent reload`", private=True
+    ),
+    "weak_passwords": Kind(
+        WARNING, "set password_encryption, then set the passwords again", private=True
+    ),
+    "drill_enabled": Kind(WARNING, "unless this is a staging cluster, remove pgregent.drill"),
+    "not_checked": Kind(UNKNOWN, "remove the cause, or check this manually"),
+}
+_OF_NEWER_RELEASE = Kind(WARNING, "run `pgregent doctor` of this member's release")
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """`member` is None if it concerns the whole cluster."""
+
+    kind: str
+    severity: str
+    member: str | None
+    text: str
+    remedy: str
+
+
+def finding(
+    kind: str, member: str | None, text: str, severity: str = "", remedy: str = ""
+) -> Finding:
+    """Return a finding; its severity and remedy default to those of its kind."""
+    usual = KINDS.get(kind, _OF_NEWER_RELEASE)
+    return Finding(kind, severity or usual.severity, member, text, remedy or usual.remedy)
+
+
+def format_size(size: int) -> str:
+    return f"{size / (1 << 30):.1f} GB" if size >= 1 << 30 else f"{size >> 20} MB"

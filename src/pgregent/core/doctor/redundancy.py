@@ -1,0 +1,115 @@
+"""Checks that the cluster serves, and that a standby could take over soon."""
+
+from collections.abc import Iterator
+
+from pgregent.core.doctor.facts import Cluster, Status
+from pgregent.core.doctor.findings import NOTE, Finding, finding, format_size
+
+MAX_LAG = 100_000_000
+"""Bytes of WAL by which a standby or a slot may be behind. alerts.yml has the same value."""
+
+
+def check_leader(cluster: Cluster) -> Iterator[Finding]:
+    status = cluster.status
+    if status.get("paused"):
+        yield finding("paused", None, "automatic failover is paused")
+    if leader := status.get("standby_leader"):
+        running = {m["name"] for m in cluster.members if m["state"] in ("running", "streaming")}
+        if leader not in running:
+            yield finding("no_primary", leader, "the leader of this standby cluster is not running")
+        elif running == {leader}:
+            yield finding("no_candidate", None, f"no other member could take over from {leader}")
+    elif not status.get("serving") or cluster.leader not in _responding(cluster):
+        why = "the primary's agent is silent" if status.get("serving") else status["why"]
+        yield finding("no_primary", cluster.leader, why)
+    elif not _has_candidate(status):
+        yield finding("no_candidate", None, status["succession"])
+
+
+def _responding(cluster: Cluster) -> set[str]:
+    return {m["name"] for m in cluster.members if m["state"] != "not answering"}
+
+
+def _has_candidate(status: Status) -> bool:
+    # Older releases have only the sentence.
+    return bool(status.get("candidates", status["succession"].startswith("if ")))
+
+
+def check_commits(cluster: Cluster) -> Iterator[Finding]:
+    register = cluster.register
+    if register is None or not register.rules or register.follows or register.electing:
+        return
+    sync_set, primary = register.sync_set, register.primary.name
+    # A standby streams on when only its agent is down.
+    able = {m["name"] for m in cluster.members if m["state"] in ("streaming", "not answering")}
+    if sync_set.strict:
+        yield finding("commits_blocked", primary, sync_set.effect)
+    elif sum(m.name in able for m in sync_set.members) < sync_set.k:
+        yield finding("commits_blocked", primary, f"{sync_set.effect}, but too few of them stream")
+    if not sync_set.asynchronous:
+        return
+    yield finding("asynchronous", None, "replication is asynchronous: a failover can lose commits")
+    facts = cluster.facts.get(primary)
+    seconds = facts.failover_without_short_lease if facts and not facts.short_lease_standbys else 0
+    if seconds and not cluster.status.get("paused"):
+        text = f"the short lease is not in force, so a failover would take {seconds:g} s"
+        if off := [name for name, one in cluster.facts.items() if not one.short_lease_allowed]:
+            text += f": the configuration of {', '.join(off)} turns it off"
+        yield finding("slow_failover", primary, text, NOTE if off else "")
+
+
+def check_members(cluster: Cluster) -> Iterator[Finding]:
+    members = {m["name"]: m for m in cluster.members}
+    for name in sorted({*members, *cluster.statuses}):
+        member, own = members.get(name), cluster.statuses.get(name)
+        if own is None:
+            yield finding(
+                "agent_unreachable", name, "its agent does not answer, so its host was not checked"
+            )
+        elif member is None or member["state"] == "not answering":
+            text = f"its agent answers, but {cluster.status['name']} gets no heartbeats from it"
+            yield finding(
+                "agent_unreachable",
+                name,
+                text,
+                remedy="check that the agents reach each other's REST ports, and have the same key",
+            )
+        elif member["state"] not in ("running", "streaming"):
+            yield finding("postgres_down", name, f"PostgreSQL is not running: {member['why']}")
+        elif name != cluster.status.get("primary"):
+            yield from _check_standby(cluster, member, own)
+
+
+def _check_standby(cluster: Cluster, member: Status, own: Status) -> Iterator[Finding]:
+    name = member["name"]
+    server = cluster.servers().get(name)
+    delayed = server is not None and server.settings.get("recovery_min_apply_delay", "0") != "0"
+    # A delayed standby lags on purpose, and streams only once it has replayed what it has.
+    severity = NOTE if delayed and (own.get("tags") or dict[str, bool]()).get("nofailover") else ""
+    if member["state"] != "streaming" and not own.get("reads_archive"):
+        yield finding(
+            "not_streaming", name, f"this standby does not stream: {member['why']}", severity
+        )
+    if server is not None and server.replay_paused:
+        yield finding("replay_paused", name, "replay is paused, so this standby is not promoted")
+    if (lag := member.get("replay_lag") or 0) > MAX_LAG:
+        yield finding("replay_lag", name, f"replay lags by {format_size(lag)}", severity)
+
+
+def check_limits(cluster: Cluster) -> Iterator[Finding]:
+    """Any member may have to serve all others, and one clone, which needs a spare of each."""
+    servers, standbys = cluster.servers(), len(cluster.members) - 1
+    leader = servers.get(cluster.leader or "")
+    for name, server in servers.items():
+        both = (server, leader or server)
+        used = {
+            "max_wal_senders": max(one.walsenders for one in both),
+            "max_replication_slots": max(len(one.slots) for one in both),
+        }
+        for key, count in used.items():
+            limit, needed = int(server.settings[key]), max(count, standbys) + 1
+            if limit < needed:
+                text = (
+                    f"{key} is {limit}, but the standbys, other consumers and a clone need {needed}"
+                )
+                yield finding("replication_limit", name, text)

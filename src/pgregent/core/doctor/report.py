@@ -1,0 +1,67 @@
+"""Runs all checks of `pgregent doctor`.
+
+A check is a function of `Cluster` that yields findings. To add one, name it in CHECKS, and its kind
+in `findings.KINDS` and in docs/monitoring.md.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import asdict
+from typing import Any
+
+from pgregent.core.doctor import access, dcs, maintenance, redundancy, storage
+from pgregent.core.doctor.facts import Cluster
+from pgregent.core.doctor.findings import NOTE, OK, SEVERITIES, Finding, finding
+
+
+def _reported(cluster: Cluster) -> Iterator[Finding]:
+    """Yield the problems that the agents watch for all the time, and the gaps in their facts."""
+    for name, problems in cluster.problems.items():
+        yield from (finding(problem["kind"], name, problem["text"]) for problem in problems)
+    for name, facts in cluster.facts.items():
+        for one in facts.unchecked:
+            yield finding("not_checked", name, f"could not check {one.what}: {one.why}")
+
+
+CHECKS: dict[str, Callable[[Cluster], Iterable[Finding]]] = {
+    "the primary": redundancy.check_leader,
+    "commits": redundancy.check_commits,
+    "the members": redundancy.check_members,
+    "replication limits": redundancy.check_limits,
+    "the agents' problems": _reported,
+    "the archive": storage.check_archive,
+    "slots": storage.check_slots,
+    "disks": storage.check_disks,
+    "the DCS": dcs.check_dcs,
+    "certificates": maintenance.check_certificates,
+    "versions": maintenance.check_versions,
+    "restarts": maintenance.check_restarts,
+    "settings": maintenance.check_settings,
+    "access": access.check_access,
+}
+
+
+def run_checks(cluster: Cluster) -> list[Finding]:
+    """Return all findings, the worst first."""
+    found: list[Finding] = []
+    for what, check in CHECKS.items():
+        try:
+            found += check(cluster)
+        except (AttributeError, KeyError, TypeError, ValueError) as error:
+            text = f"could not check {what}: an agent's answer is not as expected ({error!r})"
+            remedy = "use the same release of pgregent everywhere"
+            found.append(finding("not_checked", None, text, remedy=remedy))
+    return sorted(dict.fromkeys(found), key=lambda one: SEVERITIES.index(one.severity))
+
+
+def report(scope: str, findings: Iterable[Finding], ignored: Iterable[str] = ()) -> dict[str, Any]:
+    """Return the JSON document, without the findings of the `ignored` kinds."""
+    hidden = set(ignored)
+    shown = [one for one in findings if one.kind not in hidden]
+    severities = (one.severity for one in shown if one.severity != NOTE)
+    return {
+        "v": 1,
+        "scope": scope,
+        "status": min(severities, key=SEVERITIES.index, default=OK),
+        "findings": [asdict(one) for one in shown],
+        "ignored": sorted(hidden),
+    }

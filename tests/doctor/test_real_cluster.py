@@ -1,0 +1,265 @@
+"""`pgregent doctor` on one real cluster. Each test causes conditions, and then undoes them."""
+
+import asyncio
+import json
+import os
+import shutil
+import signal
+import subprocess
+import urllib.error
+import urllib.request
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+import psycopg
+import pytest
+import yaml
+from psycopg import sql as compose
+
+from pgregent.adapters.faults import frozen
+from pgregent.agent.facts import gather_facts
+from pgregent.agent.settings import build_server_config
+from pgregent.api.access import Access
+from pgregent.api.examine import examine
+from pgregent.cli.agent_requests import call_agent
+from pgregent.cli.target import find_target
+from pgregent.config.load import load
+from pgregent.core.doctor.facts import Cluster as Examined
+from pgregent.core.doctor.findings import Finding
+from pgregent.core.doctor.maintenance import check_versions
+from tests.api import members
+from tests.api.certificates import Authority
+from tests.cluster.cluster import Cluster
+from tests.cluster.faults import some
+from tests.cluster.processes import wait_for
+from tests.cluster.servers import bin_dir_of
+
+pytestmark = pytest.mark.needs("root", "openssl")
+
+
+@pytest.fixture(scope="module")
+def cluster(bin_dir: Path) -> Iterator[Cluster]:
+    with Cluster(bin_dir) as found:
+        yield found
+
+
+def expect(cluster: Cluster, *wanted: tuple[str, str | None, str]) -> list[Finding]:
+    """Wait for findings with these kinds, members and parts of their texts, and return them."""
+    target, seen = find_target(str(cluster.dir), None), list[Finding]()
+
+    def matches() -> list[Finding] | None:
+        seen[:] = asyncio.run(examine(target.agents, target.key(), None))
+        found = [
+            next((f for f in seen if (f.kind, f.member) == (kind, name) and text in f.text), None)
+            for kind, name, text in wanted
+        ]
+        return None if None in found else [f for f in found if f]
+
+    try:
+        return wait_for(f"the findings {wanted}", matches, timeout=30, every=0.1)
+    except AssertionError as error:
+        raise AssertionError(f"{error}; found {seen}") from None
+
+
+def run(cluster: Cluster, name: str, *statements: Any) -> None:
+    with psycopg.connect(cluster.superuser(name), autocommit=True) as conn:
+        for statement in statements:
+            conn.execute(statement)
+
+
+@contextmanager
+def altered(cluster: Cluster, name: str, **settings: str) -> Iterator[None]:
+    alter = compose.SQL("ALTER SYSTEM SET {} = {}")
+    changes = (alter.format(compose.Identifier(key), value) for key, value in settings.items())
+    run(cluster, name, *changes, "SELECT pg_reload_conf()")
+    yield
+    run(
+        cluster, name, *(f"ALTER SYSTEM RESET {key}" for key in settings), "SELECT pg_reload_conf()"
+    )
+
+
+@contextmanager
+def edited(cluster: Cluster, name: str, change: Callable[[Any], object]) -> Iterator[None]:
+    """Change the member's file, and reload it."""
+    file, target = cluster.dir / "nodes" / name / "agent.yml", find_target(str(cluster.dir), None)
+    before = file.read_text()
+    change(document := yaml.safe_load(before))
+    file.write_text(yaml.safe_dump(document))
+    call_agent(target, name, "/pgregent/reload", {}, 30)
+    yield
+    file.write_text(before)
+    call_agent(target, name, "/pgregent/reload", {}, 30)
+
+
+def configure(cluster: Cluster, *changes: str) -> None:
+    done = cluster.cli("edit-config", "--force", *changes)
+    assert done.code == 0, done.message
+
+
+def get(url: str, data: bytes | None = None) -> Any:
+    with urllib.request.urlopen(url, data, timeout=20) as answer:
+        return json.load(answer)
+
+
+def test_a_new_cluster_is_ok_and_a_paused_one_is_critical(cluster: Cluster) -> None:
+    cluster.wait_healthy()
+    usage = shutil.disk_usage(cluster.base)
+    crowded = ("--ignore", "disk_space") if usage.used > 3 * usage.free else ()
+    done = cluster.cli("doctor", "-f", "json", *crowded)
+    document = json.loads(done.out)
+    assert (done.code, document["status"]) == (0, "ok"), done.message
+    assert {one["kind"] for one in document["findings"]} == {"no_archive", "dcs_not_redundant"}
+    configure(cluster, "--set", "pause=true")
+    expect(cluster, ("paused", None, ""), ("no_candidate", None, "paused"))
+    done = cluster.cli("doctor")
+    assert (done.code, done.out.split(":")[0]) == (2, "CRITICAL")
+    assert "[paused]\n  remedy: run `pgregent resume`" in done.out
+    assert cluster.cli("doctor", "--ignore", "no_candidate", *crowded).code == 1
+    standby = cluster.standbys()[0]
+    os.kill(cluster.postmaster(standby), signal.SIGINT)
+    expect(cluster, ("postgres_down", standby, ""))
+    configure(cluster, "--set", "pause=false")
+    cluster.wait_healthy()
+
+
+def test_a_server_that_is_older_than_its_programs(cluster: Cluster) -> None:
+    name = cluster.primary()
+    loaded = load(cluster.dir / "nodes" / name / "agent.yml", {})
+    config, own = loaded.config, cluster.status(name)
+    server = build_server_config(config, config.bootstrap.dcs, bin_dir_of(18), None)
+    access = Access(config.restapi, list)
+    facts = asyncio.run(gather_facts(config, server, members.primary(), access, lambda: loaded))
+    (found,) = check_versions(Examined(own, None, {name: own}, {}, {name: facts}))
+    assert (found.kind, "is running, but 18." in found.text) == ("postgres_outdated", True)
+
+
+def test_settings_and_access_and_what_the_page_may_tell(cluster: Cluster) -> None:
+    name = cluster.standbys()[0]
+
+    def weaken(document: Any) -> None:
+        document["pgregent"]["drill"] = True
+        postgresql = document["postgresql"]
+        postgresql["pg_hba"] += ["host x all 127.0.0.1/32 trust", "host x all 192.0.2.0/24 trust"]
+        postgresql["parameters"] |= {
+            "autovacuum": "off",
+            "shared_buffers": "20MB",
+            "password_encryption": "md5",
+        }
+
+    with edited(cluster, name, weaken):
+        expect(
+            cluster,
+            ("unsafe_setting", name, "autovacuum is off"),
+            ("remote_trust", name, "192.0.2.0"),
+            ("weak_passwords", name, "md5"),
+            ("drill_enabled", name, ""),
+            ("pending_restart", name, "shared_buffers"),
+            ("config_warnings", name, ""),
+        )
+        url = cluster.members[name].api_url
+        public = get(f"{url}/pgregent/doctor")
+        assert "autovacuum" in json.dumps(public["findings"])
+        assert not any(word in json.dumps(public["findings"]) for word in ("192.0.2", "md5"))
+        with pytest.raises(urllib.error.HTTPError, match="401"):
+            get(f"{url}/pgregent/facts", b"{}")
+        (cluster.dir / "nodes" / name / "agent.yml").write_text("scope: [")
+        with (cluster.members[name].data_dir / "pg_hba.conf").open("a") as hba:
+            hba.write("hots all all\n")
+        expect(cluster, ("config_invalid", name, ""), ("hba_invalid", name, ""))
+
+
+def test_lag_and_slots(cluster: Cluster) -> None:
+    primary, standby = cluster.primary(), cluster.standbys()[0]
+    configure(cluster, "--set", "ignore_slots=[{name: idle}]", "--pg", "autovacuum=off")
+    # Until the primary has applied that change, it would drop the slot.
+    expect(cluster, ("unsafe_setting", primary, "autovacuum"))
+    configure(cluster, "--pg", "autovacuum=on")
+    run(cluster, standby, "SELECT pg_wal_replay_pause()")
+    switch = "SELECT pg_logical_emit_message(false, '', ''), pg_switch_wal()"
+    run(cluster, primary, "SELECT pg_create_physical_replication_slot('idle', true)", *[switch] * 8)
+    expect(
+        cluster,
+        ("replay_paused", standby, ""),
+        ("replay_lag", standby, " MB"),
+        ("slot_retains_wal", primary, '"idle" is inactive'),
+    )
+    run(cluster, standby, "SELECT pg_wal_replay_resume()")
+    with altered(cluster, primary, max_slot_wal_keep_size="64MB", wal_keep_size="0"):
+        expect(cluster, ("slot_retains_wal", primary, "will invalidate"))
+        run(cluster, primary, "CHECKPOINT")
+        expect(cluster, ("slot_invalidated", primary, '"idle"'))
+    run(cluster, primary, "SELECT pg_drop_replication_slot('idle')")
+
+
+def test_no_spare_slot_or_wal_sender(cluster: Cluster) -> None:
+    primary = cluster.primary()
+    with ExitStack() as stack:
+        for number in range(18):
+            conn = psycopg.connect(
+                cluster.superuser(primary), replication="database", autocommit=True
+            )
+            stack.enter_context(conn).execute(
+                f"CREATE_REPLICATION_SLOT s{number} TEMPORARY PHYSICAL"
+            )
+        expect(
+            cluster,
+            ("replication_limit", primary, "max_wal_senders is 20"),
+            ("replication_limit", primary, "max_replication_slots is 20"),
+        )
+
+
+def test_a_full_tablespace_and_the_certificate_of_postgresql(cluster: Cluster) -> None:
+    name, disk = cluster.standbys()[0], cluster.base / "disk"
+    data = cluster.members[name].data_dir
+    disk.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=10m", "tmpfs", disk], check=True)
+    try:
+        (link := data / "pg_tblspc" / "99999").symlink_to(disk)
+        for size, severity in ((9 << 20, "warning"), (10 << 20, "critical")):
+            (disk / "filler").write_bytes(bytes(size))
+            text = f"{disk} has only {10 - (size >> 20)} MB"
+            assert expect(cluster, ("disk_space", name, text))[0].severity == severity
+        link.unlink()
+    finally:
+        subprocess.run(["umount", disk], check=True)
+    certificate, key = Authority(cluster.base).issue("server", days=10)
+    os.chown(key, data.stat().st_uid, -1)
+    with altered(cluster, name, ssl_cert_file=str(certificate), ssl_key_file=str(key), ssl="on"):
+        expect(cluster, ("certificate_expiry", name, f"({certificate}) expires in 10 days"))
+        certificate.touch()
+        expect(cluster, ("certificate_not_loaded", name, "ssl_cert_file"))
+
+
+def test_a_frozen_server_and_a_frozen_agent(cluster: Cluster) -> None:
+    one, other = cluster.standbys()
+    with frozen({cluster.postmaster(one), some(cluster.node(other).agent, "agent")}):
+        expect(cluster, ("not_checked", one, "PostgreSQL's"), ("agent_unreachable", other, ""))
+    cluster.wait_healthy()
+
+
+def test_an_asynchronous_cluster_without_the_short_lease(cluster: Cluster) -> None:
+    primary, standby = cluster.primary(), cluster.standbys()[0]
+    configure(cluster, "--set", "synchronous_mode=off")
+    with edited(cluster, standby, lambda document: document["pgregent"].update(short_lease=False)):
+        text = f"would take 6.5 s: the configuration of {standby}"
+        expect(cluster, ("asynchronous", None, ""), ("slow_failover", primary, text))
+    configure(cluster, "--set", "synchronous_mode=quorum")
+
+
+def test_the_archive(cluster: Cluster) -> None:
+    primary = cluster.primary()
+    run(cluster, primary, "ALTER SYSTEM SET archive_mode = on")
+    with altered(cluster, primary, archive_command="false"):
+        done = cluster.cli("restart", primary, "--force")
+        assert done.code == 0, done.message
+        assert cluster.wait_healthy() == primary
+        run(cluster, primary, "SELECT pg_logical_emit_message(false, '', ''), pg_switch_wal()")
+        standby = cluster.standbys()[0]
+        expect(cluster, ("archive_failing", primary, ""), ("archive_discarded", standby, "is off"))
+        for ready in cluster.members[primary].data_dir.glob("pg_wal/archive_status/*.ready"):
+            os.utime(ready, (ready.stat().st_mtime - 600,) * 2)
+        expect(cluster, ("archive_backlog", primary, "for 10 min"))
+    with altered(cluster, primary, archive_command="/bin/true"):
+        expect(cluster, ("archive_discarded", primary, "discards"))
