@@ -721,6 +721,70 @@ paths:
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
+  /pgregent/upgrade-check:
+    post:
+      tags: [signed]
+      summary: start or poll the checks of `pgregent upgrade` on this member
+      security: [{signature: []}]
+      responses:
+        "200":
+          description: the current step, or the report; internal to pgregent
+          content:
+            application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+  /pgregent/upgrade:
+    post:
+      tags: [signed]
+      summary: start, abort or finish a major upgrade; sent to the primary
+      security: [{signature: []}]
+      responses:
+        "202":
+          description: accepted; `upgrade` in /pgregent/status shows the result
+          content:
+            application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+  /pgregent/upgrade-files:
+    post:
+      tags: [signed]
+      summary: fetch a part of the new catalogs from the primary, during a major upgrade
+      security: [{signature: []}]
+      responses:
+        "200":
+          description: a signed chunk; empty at the end
+          content:
+            application/octet-stream: {schema: {type: string, format: binary}}
+        "202":
+          description: pg_upgrade is still running
+          content:
+            application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+  /pgregent/bin-dir:
+    post:
+      tags: [signed]
+      summary: use another minor version from the next start of PostgreSQL on
+      security: [{signature: []}]
+      responses:
+        "202":
+          description: stored
+          content:
+            application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
   /pgregent/accept-loss:
     post:
       tags: [signed]

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import pytest
 import yaml
@@ -11,6 +11,7 @@ from pgregent.api import app
 from pgregent.api.events import Events
 from pgregent.api.forward import SignedClient
 from pgregent.api.signed.config import SignedConfig
+from pgregent.api.signed.upgrade import SignedUpgrade
 from pgregent.api.ui.site import Site
 from pgregent.ports.dcs import CasDone, CasResult
 from tests.api.members import node, primary
@@ -66,6 +67,7 @@ def test_the_document_lists_the_agents_routes(document: Any) -> None:
         signed_operations(subject, lambda _: None),
         SignedConfig(b"key", EmptyConfig(), reload),
         Site(subject, Events(subject, tuple, None), SignedClient(b"key", None)),
+        SignedUpgrade(subject, b"key", cast(Any, None), lambda _: None),
         tls=None,
         processes=dict,
         reload=lambda: None,

@@ -38,7 +38,7 @@ class Site:
         tags: Mapping[str, Mapping[str, Any]] | None = None,
     ) -> None:
         self.base = make_directory("pgregent-site-")
-        self.names, self._bin_dir = names, bin_dir
+        self.names, self.bin_dir = names, bin_dir
         self.dcs, self._tags = dcs or {}, tags or {}
         self.postgresql: Mapping[str, Any] = {}
         """Further keys of this section in the members' files."""
@@ -108,7 +108,7 @@ class Site:
                 "listen": f"{HOST}:{self.ports[name]}",
                 "connect_address": f"{HOST}:{self.ports[name]}",
                 "data_dir": str(place / "data"),
-                "bin_dir": str(self._bin_dir),
+                "bin_dir": str(self.bin_dir),
                 "authentication": {
                     "superuser": {"username": "postgres", **login},
                     "replication": {"username": "standby", **login},

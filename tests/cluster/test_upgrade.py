@@ -25,11 +25,14 @@ def _inodes(site: UpgradeSite) -> list[int]:
 def test_a_major_upgrade_keeps_data_files_and_redundancy(bin_dir: Path) -> None:
     new = str(reachable(18))
     with UpgradeSite(bin_dir) as site:
+        site.postgresql = {"parameters": {"io_method": "sync"}}  # New in 18.
         digest, primary = site.fill(), site.wait_healthy()
         for name in site.names:
             site.wait_sql(name, DIGEST, digest)
             (site.base / name / "data" / "notes.txt").write_text(name)
         site.sql("b", "ALTER SYSTEM SET work_mem = '5MB'")
+        with (site.base / primary / "data" / "postgresql.base.conf").open("a") as base:
+            base.write("data_directory = '/before/it/was/moved'\n")
         inodes = _inodes(site)
 
         with Writers(site.dsn, through_entry=2) as writers:
@@ -46,6 +49,7 @@ def test_a_major_upgrade_keeps_data_files_and_redundancy(bin_dir: Path) -> None:
         for name in site.names:
             assert site.sql(name, DIGEST) == digest
             assert (site.base / name / "data" / "notes.txt").read_text() == name
+        assert site.sql(primary, "SHOW io_method") == [("sync",)]
         assert site.sql("b", "SHOW work_mem") == [("5MB",)]
         assert site.sql(primary, "SELECT * FROM scratch") == [(1,)]
         assert sorted(site.sql(primary, _ANALYZED)) == [("items",), ("parts",)]
@@ -66,7 +70,9 @@ def test_a_major_upgrade_keeps_data_files_and_redundancy(bin_dir: Path) -> None:
         assert site.versions() == {18}
         assert not lost_or_repeated(writers.history, site.keys(successor))
 
+        assert "upgrade_unfinished" in site.cli("doctor").out
         assert site.cli("upgrade", "--finish", "--force").code == 0
+        assert "upgrade_unfinished" not in site.cli("doctor").out
         assert site.leftovers() == []
         assert site.sql(successor, "SELECT count(*) FROM items") == [(4287,)]
 
@@ -86,10 +92,12 @@ def test_the_check_names_each_obstacle_and_changes_nothing(bin_dir: Path) -> Non
 
         site.sql(primary, "SELECT pg_create_logical_replication_slot('idle', 'pgoutput')")
         site.sql(primary, "SELECT pg_create_physical_replication_slot('second_site')")
+        site.sql(primary, "SELECT pg_replication_origin_create('copier')")
         site.sql("b", "ALTER SYSTEM SET vacuum_defer_cleanup_age = 1")
         (taken := site.base / "c" / "data.upgrade-new").mkdir()
         (taken / "mine").touch()
         said = refusal()
+        assert "replication origins copier and their positions are lost" in said
         assert "logical slot idle cannot be kept" in said
         assert "physical replication to slot second_site ends" in said
         assert "b: PostgreSQL 18 would not start" in said and "vacuum_defer_cleanup_age" in said

@@ -126,6 +126,7 @@ def test_one_host_dies_before_the_commit_and_the_primary_after_it(bin_dir: Path)
         site.kill(primary)
 
         assert site.wait_for("/primary") == survivor
+        site.bin_dir = reachable(18)  # The operator has changed the files meanwhile.
         site.start(primary, early)
 
         in_use.check(18)

@@ -79,7 +79,7 @@ async def check_server(
 ) -> None:
     """Check PostgreSQL's configuration and data directory. Raises Refused and Unavailable."""
     check_parameters(config.parameters)
-    if has_unsettled_files(durable):
+    if has_unsettled_files(durable) or _has_missed_upgrade(durable, dcs.register):
         return  # The agent has to complete or undo the upgrade before the files make sense.
     await check_files(config)
     if not guarded:
@@ -103,6 +103,11 @@ async def check_server(
             "`pgregent adopt` on its primary's host; for a new cluster, choose another scope or "
             "see `patronictl remove`",
         )
+
+
+def _has_missed_upgrade(durable: Durable, stored: Register | None) -> bool:
+    upgrade, known = stored.committed_upgrade if stored else None, durable.register
+    return upgrade is not None and known is not None and known.system_id == upgrade.old_system_id
 
 
 async def drop_unknown_parameters(config: ServerConfig) -> ServerConfig:

@@ -88,7 +88,6 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "scheduled_restart": restart.document if restart is not None else None,
         "scheduled_switchover": switchover.document if switchover is not None else None,
         "schedules": node.schedules,
-        "candidates": explain.failover_candidates(state, own, frozenset()),
         "upgrade": _upgrade(node),
         "processes": dict(processes()),
     }

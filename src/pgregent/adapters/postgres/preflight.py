@@ -168,7 +168,10 @@ async def unknown_parameters(config: ServerConfig) -> frozenset[str]:
 
 def without_parameters(config: ServerConfig, unknown: Collection[str]) -> ServerConfig:
     kept = {name: value for name, value in config.parameters.items() if name not in unknown}
-    return replace(config, parameters=kept)
+    dropped = {name: value for name, value in config.parameters.items() if name in unknown}
+    return replace(
+        config, parameters=kept, unknown_parameters={**config.unknown_parameters, **dropped}
+    )
 
 
 async def check_values(config: ServerConfig) -> None:

@@ -272,12 +272,12 @@ class LocalServer:
 
     async def use_bin_dir(self, bin_dir: Path) -> None:
         """Use other programs from the next start on, also under later agents. Raises Refused."""
-        unknown = await unknown_parameters(replace(self.config, bin_dir=bin_dir))
+        unknown = await unknown_parameters(self.config.with_bin_dir(bin_dir))
         for name in sorted(unknown):
             log.warning("postgresql.parameters.%s: no effect: unknown to %s", name, bin_dir)
         configured, data_dir = self.config.configured_bin_dir, self.config.data_dir
         await self._files(upgraded_bin_dir.save, configured, data_dir, bin_dir)
-        config = without_parameters(replace(self.config, bin_dir=bin_dir), unknown)
+        config = without_parameters(self.config.with_bin_dir(bin_dir), unknown)
         self.config = self._observer.config = config
 
     async def _try_other_password(self) -> None:

@@ -108,6 +108,8 @@ class ServerConfig:
     owner: Owner | None
     user: str | None
     parameters: Mapping[str, str] = field(default_factory=dict[str, str])
+    unknown_parameters: Mapping[str, str] = field(default_factory=dict[str, str])
+    """Configured parameters that this version does not know; a newer one may."""
     pg_hba: tuple[str, ...] = ()
     """The lines of pg_hba.conf; empty if the operator manages the file."""
     pg_ident: tuple[str, ...] = ()
@@ -173,6 +175,7 @@ class ServerConfig:
             replication=self.replication.renewed(new.replication),
             rewind=self.rewind_role.renewed(new.rewind_role),
             parameters=new.parameters,
+            unknown_parameters=new.unknown_parameters,
             pg_hba=new.pg_hba,
             pg_ident=new.pg_ident,
             custom_conf=new.custom_conf,
@@ -192,6 +195,11 @@ class ServerConfig:
             stop_limit=new.stop_limit,
             start_timeout=new.start_timeout,
         )
+
+    def with_bin_dir(self, bin_dir: Path) -> "ServerConfig":
+        """Return a copy for another version, which again has all configured parameters."""
+        parameters = {**self.unknown_parameters, **self.parameters}
+        return replace(self, bin_dir=bin_dir, parameters=parameters, unknown_parameters={})
 
     def slot_of(self, member: str) -> str:
         """Return the name of the physical slot through which a member streams."""

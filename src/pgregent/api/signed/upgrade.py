@@ -81,6 +81,11 @@ class SignedUpgrade:
         if report.is_major and (state.is_primary or state.is_standby_leader):
             failing = (p.text for p in state.postgres.problems if p.kind == ARCHIVE_FAILING)
             report.blockers += filter(None, (upgrade_refusal(state), *failing))
+            if report.uses_tls and not state.settings.api_url.startswith("https:"):
+                report.notes.append(
+                    "the standbys fetch the catalogs, with the passwords in them, without TLS: "
+                    "set restapi.certfile first if others can read that network"
+                )
         return report
 
     def _require_same_run(self, started_at: str) -> None:

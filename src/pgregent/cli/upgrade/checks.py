@@ -2,7 +2,7 @@
 
 import math
 import secrets
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -26,6 +26,7 @@ class Plan:
     version: str
     is_major: bool
     members: tuple[str, ...]
+    notes: tuple[str, ...]
 
 
 def check_members(target: Target, bin_dir: str) -> Plan:
@@ -72,12 +73,11 @@ def _judge(reports: Mapping[str, Report], bin_dir: str) -> Plan:
             f"only {', '.join(with_checksums)} use data checksums: make all members alike with "
             "pg_checksums, or `pgregent reinit`"
         )
-    if notes:
-        click.echo("\n".join(["Needs your attention:", *(f"  - {note}" for note in notes)]))
+    print_notes(notes)
     if blockers:
         raise Refused(_listed(blockers))
     members = tuple(n for n, r in reports.items() if r["running"] != r["version"] or r["moves"])
-    plan = Plan(first["version"], first["is_major"], members)
+    plan = Plan(first["version"], first["is_major"], members, tuple(notes))
     if not members:
         click.echo(f"All members already run PostgreSQL {plan.version} from {bin_dir}")
     elif plan.is_major:
@@ -89,6 +89,11 @@ def _judge(reports: Mapping[str, Report], bin_dir: str) -> Plan:
     else:
         click.echo(f"Ready to restart {', '.join(members)} with PostgreSQL {plan.version}")
     return plan
+
+
+def print_notes(notes: Sequence[str]) -> None:
+    if notes:
+        click.echo("\n".join(["Needs your attention:", *(f"  - {note}" for note in notes)]))
 
 
 def _merged(reports: Mapping[str, Report], key: str) -> list[str]:

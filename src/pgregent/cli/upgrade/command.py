@@ -8,7 +8,7 @@ import click
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import Target, cluster_argument, target_options
 from pgregent.cli.upgrade import major, minor
-from pgregent.cli.upgrade.checks import check_members
+from pgregent.cli.upgrade.checks import check_members, print_notes
 from pgregent.core.errors import Refused
 
 
@@ -65,6 +65,7 @@ def command(
         confirm(f"{target.scope}: upgrade to PostgreSQL {plan.version}?", force)
         if plan.is_major:
             major.run(target, bin_dir, plan.version, terminate)
+            print_notes(plan.notes)
         else:
             minor.run(target, bin_dir, plan, terminate)
 

@@ -87,9 +87,10 @@ KINDS = {
         WARNING, "upgrade all agents; see docs/operations.md#upgrade-pgregent"
     ),
     "postgres_version_skew": Kind(
-        WARNING, "install the same version on all members, then run `pgregent restart`"
+        WARNING, "install the same version on all members, then run `pgregent upgrade --to`"
     ),
-    "postgres_outdated": Kind(WARNING, "run `pgregent restart` for this member"),
+    "postgres_outdated": Kind(WARNING, "run `pgregent upgrade --to BIN_DIR`"),
+    "upgrade_unfinished": Kind(NOTE, "take a base backup, then run `pgregent upgrade --finish`"),
     "pending_restart": Kind(WARNING, "run `pgregent restart --pending`"),
     "config_invalid": Kind(WARNING, "run `pgregent config check` on this member's file"),
     "config_warnings": Kind(

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from pgregent.core.doctor.facts import CertificateFile, Cluster, has_facts
 from pgregent.core.doctor.findings import CRITICAL, NOTE, WARNING, Finding, finding
+from pgregent.core.types import FINISHED
 
 DAY = 86400.0
 RENEW_WITHIN = 30 * DAY
@@ -107,3 +108,14 @@ def check_settings(cluster: Cluster) -> Iterator[Finding]:
         for key, warning in server.warnings.items():
             kind = "weak_passwords" if key == "password_encryption" else "unsafe_setting"
             yield finding(kind, name, f"{key}: {warning}")
+
+
+def check_upgrade(cluster: Cluster) -> Iterator[Finding]:
+    upgrade = cluster.register.committed_upgrade if cluster.register is not None else None
+    if upgrade is None or upgrade.phase == FINISHED:
+        return
+    text = f"the upgrade to PostgreSQL {upgrade.major} is not finished"
+    if upgrade.why:
+        yield finding("upgrade_unfinished", None, f"{text}: {upgrade.why}", WARNING)
+    else:
+        yield finding("upgrade_unfinished", None, f"{text}, so the old files take disk space")

@@ -34,6 +34,7 @@ CHECKS: dict[str, Callable[[Cluster], Iterable[Finding]]] = {
     "the DCS": dcs.check_dcs,
     "certificates": maintenance.check_certificates,
     "versions": maintenance.check_versions,
+    "upgrades": maintenance.check_upgrade,
     "restarts": maintenance.check_restarts,
     "settings": maintenance.check_settings,
     "access": access.check_access,

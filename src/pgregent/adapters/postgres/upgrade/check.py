@@ -2,11 +2,12 @@
 is written; on the primary, a copy of the schema is upgraded in it."""
 
 import asyncio
+import contextlib
 import os
 import shutil
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format, preflight, slot_files, sql, tablespaces
@@ -17,7 +18,15 @@ from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, ServerConfig
 from pgregent.adapters.postgres.upgrade import directories, facts, pgbackrest
 from pgregent.adapters.postgres.upgrade.consumers import KEPT_BY_PG_UPGRADE_SINCE
-from pgregent.adapters.postgres.upgrade.programs import PORT, Installed, Programs, workspace
+from pgregent.adapters.postgres.upgrade.programs import (
+    ORIGINS,
+    ORIGINS_DEFAULT,
+    ORIGINS_SINCE,
+    PORT,
+    Installed,
+    Programs,
+    workspace,
+)
 from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.ports.postgres import Upstream
 
@@ -37,6 +46,7 @@ _COPIES = 3
 """How many copies of the catalogs a member holds at most: two clusters and a dump or bundle."""
 _MANY_LARGE_OBJECTS = 10_000
 _LONG_BACKLOG = 4
+_DEBIAN_CLUSTERS = Path("/etc/postgresql")
 
 
 @dataclass(slots=True)
@@ -49,6 +59,7 @@ class Report:
     is_major: bool = False
     moves: bool = False
     checksums: bool = False
+    uses_tls: bool = False
     seconds: float = 0.0
     blockers: list[str] = field(default_factory=list[str])
     notes: list[str] = field(default_factory=list[str])
@@ -97,11 +108,15 @@ class _Check:
             (is_standby,) = await facts.rows(conn, "SELECT pg_is_in_recovery()")
             if is_major and not is_standby:
                 await self._check_primary(conn, cluster, slots)
+            if is_major:
+                await self._check_origins(conn, cluster, version.major, notes=not is_standby)
+        report.uses_tls = cluster.settings["ssl"] == "on"
         report.checksums = cluster.has_checksums
         databases = [await facts.database(config, name) for name in names]
         await self._check_configuration(version.major)
         if is_major:
             await asyncio.to_thread(self._check_disks, version.major, cluster, databases)
+            await asyncio.to_thread(self._check_debian_cluster)
             if is_standby:
                 await self._check_standby(slots)
         if not report.blockers:
@@ -110,7 +125,7 @@ class _Check:
             await self._try(version.major, cluster, databases, libraries, rehearse=rehearse)
 
     async def _check_configuration(self, major: int) -> None:
-        new = replace(self.config, bin_dir=self.bin_dir)
+        new = self.config.with_bin_dir(self.bin_dir)
         if unknown := await preflight.unknown_parameters(new):
             self.report.notes.append(
                 f"PostgreSQL {major} does not know {', '.join(sorted(unknown))}: these parameters "
@@ -181,14 +196,45 @@ class _Check:
                 f"physical replication to {', '.join(others)} ends: a second site or another "
                 "standby must be cloned again, and pg_receivewal needs an empty directory"
             )
-        query = "SELECT subname FROM pg_subscription ORDER BY 1"
-        if config.major < KEPT_BY_PG_UPGRADE_SINCE and (found := await facts.rows(conn, query)):
-            notes.append(
-                f"subscriptions {', '.join(found)} come back disabled, and without their "
+        await asyncio.to_thread(self._check_archive, cluster)
+
+    async def _check_origins(
+        self, conn: sql.Connection, cluster: facts.Cluster, major: int, *, notes: bool
+    ) -> None:
+        """Check what this cluster receives by logical replication."""
+        config, found = self.config, list[str]()
+        subscriptions = await facts.rows(conn, "SELECT subname FROM pg_subscription ORDER BY 1")
+        limit = {**config.unknown_parameters, **config.parameters}.get(ORIGINS, ORIGINS_DEFAULT)
+        if major >= ORIGINS_SINCE and len(subscriptions) > int(limit):
+            self.report.blockers.append(
+                f"PostgreSQL {major} allows {limit} subscriptions: raise {ORIGINS} under "
+                "postgresql.parameters in this member's file, and run `pgregent reload`"
+            )
+        if subscriptions and config.major < KEPT_BY_PG_UPGRADE_SINCE:
+            found.append(
+                f"subscriptions {', '.join(subscriptions)} come back disabled, and without their "
                 "positions: stop their publishers' writes first, and afterwards run ALTER "
                 "SUBSCRIPTION … ENABLE and … REFRESH PUBLICATION WITH (copy_data = false)"
             )
-        await asyncio.to_thread(self._check_archive, cluster)
+        query = "SELECT roname FROM pg_replication_origin WHERE roname !~ '^pg_[0-9]' ORDER BY 1"
+        if origins := await facts.rows(conn, query):
+            found.append(f"replication origins {', '.join(origins)} and their positions are lost")
+        if cluster.settings["track_commit_timestamp"] == "on":
+            found.append("the commit timestamps of existing rows are lost")
+        self.report.notes += found if notes else []
+
+    def _check_debian_cluster(self) -> None:
+        """Purging a Debian package runs pg_dropcluster for each configuration of its version."""
+        config = self.config
+        names = {str(config.data_dir.absolute()), str(config.data_dir.resolve())}
+        for file in sorted(_DEBIAN_CLUSTERS.glob(f"{config.major}/*/postgresql.conf")):
+            with contextlib.suppress(OSError):
+                is_ours = file.resolve() == config.conf_file.resolve()
+                if is_ours or any(name in file.read_text(errors="replace") for name in names):
+                    self.report.notes.append(
+                        f"`apt purge postgresql-{config.major}` WOULD DELETE the upgraded data, "
+                        f"because {file} names it: move {file.parent} elsewhere before you do that"
+                    )
 
     def _check_archive(self, cluster: facts.Cluster) -> None:
         notes = self.report.notes

@@ -65,14 +65,21 @@ def tablespace_links(data_dir: Path) -> list[Path]:
 
 def obstacles(config: ServerConfig, major: int) -> list[str]:
     """Return what keeps this member's directories from being upgraded, with the remedies."""
-    data = tablespaces.real_data_dir(config).resolve()
+    data, mounts = tablespaces.real_data_dir(config).resolve(), _mount_points()
     found = [
         f"{path} is a mount point, and cannot be renamed: mount that disk elsewhere, and link to it"
         for path in (data, *data.iterdir())
-        if os.path.ismount(path)
+        if str(path) in mounts
     ]
-    if not os.access(data.parent, os.W_OK):
-        found.append(f"the agent cannot create directories in {data.parent}: change its owner")
+    # Moving a directory changes its entry "..".
+    changed = [data.parent, *(p for p in data.iterdir() if p.is_dir() and not p.is_symlink())]
+    if (wal := data / "pg_wal").is_symlink():
+        changed.append(tablespaces.path_on_same_disk(wal.resolve(), "").parent)
+    found += [
+        f"the agent cannot write to {path}, which the upgrade changes: change its owner or mode"
+        for path in changed
+        if not os.access(path, os.W_OK)
+    ]
     if old_dir(config).exists():
         found.append(f"{old_dir(config)} exists: run `pgregent upgrade --finish`, or move it away")
     taken = [new_dir(config)] if new_dir(config).exists() else []
@@ -86,6 +93,12 @@ def obstacles(config: ServerConfig, major: int) -> list[str]:
     return found + [
         f"{path} exists, and the upgrade needs that name: move it away" for path in taken
     ]
+
+
+def _mount_points() -> set[str]:
+    """Unlike os.path.ismount, this includes bind mounts within one file system."""
+    lines = os.fsdecode(Path("/proc/self/mountinfo").read_bytes()).splitlines()
+    return {re.sub(r"\\(\d{3})", lambda m: chr(int(m[1], 8)), line.split(" ")[4]) for line in lines}
 
 
 def read_plan(config: ServerConfig) -> Plan | None:

@@ -13,7 +13,8 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 
 TIMEOUT_S = 60.0
 _SETTINGS = sorted(
-    CLUSTER_WIDE | {"shared_preload_libraries", "archive_mode", "archive_command", "data_checksums"}
+    CLUSTER_WIDE
+    | {"shared_preload_libraries", "archive_mode", "archive_command", "data_checksums", "ssl"}
 )
 _LOCALE_OPTIONS = {"i": ("icu", "--icu-locale"), "b": ("builtin", "--builtin-locale")}
 """The provider's name and initdb's option for each value of pg_database.datlocprovider."""

@@ -30,6 +30,8 @@ from pgregent.core.errors import Refused
 LOCK, SOCKETS = "lock", "sockets"
 """In a work directory: the lock file, and a link to the directory of the servers' sockets."""
 PORT = 50432
+ORIGINS, ORIGINS_SINCE, ORIGINS_DEFAULT = "max_active_replication_origins", 18, 10
+"""Older versions limit replication origins by max_replication_slots."""
 STOP_TIMEOUT_S = 30.0
 _SOCKETS_PREFIX = "pgregent-upgrade-"
 _LIBPQ = re.compile(
@@ -108,6 +110,8 @@ class Programs:
         await self.check(new.bin_dir / "initdb", "-D", new.data_dir, *fixed, *matching, *options)
         carried = conf_format.CLUSTER_WIDE | {"shared_preload_libraries"}
         settings = {n: v for n, v in self.cluster.settings.items() if n in carried}
+        if major >= ORIGINS_SINCE:
+            settings[ORIGINS] = str(max(ORIGINS_DEFAULT, int(settings["max_replication_slots"])))
         text = conf_format.settings({**settings, "wal_log_hints": "on"})
         write_file(new.data_dir / conf_format.POSTGRESQL_CONF, text, self.owner, durably=False)
 
@@ -117,6 +121,7 @@ class Programs:
         """Run `pg_upgrade --link`, without syncing. `conf_file` is the old server's."""
         # pg_upgrade passes options through two shells, so they can only name files in `sockets`.
         include = f"include {conf_format.conf_value(str(conf_file.absolute()))}\n"
+        include += conf_format.settings({"data_directory": str(old.data_dir)})
         write_file(self.sockets / "old.conf", include, self.owner, durably=False)
         lines: list[str] = []
 
