@@ -44,9 +44,9 @@ class UpgradeSite(Site):
         shared = {"synchronous_mode": "quorum", "postgresql": {"parameters": parameters}}
         super().__init__(bin_dir, ("a", "b", "c"), shared | dcs)
 
-    def fill(self) -> list[tuple[Any, ...]]:
-        """Start the members, create the content, and return its digest."""
-        primary = self.start().wait_healthy()
+    def fill(self, *names: str) -> list[tuple[Any, ...]]:
+        """Start these or all members, create the content, and return its digest."""
+        primary = self.start(*names).wait_healthy()
         for statement in _CONTENT:
             self.sql(primary, statement)
         return self.sql(primary, DIGEST)

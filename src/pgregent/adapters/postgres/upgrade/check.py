@@ -166,8 +166,11 @@ class _Check:
                 f"pg_upgrade cannot keep prepared transactions ({', '.join(found[:5])}): commit "
                 "them, or roll them back"
             )
-        query = "SELECT datname FROM pg_database WHERE datname <> 'template0' ORDER BY 1"
-        if found := set(await facts.rows(conn, query)) - set(await facts.database_names(conn)):
+        query = (
+            "SELECT datname FROM pg_database"
+            " WHERE datname <> 'template0' AND (NOT datallowconn OR datconnlimit = -2)"
+        )
+        if found := await facts.rows(conn, query):
             blockers.append(
                 f"databases {', '.join(sorted(found))} accept no connections: drop them, or set "
                 "ALLOW_CONNECTIONS"

@@ -10,6 +10,7 @@ from psycopg.sql import SQL, Literal
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.conf_format import CLUSTER_WIDE
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Refused
 
 TIMEOUT_S = 60.0
 _SETTINGS = sorted(
@@ -106,9 +107,17 @@ async def slots(conn: sql.Connection) -> list[Slot]:
 
 
 async def database_names(conn: sql.Connection) -> list[str]:
-    """Return the databases that accept connections."""
-    query = "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1"
-    return await rows(conn, query)
+    """Return the databases that accept connections. A login has to send the name's own bytes, and
+    psycopg can send only UTF-8. Raises Refused for another name."""
+    query = (
+        "SELECT convert_to(datname, getdatabaseencoding()) FROM pg_database"
+        " WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1"
+    )
+    try:
+        return [name.decode() for name in await rows(conn, query)]
+    except UnicodeDecodeError as error:
+        name = error.object.decode(errors="replace")
+        raise Refused(f"the name of database {name} is not in UTF-8: rename it") from None
 
 
 async def database(config: ServerConfig, name: str) -> Database:
