@@ -555,6 +555,7 @@ paths:
               required: [started_at]
               properties:
                 started_at: {type: string, description: "this member's `started_at` in /pgregent/status"}
+                terminate: {type: boolean, description: end the sessions that keep a pooler from pausing}
       responses:
         "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}
@@ -645,6 +646,7 @@ paths:
               properties:
                 term: {type: integer, description: "the current `term` in /pgregent/status"}
                 candidate: {type: string, description: "the standby to promote; empty: the one with the most WAL"}
+                terminate: {type: boolean, description: end the sessions that keep a pooler from pausing}
       responses:
         "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}

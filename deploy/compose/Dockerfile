@@ -10,7 +10,7 @@ RUN apt-get update -y && \
         apt-get install -y --no-install-recommends postgresql-15; \
     fi && \
     apt-get install -y --no-install-recommends \
-        netcat-openbsd python3-pip curl python3-venv iputils-ping && \
+        netcat-openbsd python3-pip curl python3-venv iputils-ping pgbouncer && \
     rm -rf /var/lib/apt/lists/* && \
     install -d -o postgres -g postgres -m 700 /var/lib/postgresql/data && \
     install -d -o postgres -g postgres -m 700 /var/lib/postgresql/archive

@@ -18,4 +18,4 @@ services:
       context: .
       dockerfile: Dockerfile.haproxy
     image: localhost/haproxy:debian
-  # haproxy-watch uses the image of pg-master.
+  # haproxy-watch and pgbouncer use the image of pg-master.

@@ -37,5 +37,9 @@ services:
       - ./postgres2.yml:/postgres2.yml:ro
     command: pgregent haproxy watch /postgres0.yml /postgres1.yml /postgres2.yml
 
+  pgbouncer:
+    volumes:
+      - ./postgres2.yml:/postgres2.yml:ro
+
 volumes:
   pg-third:

@@ -102,6 +102,30 @@ services:
       - haproxy-run:/run/haproxy
     command: pgregent haproxy watch /postgres0.yml /postgres1.yml
 
+  pgbouncer:
+    image: localhost/postgres:pgregent
+    container_name: pgbouncer
+    hostname: pgbouncer
+    profiles: ["pooler"]
+    restart: always
+    stop_signal: SIGKILL
+    ports:
+      - 6432:6432
+    depends_on:
+      - haproxy
+    volumes:
+      - ./postgres0.yml:/postgres0.yml:ro
+      - ./postgres1.yml:/postgres1.yml:ro
+      - ./pgbouncer:/etc/pgbouncer:ro
+    # One container for both, so that PgBouncer cannot stay paused without its watcher.
+    command:
+      - bash
+      - -c
+      - >-
+        pgbouncer /etc/pgbouncer/pgbouncer.ini &
+        pgregent pgbouncer watch /postgres?.yml --socket-dir /tmp &
+        wait -n
+
   pgadmin:
     image: dpage/pgadmin4
     container_name: pgadmin

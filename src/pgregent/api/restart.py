@@ -43,11 +43,11 @@ class RestartService:
     node: Node
     post: Callable[[Event], None]
 
-    def restart(self) -> None:
+    def restart(self, *, ends_sessions: bool = False) -> None:
         """Start a restart of PostgreSQL. Raises Refused."""
         if refusal := restart_refusal(self.node.state):
             raise Refused(refusal)
-        self.post(Restart())
+        self.post(Restart(ends_sessions=ends_sessions))
 
     def reinitialize(self, body: dict[str, Any]) -> None:
         """Start a reinitialization with the options in a request's body. Raises Refused."""
@@ -108,7 +108,7 @@ class RestartService:
         if not await _wait_until(lambda: state.restarting is None, timeout):
             return text_response(503, f"postgres is still starting: {state.why}")
         if state.server_started_at == started_at:
-            return text_response(503, f"restart failed: {state.why}")
+            return text_response(503, f"restart failed: {state.restart_failure or state.why}")
         if not await _wait_until(lambda: state.server.opened or not state.is_primary, timeout):
             return text_response(503, f"postgres is still starting: {state.why}")
         return text_response(200, "restarted successfully")

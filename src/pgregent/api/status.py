@@ -76,6 +76,8 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "removing": sorted(state.removing),
         "paused": state.settings.paused,
         "restarting": state.restarting is not None,
+        "restart_failure": state.restart_failure,
+        "poolers": sorted(state.poolers),
         "reinitializing": state.reinitializing is not None or isinstance(state.pg, Clone),
         "clone_failure": state.clone_failure,
         "reads_archive": state.reads_archive,

@@ -4,6 +4,7 @@ import os
 import time
 from collections.abc import Callable, Generator, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -119,7 +120,7 @@ def _client_conninfo(target: Target) -> str:
     """Return the clients' connection string. It includes the password, because libpq would prefer
     PGPASSWORD to a password file."""
     if target.directory is not None:
-        return target.directory.dsn(show_password=True)
+        return replace(target.directory, pooler_port=None).dsn(show_password=True)
     if not os.environ.get("PGHOST"):
         raise Refused(
             "PGHOST is not set: set PGHOST, PGPORT, PGUSER and PGPASSWORD so that `psql` reaches "

@@ -20,10 +20,11 @@ def command(
 ) -> None:
     """Print a connection string.
 
-    With -d, the string connects as the application's user through the entry point. It refers to a
-    password file; use --show-password for programs that cannot read one. With -c, it lists all
-    members, and libpq picks the primary or a standby; add the user and database yourself. With -r
-    or -m, it has only the host and port of one member's PostgreSQL.
+    With -d, the string connects as the application's user through the entry point, or through the
+    pooler of `up --pooler`. It refers to a password file; use --show-password for programs that
+    cannot read one. With -c, it lists all members, and libpq picks the primary or a standby; add
+    the user and database yourself. With -r or -m, it has only the host and port of one member's
+    PostgreSQL.
     """
     if role or member:
         if (role and member) or read_only or show_password:

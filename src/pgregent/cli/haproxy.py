@@ -9,6 +9,13 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from pgregent.cli.member_files import (
+    common_hold_timeout,
+    files_argument,
+    load_members,
+    output_option,
+    write_output,
+)
 from pgregent.core.errors import Refused
 
 if TYPE_CHECKING:
@@ -19,7 +26,6 @@ SYSTEM_CA = "@system-ca"
 
 _PORT = click.IntRange(1, 65535)
 _SOCKET = "/run/haproxy/admin.sock"
-_files_argument = click.argument("files", metavar="FILE.yml...", nargs=-1, required=True)
 _socket_option: Callable[[Any], Any] = click.option(
     "--socket",
     metavar="PATH",
@@ -35,7 +41,7 @@ def command() -> None:
 
 
 @command.command("config")
-@_files_argument
+@files_argument
 @click.option(
     "--port",
     type=_PORT,
@@ -77,9 +83,7 @@ def command() -> None:
     help="How long a new connection waits while no server is available [default: "
     "pgregent.hold_timeout].",
 )
-@click.option(
-    "-o", "--output", metavar="OUT", help="Write to this file instead of standard output."
-)
+@output_option
 def config_command(
     *,
     files: tuple[str, ...],
@@ -93,24 +97,16 @@ def config_command(
 ) -> None:
     """Generate haproxy.cfg. FILE.yml... are the configuration files of all the cluster's agents."""
     from pgregent.adapters.entry.haproxy import Entry, render
-    from pgregent.up.cluster_dir import write_file
 
-    configs = _load(files)
+    configs = load_members(files)
     if hold is None:
-        hold = _hold_timeout(files, configs)
+        hold = common_hold_timeout(files, configs, ", or --hold")
     entry = Entry(port, ro_port, stats_port, check_port, socket, hold, has_ipv6())
-    text = render(_nodes(configs), entry, agents_tls(files, configs))
-    if output is None:
-        click.echo(text, nl=False)
-        return
-    try:
-        write_file(Path(output).absolute(), text, 0o644)
-    except OSError as error:
-        raise Refused(f"--output: could not write {output}: {error.strerror}") from error
+    write_output(render(_nodes(configs), entry, agents_tls(files, configs)), output)
 
 
 @command.command("watch")
-@_files_argument
+@files_argument
 @_socket_option
 def watch_command(files: tuple[str, ...], socket: str) -> None:
     """Run the HAProxy watcher, which points HAProxy at a new primary immediately.
@@ -122,7 +118,7 @@ def watch_command(files: tuple[str, ...], socket: str) -> None:
     from pgregent.api.tls import client_context
     from pgregent.cli.haproxy_watcher import run_watch
 
-    configs = _load(files)
+    configs = load_members(files)
     secret = configs[0].secret
     tls = client_context(configs[0].restapi, configs[0].ctl)
     raise SystemExit(run_watch(_nodes(configs), secret, configs[0].scope, socket, tls))
@@ -137,52 +133,6 @@ def has_ipv6() -> bool:
     except OSError:
         return False
     return True
-
-
-def _load(files: tuple[str, ...]) -> list[AgentConfig]:
-    """Load the agents' configurations. Raises Refused unless they form one cluster."""
-    from pgregent.config.addresses import check_distinct_addresses
-    from pgregent.config.load import load_config
-
-    configs = [load_config(Path(file)) for file in files]
-    first, named = configs[0], dict[str, str]()
-    for file, config in zip(files, configs, strict=True):
-        if config.scope != first.scope:
-            raise Refused(
-                f"{file}: scope: found {config.scope!r}, expected {first.scope!r} as in "
-                f"{files[0]}: all files must belong to one cluster"
-            )
-        if config.name in named:
-            raise Refused(
-                f"{file}: name: found {config.name!r}, which is also used in {named[config.name]}: "
-                "each member needs a unique name"
-            )
-        named[config.name] = file
-        if (config.restapi.certfile is None) != (first.restapi.certfile is None):
-            raise Refused(
-                f"{file}: restapi.certfile: found {config.restapi.certfile or 'none'}, but "
-                f"{first.restapi.certfile or 'none'} in {files[0]}: either all agents or none must "
-                "use TLS"
-            )
-        if config.secret != first.secret:
-            has_key = any(one.pgregent.key is not None for one in (first, config))
-            key = "pgregent.key" if has_key else "postgresql.authentication.replication.password"
-            raise Refused(
-                f"{file}: {key}: differs from that in {files[0]}, expected the same for all members"
-            )
-    check_distinct_addresses(dict(zip(files, configs, strict=True)))
-    return configs
-
-
-def _hold_timeout(files: tuple[str, ...], configs: list[AgentConfig]) -> float:
-    expected = configs[0].pgregent.hold_timeout
-    for file, config in zip(files, configs, strict=True):
-        if config.pgregent.hold_timeout != expected:
-            raise Refused(
-                f"{file}: pgregent.hold_timeout: found {config.pgregent.hold_timeout:g}, expected "
-                f"{expected:g} as in {files[0]}: use one value in all files, or --hold"
-            )
-    return expected
 
 
 def _nodes(configs: list[AgentConfig]) -> list[Node]:

@@ -6,9 +6,8 @@ import logging
 import os
 import socket
 import ssl
-import sys
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 
 import uvloop
 
@@ -17,6 +16,7 @@ from pgregent.adapters.entry.haproxy_runtime import HaproxyEntry
 from pgregent.adapters.entry.route_feed import STALE_AFTER, RouteFeed, stop_signal
 from pgregent.adapters.peers.auth import derive_key
 from pgregent.adapters.peers.channel import PeerChannel
+from pgregent.cli.watcher_log import UnreachableAgents, configure_log
 from pgregent.core.routes import Routes
 
 log = logging.getLogger("pgregent")
@@ -28,23 +28,17 @@ def run_watch(
     """Run until SIGTERM or SIGINT, and return the exit code. `secret` is the source of the
     cluster's key, `runtime` the path or host:port of HAProxy's runtime API, and `tls` the context
     for agents that use TLS."""
-    logging.basicConfig(
-        level=logging.INFO,
-        stream=sys.stderr,
-        format="%(asctime)s.%(msecs)03d %(levelname)s %(message)s",
-        datefmt="%Y-%m-%d %H:%M:%S",
-    )
+    configure_log()
     return uvloop.run(_run(tuple(nodes), derive_key(secret, scope), runtime, tls))
 
 
 class _RouteUpdater:
-    """Passes routes to HAProxy, and logs each change and each unreachable agent."""
+    """Passes routes to HAProxy, and logs each change."""
 
     def __init__(self, entry: HaproxyEntry, nodes: Iterable[Node]) -> None:
         self._entry = entry
         self._known = {(node.host, node.port) for node in nodes}
         self._last = ""
-        self._unreachable: Mapping[str, str] = {}
 
     def set_routes(self, set_routes: Routes | None) -> None:
         self._entry.set_routes(set_routes)
@@ -61,20 +55,12 @@ class _RouteUpdater:
             self._last = text
             log.info("%s", text)
 
-    def log_unreachable(self, reasons: Mapping[str, str]) -> None:
-        for name, reason in reasons.items():
-            if self._unreachable.get(name) != reason:
-                log.warning("%s", reason)
-        for name in self._unreachable.keys() - reasons.keys():
-            log.info("connected to agent %s", name)
-        self._unreachable = reasons
-
 
 async def _run(
     nodes: tuple[Node, ...], key: bytes, runtime: str, tls: ssl.SSLContext | None
 ) -> int:
     entry = HaproxyEntry(nodes, runtime)
-    updater = _RouteUpdater(entry, nodes)
+    updater, unreachable = _RouteUpdater(entry, nodes), UnreachableAgents()
 
     grace_until = time.monotonic() + STALE_AFTER
 
@@ -86,7 +72,7 @@ async def _run(
         # An agent that has not reported yet may be running: do not close its server's sessions.
         early = len(reporting) < len(nodes) and time.monotonic() < grace_until
         updater.set_routes(None if early or not reporting else routes)
-        updater.log_unreachable(channel.reasons())
+        unreachable.log(channel.reasons())
 
     feed = RouteFeed(on_routes)
     # Two subscribers with the same name would disconnect each other.

@@ -40,6 +40,7 @@ COMMANDS = {
     "reload": "reload",
     "config": "config.command",
     "haproxy": "haproxy",
+    "pgbouncer": "pgbouncer",
     "dcs": "dcs",
     "adopt": "patroni.command:adopt",
     "release": "patroni.command:release",

@@ -25,7 +25,8 @@ from pgregent.up.cluster_dir import ClusterDir, open_cluster, resolve_dir
 def command(directory: str | None, form: str, quiet: str | None) -> None:
     """Show the process IDs of a cluster run by `up`.
 
-    Lists the agents, guards, postmasters, the entry point and `up`. `null` means not running.
+    Lists the agents, guards, postmasters, the entry point, `up`, and any pooler with its watcher.
+    `null` means not running.
     """
     cluster = open_cluster(resolve_dir(None, directory))
     if quiet is not None:
@@ -33,12 +34,17 @@ def command(directory: str | None, form: str, quiet: str | None) -> None:
         return
     members = {n.name: asdict(processes.member_processes(cluster, n.name)) for n in cluster.nodes}
     gate, up = processes.gate_pid(cluster), processes.up_pid(cluster)
+    others = {
+        "gate": gate,
+        **(processes.pooler_pids(cluster) if cluster.pooler_port else {}),
+        "up": up,
+    }
     if form == "json":
-        print_json({"members": members, "gate": gate, "up": up})
+        print_json({"members": members, **others})
         return
     rows = [{"Process": name, **_titled(pids)} for name, pids in members.items()]
     print_table(cluster.scope, ["Process", "Agent", "Guard", "Postmaster"], rows)
-    click.echo(f"gate {gate or 'is not running'}, up {up or 'is not running'}")
+    click.echo(", ".join(f"{name} {pid or 'is not running'}" for name, pid in others.items()))
 
 
 def _titled(pids: dict[str, int | None]) -> dict[str, int | str]:

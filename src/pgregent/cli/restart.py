@@ -17,7 +17,13 @@ from pgregent.cli.agent_requests import (
     state_message,
 )
 from pgregent.cli.options import confirm, force_option
-from pgregent.cli.schedule import parse_scheduled, schedule_restarts, scheduled_option
+from pgregent.cli.schedule import (
+    check_terminate,
+    parse_scheduled,
+    schedule_restarts,
+    scheduled_option,
+    terminate_option,
+)
 from pgregent.cli.target import Target, poll_agents_or_fail, target_options
 from pgregent.config.types import duration, version_number
 from pgregent.core.errors import Refused, Unavailable
@@ -51,6 +57,7 @@ Pending = Mapping[str, Sequence[str]]
     default=_TIMEOUT,
     help=f"Seconds to wait for each member [default: {_TIMEOUT}].",
 )
+@terminate_option
 @force_option
 def command(
     target: Target,
@@ -62,6 +69,7 @@ def command(
     pg_version: str | None,
     scheduled: str | None,
     timeout: str,
+    terminate: bool,
     force: bool,
 ) -> None:
     """Restart PostgreSQL on all or some members, now or later.
@@ -70,12 +78,14 @@ def command(
     lowered, the standbys restart after the primary. Restarting the primary causes write downtime:
     it runs a checkpoint, its sessions end, and the entry point holds new connections until it is
     back. There is no failover unless the start fails or takes longer than primary_start_timeout.
+    Poolers are paused first, as in `switchover`.
 
     Exit code 1 if a member fails to restart; the remaining members are then not restarted.
 
     With --scheduled, all selected members restart at the same time, and --pending and --pg-version
     are evaluated then. A member can have one scheduled restart; --force replaces it.
     """
+    check_terminate(terminate, scheduled)
     at, limit = parse_scheduled(scheduled), _parse("--timeout", timeout, duration)
     below = None if pg_version is None else _parse("--pg-version", pg_version, version_number)
     statuses = poll_agents_or_fail(target)
@@ -103,7 +113,7 @@ def command(
     after_primary = [name for name in standbys if _lowered(waiting[name])]
     for name in members:
         if name not in after_primary or _lowered(waiting[name]) != set(waiting[name]):
-            _restart(target, name, status_of[name], limit)
+            _restart(target, name, status_of[name], limit, terminate=terminate)
     for name in after_primary:
         _restart(target, name, _wait_for_replay(target, name, members[-1], limit), limit)
 
@@ -167,9 +177,16 @@ def _wait_for_replay(target: Target, name: str, primary: str, limit: float) -> M
     return seen[0]
 
 
-def _restart(target: Target, name: str, before: Mapping[str, Any] | None, limit: float) -> None:
+def _restart(
+    target: Target,
+    name: str,
+    before: Mapping[str, Any] | None,
+    limit: float,
+    *,
+    terminate: bool = False,
+) -> None:
     before = require_status(name, before)
-    call_agent(target, name, RESTART, {"started_at": before["started_at"]})
+    call_agent(target, name, RESTART, {"started_at": before["started_at"], "terminate": terminate})
     old = before["processes"]["postmaster"]
     click.echo(f"{name}: restart requested")
 
@@ -178,7 +195,8 @@ def _restart(target: Target, name: str, before: Mapping[str, Any] | None, limit:
             return False
         # An agent that has restarted meanwhile has forgotten the request.
         if status["processes"]["postmaster"] in (None, old):
-            raise Unavailable(f"member {name}", f"restart failed: {state_message(status)}")
+            why = status.get("restart_failure") or state_message(status)
+            raise Unavailable(f"member {name}", f"restart failed: {why}")
         return status["state"] == "running" and (status["primary"] != name or status["serving"])
 
     seconds = follow_operation(target, name, is_over, limit)

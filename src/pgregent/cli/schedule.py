@@ -27,6 +27,21 @@ def scheduled_option(action: str) -> Any:
     )
 
 
+def terminate_option(command: Any) -> Any:
+    """The option of `switchover` and `restart` that overrides a pooler which cannot be paused."""
+    return click.option(
+        "--terminate",
+        is_flag=True,
+        help="End the sessions that keep a pooler from pausing, instead of giving up.",
+    )(command)
+
+
+def check_terminate(terminate: bool, scheduled: str | None) -> None:
+    """Raise Refused for --terminate with a time to schedule for."""
+    if terminate and parse_scheduled(scheduled) is not None:
+        raise Refused("--terminate cannot be used with --scheduled: omit one of them")
+
+
 def parse_scheduled(scheduled: str | None) -> datetime | None:
     """Parse --scheduled; None means now. A time without a zone is local time. Raises Refused."""
     from pgregent.api.schedule import parse_time

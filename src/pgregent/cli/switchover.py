@@ -8,7 +8,13 @@ import click
 from pgregent.api.signing import SWITCHOVER
 from pgregent.cli.agent_requests import Steps, call_agent, find_member
 from pgregent.cli.options import confirm, force_option
-from pgregent.cli.schedule import parse_scheduled, schedule_switchover, scheduled_option
+from pgregent.cli.schedule import (
+    check_terminate,
+    parse_scheduled,
+    schedule_switchover,
+    scheduled_option,
+    terminate_option,
+)
 from pgregent.cli.target import (
     Target,
     cluster_argument,
@@ -30,9 +36,16 @@ _POLL_S = 0.05
 )
 @click.option("--leader", "--primary", metavar="NAME", help="Fail unless this is the primary.")
 @scheduled_option("switchover")
+@terminate_option
 @force_option
 def switchover(
-    target: Target, *, candidate: str, leader: str | None, scheduled: str | None, force: bool
+    target: Target,
+    *,
+    candidate: str,
+    leader: str | None,
+    scheduled: str | None,
+    terminate: bool,
+    force: bool,
 ) -> None:
     """Switch over to a standby without data loss, now or later.
 
@@ -41,11 +54,15 @@ def switchover(
     new connections. The old primary returns as a standby. In a standby cluster, another member
     becomes the standby leader, and PostgreSQL keeps running.
 
+    Poolers are paused first, so that their clients only wait. If a long transaction prevents that,
+    the switchover is canceled, unless you use --terminate.
+
     The default candidate is the standby with the highest failover_priority that is not lagging.
 
     A scheduled switchover replaces any earlier one. It is canceled if the primary has changed by
     then, or if no switchover is possible at that time.
     """
+    check_terminate(terminate, scheduled)
     at, statuses = parse_scheduled(scheduled), poll_agents_or_fail(target)
     status = statuses.best or {}
     primary = status.get("primary") or status.get("standby_leader")
@@ -58,7 +75,7 @@ def switchover(
     to, when = candidate or "the best standby", "" if at is None else f" at {at.isoformat()}"
     confirm(f"{target.scope}: switch over from {primary} to {to}{when}?", force)
     if at is None:
-        switch_over(target, status, candidate, "switched over")
+        switch_over(target, status, candidate, "switched over", terminate=terminate)
     else:
         schedule_switchover(target, statuses, at, candidate)
 
@@ -105,13 +122,16 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
     switch_over(target, status, candidate, "failed over")
 
 
-def switch_over(target: Target, status: Any, candidate: str, done: str) -> None:
+def switch_over(
+    target: Target, status: Any, candidate: str, done: str, *, terminate: bool = False
+) -> None:
     """Request a switchover to `candidate` ("": the best standby), and wait for it. `done` is the
     verb for the final message, such as "switched over". Raises Refused, Unavailable."""
 
     primary, term = str(status["primary"] or status["standby_leader"]), int(status["term"])
     steps = Steps()
-    answer = call_agent(target, primary, SWITCHOVER, {"term": term, "candidate": candidate})
+    payload = {"term": term, "candidate": candidate, "terminate": terminate}
+    answer = call_agent(target, primary, SWITCHOVER, payload)
     steps.show(f"switchover requested from {primary}")
     ended = answer.get("switchovers_ended", 0)
     new = _wait_for_new_primary(target, primary, term, ended, steps)

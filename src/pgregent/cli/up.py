@@ -38,6 +38,12 @@ from pgregent.cli.options import dir_option
     help="First port of the agents' REST API; 0 picks free ports [default: 8008].",
 )
 @click.option("--scope", metavar="NAME", help="Name of the cluster [default: pgregent].")
+@click.option(
+    "--pooler",
+    is_flag=True,
+    help="Also run PgBouncer, on the entry port + 2, so that switchovers and restarts fail no "
+    "transaction. Not remembered for the next start.",
+)
 @click.option("--json", "as_json", is_flag=True, help="Print events as JSON, one object per line.")
 def command(
     directory_argument: str | None, directory: str | None, as_json: bool, **wished: Any

@@ -3,6 +3,7 @@
     DIR/cluster.json  dcs.sqlite  up.lock  gate.lock  log/gate.log  drills/
         secrets/{superuser,replication,restapi,app,app.pgpass}
         nodes/NAME/{agent.yml,data,data.pgregent,log}
+        pooler/
 
 `nodes` is a symbolic link if PostgreSQL's user cannot enter DIR.
 """
@@ -67,6 +68,8 @@ class ClusterDir:
     server: Server
     hold_timeout: float
     created: float
+    pooler_port: int | None = None
+    """PgBouncer's port; None if the last `up` ran without it."""
 
     @property
     def nodes_dir(self) -> Path:
@@ -112,6 +115,20 @@ class ClusterDir:
     def gate_log(self) -> Path:
         return self.path / "log" / "gate.log"
 
+    @property
+    def pooler_dir(self) -> Path:
+        return self.path / "pooler"
+
+    @property
+    def pooler_lock(self) -> Path:
+        """The lock file that a running PgBouncer holds. It contains the pid."""
+        return self.pooler_dir / "pgbouncer.lock"
+
+    @property
+    def watcher_lock(self) -> Path:
+        """The same for PgBouncer's watcher."""
+        return self.pooler_dir / "watcher.lock"
+
     def secret_file(self, name: str) -> Path:
         """The file of one password, or of `app.pgpass`."""
         return self.path / "secrets" / name
@@ -136,7 +153,7 @@ class ClusterDir:
 
     def dsn(self, read_only: bool = False, show_password: bool = False) -> str:
         """The application's connection string."""
-        port = self.entry_ro_port if read_only else self.entry_port
+        port = self.entry_ro_port if read_only else self.pooler_port or self.entry_port
         start = f"host={HOST} port={port} dbname={APP} user={APP}"
         if show_password:
             return f"{start} password={self.secret(APP)}"
@@ -223,6 +240,7 @@ def parse_cluster(path: Path, content: str) -> ClusterDir:
             ),
             hold_timeout=float(data["hold_timeout"]),
             created=float(data["created"]),
+            pooler_port=int(data["pooler_port"]) if "pooler_port" in data else None,
         )
     except (ValueError, KeyError, TypeError) as error:
         raise Refused(
@@ -241,6 +259,7 @@ def save_cluster(cluster: ClusterDir) -> None:
         "postgresql": asdict(cluster.server),
         "hold_timeout": cluster.hold_timeout,
         "created": cluster.created,
+        **({"pooler_port": cluster.pooler_port} if cluster.pooler_port else {}),
     }
     write_file(cluster_file(cluster.path), json.dumps(data, indent=2) + "\n", 0o644)
 

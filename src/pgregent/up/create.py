@@ -14,6 +14,7 @@ from pgregent.config.load import load_config
 from pgregent.core.errors import Refused
 from pgregent.up.agent_file import agent_yaml, set_bin_dir
 from pgregent.up.cluster_dir import APP, HOST, ClusterDir, save_cluster, write_file
+from pgregent.up.pooler import write_pooler_files
 
 FALLBACK_DIR = Path("/var/lib/pgregent")
 _PASSWORD_BYTES = 24
@@ -41,7 +42,10 @@ def complete_cluster(cluster: ClusterDir) -> ClusterDir:
     for node in cluster.nodes:
         _make_node(cluster, node.name, owner)
     holds = {node.name: _check_agent_file(cluster, node.name) for node in cluster.nodes}
-    return _with_hold_timeout(cluster, holds)
+    cluster = _with_hold_timeout(cluster, holds)
+    if cluster.pooler_port is not None:
+        write_pooler_files(cluster, cluster.pooler_port)
+    return cluster
 
 
 def can_enter(owner: Owner, directory: Path) -> bool:
@@ -98,7 +102,7 @@ def _make_secrets(cluster: ClusterDir) -> None:
             raise Refused(f"password file {file} is missing, and the cluster uses it: restore it")
         write_file(file, secrets.token_urlsafe(_PASSWORD_BYTES) + "\n")
     password = cluster.secret(APP)
-    ports = (cluster.entry_port, cluster.entry_ro_port)
+    ports = filter(None, (cluster.entry_port, cluster.entry_ro_port, cluster.pooler_port))
     lines = "".join(f"{HOST}:{port}:*:{APP}:{password}\n" for port in ports)
     pass_file = cluster.secret_file("app.pgpass")
     if not pass_file.exists() or pass_file.read_text() != lines:

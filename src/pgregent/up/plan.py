@@ -28,6 +28,7 @@ class UpOptions:
     port_base: int | None = None
     rest_port_base: int | None = None
     scope: str | None = None
+    pooler: bool = False
 
 
 def find_cluster(path: Path) -> ClusterDir | None:

@@ -7,8 +7,9 @@ from pathlib import Path
 from pgregent.config.lockfile import Lock, hold_lock, lock_holder
 from pgregent.core.errors import Refused
 from pgregent.up import plan
-from pgregent.up.cluster_dir import ClusterDir, cluster_file, up_lock
+from pgregent.up.cluster_dir import ClusterDir, cluster_file, save_cluster, up_lock
 from pgregent.up.create import complete_cluster, make_cluster
+from pgregent.up.pooler import plan_pooler
 
 
 def prepare(path: Path, options: plan.UpOptions) -> tuple[ClusterDir, Lock]:
@@ -20,9 +21,14 @@ def prepare(path: Path, options: plan.UpOptions) -> tuple[ClusterDir, Lock]:
         plan.check_resume(cluster, options)
         cluster = plan.find_server_again(cluster)
         plan.check_ports(cluster)
+        planned = plan_pooler(cluster, options.pooler)
         lock = _lock(path)
-        return complete_cluster(cluster), lock
+        completed = complete_cluster(planned)
+        if planned != cluster:
+            save_cluster(completed)
+        return completed, lock
     cluster = plan.plan_cluster(path, options, plan.choose_server(options.bin_dir))
+    cluster = plan_pooler(cluster, options.pooler)
     plan.check_ports(cluster)
     made = not path.exists()
     path.mkdir(mode=0o711, parents=True, exist_ok=True)

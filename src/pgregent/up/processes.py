@@ -35,6 +35,12 @@ def gate_pid(cluster: ClusterDir) -> int | None:
     return lock_holder(cluster.gate_lock)
 
 
+def pooler_pids(cluster: ClusterDir) -> dict[str, int | None]:
+    """Return the pids of PgBouncer ("pooler") and of its watcher."""
+    locks = {"pooler": cluster.pooler_lock, "watcher": cluster.watcher_lock}
+    return {name: lock_holder(lock) for name, lock in locks.items()}
+
+
 def guard_pid(cluster: ClusterDir, name: str) -> int | None:
     """Find the guard by its command line: probing its lock could keep a guard from starting."""
     pid = _first_number(cluster.state_dir(name) / "guard.lock")

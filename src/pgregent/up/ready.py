@@ -1,13 +1,12 @@
 """Creates the application's role and database, and tries a write through the entry point."""
 
 import asyncio
-from contextlib import suppress
 
 import psycopg
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries import roles as role_queries
-from pgregent.api.client import Statuses
+from pgregent.api.client import Status, Statuses
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.up.cluster_dir import APP, HOST, SUPERUSER, ClusterDir
 
@@ -26,21 +25,32 @@ def is_redundant(cluster: ClusterDir, statuses: Statuses) -> bool:
 
 async def make_ready(cluster: ClusterDir, statuses: Statuses) -> str | None:
     """Create the application's role and database if needed, and test a write through the entry
-    point. Return None on success, else what is being waited for."""
+    point and a login to any pooler. Return None on success, else what is being waited for."""
     best = statuses.best
     if best is None:
         return "waiting for the agents to answer"
     if statuses.primary is None or not best.get("serving"):
         return str(best.get("why") or "waiting for a primary")
-    with suppress(Refused, Unavailable):
-        await _write_as_app(cluster)
-        return None
     try:
-        await _make_app(cluster, statuses.primary)
-        await _write_as_app(cluster)
+        try:
+            await _write_as_app(cluster)
+        except (Refused, Unavailable):
+            await _make_app(cluster, statuses.primary)
+            await _write_as_app(cluster)
     except (Refused, Unavailable) as error:
         return f"waiting for a first write: {error}"
-    return None
+    return None if cluster.pooler_port is None else await _try_pooler(cluster, best)
+
+
+async def _try_pooler(cluster: ClusterDir, status: Status) -> str | None:
+    try:
+        # Not sql.session: PgBouncer rejects its startup options.
+        conninfo = cluster.dsn(show_password=True)
+        conn = await psycopg.AsyncConnection.connect(conninfo, options="", connect_timeout=2)
+        await conn.close()
+    except psycopg.Error as error:
+        return "waiting for the pooler: " + str(error).strip().partition("\n")[0]
+    return None if status.get("poolers") else "waiting for the pooler's watcher"
 
 
 async def _make_app(cluster: ClusterDir, primary: str) -> None:

@@ -13,6 +13,7 @@ from pgregent.api.client import Status, Statuses, fetch_statuses
 from pgregent.up import processes
 from pgregent.up.cluster_dir import ClusterDir
 from pgregent.up.event_log import Event, EventFile, Printer, own_event
+from pgregent.up.pooler import pooler_specs
 from pgregent.up.ready import is_redundant, make_ready
 from pgregent.up.supervise import EXIT_BAD_INPUT, ProcessSpec, Supervised
 
@@ -55,7 +56,9 @@ class ClusterSupervisor:
         self._agents = {
             n.name: Supervised(agent_spec(cluster, n.name, program), emit) for n in cluster.nodes
         }
-        self._gate = Supervised(gate_spec(cluster, program), emit)
+        specs = [*pooler_specs(cluster, program), gate_spec(cluster, program)]
+        self._entry = [Supervised(spec, emit) for spec in specs]
+        """The processes between the clients and PostgreSQL."""
         self._files = [EventFile(cluster.events_file(n.name), from_end=True) for n in cluster.nodes]
         self._signals = 0
         self._signalled = asyncio.Event()
@@ -67,14 +70,14 @@ class ClusterSupervisor:
             loop.add_signal_handler(number, self._on_signal)
         self._show_location()
         agents = [asyncio.create_task(agent.run()) for agent in self._agents.values()]
-        gate = asyncio.create_task(self._gate.run())
+        entry = [asyncio.create_task(process.run()) for process in self._entry]
         tail = asyncio.create_task(self._tail())
         ready = asyncio.create_task(self._become_ready())
         signalled = asyncio.create_task(self._signalled.wait())
         all_ended = asyncio.ensure_future(asyncio.gather(*agents))
-        await self._wait_for_shutdown(signalled, all_ended, gate, ready)
+        await self._wait_for_shutdown(signalled, all_ended, entry, ready)
         ready.cancel()
-        code = await self._stop(all_ended, gate)
+        code = await self._stop(all_ended, entry)
         tail.cancel()
         self._show_new_events()
         self._printer.show(own_event("stopped", self._final_message(code), code=code))
@@ -84,16 +87,16 @@ class ClusterSupervisor:
         self,
         signalled: "asyncio.Task[Any]",
         all_ended: "asyncio.Future[Any]",
-        gate: "asyncio.Task[Any]",
+        entry: "list[asyncio.Task[None]]",
         ready: "asyncio.Task[Any]",
     ) -> None:
         """Wait for a signal, or until nothing is left to supervise. Re-raises a task's error."""
-        watched: set[asyncio.Future[Any]] = {signalled, all_ended, gate, ready}
+        watched: set[asyncio.Future[Any]] = {signalled, all_ended, *entry, ready}
         while watched:
             done, watched = await asyncio.wait(watched, return_when=asyncio.FIRST_COMPLETED)
             for task in done:
                 task.result()
-            if signalled in done or all_ended in done or gate in done:
+            if done - {ready}:
                 signalled.cancel()
                 return
 
@@ -140,8 +143,10 @@ class ClusterSupervisor:
                 last = sentence
             await asyncio.sleep(_STATUS_POLL_S)
 
-    async def _stop(self, all_ended: "asyncio.Future[Any]", gate: "asyncio.Task[Any]") -> int:
-        """Stop the agents with PostgreSQL, then the gate, with timeouts. Return the exit code."""
+    async def _stop(
+        self, all_ended: "asyncio.Future[Any]", entry: "list[asyncio.Task[None]]"
+    ) -> int:
+        """Stop the agents with PostgreSQL, then the rest, with timeouts. Return the exit code."""
         for agent in self._agents.values():
             agent.stop(signal.SIGINT)
         self._progress("stopping the cluster: shutting down all members")
@@ -156,12 +161,15 @@ class ClusterSupervisor:
             if left and sentence != last:
                 self._progress(sentence)
                 last = sentence
-        self._gate.stop(signal.SIGTERM)
-        done, _ = await asyncio.wait({gate}, timeout=_GATE_STOP_TIMEOUT_S)
-        if not done:
-            self._gate.send(signal.SIGKILL)
-            await asyncio.wait({gate}, timeout=_GATE_STOP_TIMEOUT_S)
-        errors = [s.error for s in (*self._agents.values(), self._gate) if s.error]
+        for process in self._entry:
+            # PgBouncer shuts down cleanly on SIGINT.
+            process.stop(signal.SIGTERM if process.spec.blocks_sigint else signal.SIGINT)
+        _, pending = await asyncio.wait(entry, timeout=_GATE_STOP_TIMEOUT_S)
+        if pending:
+            for process in self._entry:
+                process.send(signal.SIGKILL)
+            await asyncio.wait(pending, timeout=_GATE_STOP_TIMEOUT_S)
+        errors = [s.error for s in (*self._agents.values(), *self._entry) if s.error]
         if errors:
             return EXIT_BAD_INPUT
         return 1 if self._still_running() else 0
@@ -179,7 +187,7 @@ class ClusterSupervisor:
     def _final_message(self, code: int) -> str:
         if code == 0:
             return "everything is stopped"
-        supervised = (*self._agents.values(), self._gate)
+        supervised = (*self._agents.values(), *self._entry)
         errors = [f"{s.spec.name}: {s.error}" for s in supervised if s.error]
         left = self._still_running()
         parts = [*errors, *([f"still running: {', '.join(left)}"] if left else [])]

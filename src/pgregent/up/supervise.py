@@ -23,13 +23,15 @@ _TAIL_BYTES = 8192
 @dataclass(frozen=True, slots=True)
 class ProcessSpec:
     """A program to run. The supervisor takes `lock` and passes it to the process, which holds it
-    until it exits. The lock file gives the pid to later supervisors. The process starts with SIGINT
-    blocked, and unblocks it once it can handle that signal."""
+    until it exits. The lock file gives the pid to later supervisors. With `blocks_sigint`, the
+    process starts with SIGINT blocked, and unblocks it once it can handle that signal."""
 
     name: str
     argv: tuple[str, ...]
     log: Path
     lock: Path
+    cwd: Path = Path("/")
+    blocks_sigint: bool = True
 
 
 @dataclass(slots=True)
@@ -120,14 +122,15 @@ class Supervised:
         try:
             self._log_start = os.fstat(log).st_size
             # The child inherits the mask. Python could swallow a SIGINT during its startup.
-            signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
+            if self.spec.blocks_sigint:
+                signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
             return subprocess.Popen(
                 self.spec.argv,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
                 start_new_session=True,
-                cwd="/",
+                cwd=self.spec.cwd,
                 pass_fds=(lock.fd,),
                 env=_environment(),
             )

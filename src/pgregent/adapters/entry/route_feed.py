@@ -1,4 +1,4 @@
-"""Turns agents' records into routes, for the gate and for the HAProxy watcher."""
+"""Turns agents' records into routes, for the gate and the watchers."""
 
 import asyncio
 import contextlib
@@ -54,6 +54,14 @@ class RouteFeed:
             for name, heard in self._latest.items()
             if heard.record.register is not None and now - heard.at <= STALE_AFTER
         )
+
+    def records(self) -> dict[str, Record]:
+        """Return each member's latest record, however old."""
+        return {name: heard.record for name, heard in self._latest.items()}
+
+    def primary(self) -> TimedRecord | None:
+        """Return the latest record of the member that the newest register names as the primary."""
+        return None if self._newest is None else self._latest.get(self._newest.primary.name)
 
     def refresh(self) -> None:
         """Compute and set the routes from the current records."""

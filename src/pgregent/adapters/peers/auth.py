@@ -30,7 +30,7 @@ _DIRECTIONS = (b"dialer to acceptor", b"acceptor to dialer")
 
 
 class Role(Enum):
-    """The role of the dialer: an agent, or a gate that only listens."""
+    """The role of the dialer: an agent, or a gate or watcher."""
 
     PEER = "peer"
     SUBSCRIBER = "subscriber"

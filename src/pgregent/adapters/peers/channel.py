@@ -1,7 +1,7 @@
 """The peer channel: one authenticated WebSocket per pair of agents, on the agent's HTTP port.
 
-The agent whose name sorts first connects (dials). A gate joins as a subscriber: it dials every
-agent, only receives, and does not count as a peer.
+The agent whose name sorts first connects (dials). A gate or watcher joins as a subscriber: it
+dials every agent, and does not count as a peer. Only a pooler's watcher sends anything.
 """
 
 import asyncio
@@ -10,7 +10,7 @@ import math
 import random
 import ssl
 import time
-from collections.abc import Generator, Mapping
+from collections.abc import Collection, Generator, Mapping
 from functools import partial
 
 import aiohttp
@@ -23,7 +23,14 @@ from pgregent.adapters.peers.auth import Role
 from pgregent.adapters.peers.websocket import CLOSE_TIMEOUT_S, MAX_FRAME_BYTES, Ended, Wire
 from pgregent.core.errors import Bug, Refused
 from pgregent.ports.keyring import Key, accepted, key_for_attempt, matching_key, reload_key
-from pgregent.ports.peers import Evidence, OnEvent, PeerClosed, PeerConnected, PeerMessage
+from pgregent.ports.peers import (
+    Evidence,
+    OnEvent,
+    PeerClosed,
+    PeerConnected,
+    PeerMessage,
+    SubscriberMessage,
+)
 
 PATH = "/pgregent/channel"
 MAX_PAYLOAD_BYTES = MAX_FRAME_BYTES - auth.MAC_BYTES
@@ -34,7 +41,7 @@ HANDSHAKE_S = 2.0
 RETRY_S = (0.1, 0.2)
 STALLED_S = 10.0
 UNSENT_POLL_S = 0.02
-# A subscriber sends nothing, so its kernel never learns that the agent's host lost power.
+# A subscriber may send nothing, so its kernel never learns that the agent's host lost power.
 PEER_SILENCE_S = 10.0
 SUBSCRIBER_SILENCE_S = 3.0
 
@@ -99,6 +106,13 @@ class PeerChannel:
         self._latest = payload
         for link in self._links.values():
             link.unsent.set()
+
+    def report(self, payload: bytes, to: Collection[str]) -> None:
+        """As a subscriber, send `payload` to those of these agents that are connected now."""
+        self._latest = payload
+        for link in self._links.values():
+            if link.name in to:
+                link.unsent.set()
 
     def set_peers(self, peers: Mapping[str, tuple[str, int]]) -> None:
         """See ports.peers.Peers. An entry for this agent itself is ignored."""
@@ -296,7 +310,7 @@ class PeerChannel:
         self._links[key] = link
         if link.role is Role.PEER:
             self._on_event(PeerConnected(link.name))
-        if self._latest is not None:
+        if self._latest is not None and self._role is Role.PEER:
             link.unsent.set()
         over = asyncio.create_task(link.over.wait())
         works = (self._receive(link), self._send(link), self._end_when_stalled(link))
@@ -326,10 +340,11 @@ class PeerChannel:
         try:
             while True:
                 payload = link.verifier.verify(await link.wire.receive(None))
-                if link.role is Role.SUBSCRIBER:
-                    raise Refused("a subscriber sent a message")
                 link.received_at = time.monotonic()
-                self._on_event(PeerMessage(link.name, payload, link.received_at))
+                if link.role is Role.SUBSCRIBER:
+                    self._on_event(SubscriberMessage(link.name, payload))
+                else:
+                    self._on_event(PeerMessage(link.name, payload, link.received_at))
         except Ended as end:
             self._end(link, end.evidence, str(end))
         except Refused as refusal:

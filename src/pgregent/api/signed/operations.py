@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from aiohttp import web
 
 from pgregent.api import signing
-from pgregent.api.body import read_object, read_signed
+from pgregent.api.body import is_set, read_object, read_signed
 from pgregent.api.node import Node
 from pgregent.api.restart import RestartService
 from pgregent.api.server import error_response, json_errors, started_response
@@ -47,15 +47,17 @@ class SignedOperations:
 
     async def _switchover(self, request: web.Request) -> web.Response:
         body = await read_signed(request, self.key, term=int, candidate=str)
+        terminate = is_set(await read_object(request), "terminate")
         ended = self.node.state.switchovers_ended
-        self.switchovers.start(Switchover(body["term"], body["candidate"]))
+        self.switchovers.start(Switchover(body["term"], body["candidate"], terminate))
         return started_response(switchovers_ended=ended)
 
     async def _restart(self, request: web.Request) -> web.Response:
         body = await read_signed(request, self.key, started_at=str)
+        terminate = is_set(await read_object(request), "terminate")
         if body["started_at"] != run_id(self.node.state):
             raise Refused("the agent or PostgreSQL has restarted in the meantime")
-        self.restarts.restart()
+        self.restarts.restart(ends_sessions=terminate)
         return started_response()
 
     async def _reinitialize(self, request: web.Request) -> web.Response:

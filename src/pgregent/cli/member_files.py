@@ -1,0 +1,80 @@
+"""What `haproxy` and `pgbouncer` share: they read all members' files, and generate another."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from pgregent.core.errors import Refused
+
+if TYPE_CHECKING:
+    from pgregent.config.schema import AgentConfig
+
+files_argument = click.argument("files", metavar="FILE.yml...", nargs=-1, required=True)
+output_option = click.option(
+    "-o", "--output", metavar="OUT", help="Write to this file instead of standard output."
+)
+
+
+def load_members(files: tuple[str, ...]) -> list[AgentConfig]:
+    """Load the agents' configurations. Raises Refused unless they form one cluster."""
+    from pgregent.config.addresses import check_distinct_addresses
+    from pgregent.config.load import load_config
+
+    configs = [load_config(Path(file)) for file in files]
+    first, named = configs[0], dict[str, str]()
+    for file, config in zip(files, configs, strict=True):
+        if config.scope != first.scope:
+            raise Refused(
+                f"{file}: scope: found {config.scope!r}, expected {first.scope!r} as in "
+                f"{files[0]}: all files must belong to one cluster"
+            )
+        if config.name in named:
+            raise Refused(
+                f"{file}: name: found {config.name!r}, which is also used in {named[config.name]}: "
+                "each member needs a unique name"
+            )
+        named[config.name] = file
+        if (config.restapi.certfile is None) != (first.restapi.certfile is None):
+            raise Refused(
+                f"{file}: restapi.certfile: found {config.restapi.certfile or 'none'}, but "
+                f"{first.restapi.certfile or 'none'} in {files[0]}: either all agents or none must "
+                "use TLS"
+            )
+        if config.secret != first.secret:
+            has_key = any(one.pgregent.key is not None for one in (first, config))
+            key = "pgregent.key" if has_key else "postgresql.authentication.replication.password"
+            raise Refused(
+                f"{file}: {key}: differs from that in {files[0]}, expected the same for all members"
+            )
+    check_distinct_addresses(dict(zip(files, configs, strict=True)))
+    return configs
+
+
+def common_hold_timeout(
+    files: tuple[str, ...], configs: list[AgentConfig], hint: str = ""
+) -> float:
+    """Return pgregent.hold_timeout. Raises Refused, ending in `hint`, if the files differ."""
+    expected = configs[0].pgregent.hold_timeout
+    for file, config in zip(files, configs, strict=True):
+        if config.pgregent.hold_timeout != expected:
+            raise Refused(
+                f"{file}: pgregent.hold_timeout: found {config.pgregent.hold_timeout:g}, expected "
+                f"{expected:g} as in {files[0]}: use one value in all files{hint}"
+            )
+    return expected
+
+
+def write_output(text: str, output: str | None) -> None:
+    """Write the generated file to `output`, or print it. Raises Refused."""
+    from pgregent.up.cluster_dir import write_file
+
+    if output is None:
+        click.echo(text, nl=False)
+        return
+    try:
+        write_file(Path(output).absolute(), text, 0o644)
+    except OSError as error:
+        raise Refused(f"--output: could not write {output}: {error.strerror}") from error

@@ -1,0 +1,150 @@
+"""`pgregent pgbouncer`: generate pgbouncer.ini, and run the PgBouncer watcher."""
+
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import click
+
+from pgregent.cli.member_files import (
+    common_hold_timeout,
+    files_argument,
+    load_members,
+    output_option,
+    write_output,
+)
+from pgregent.core.errors import Refused
+
+_HOST = r"[\w.:-]+"
+_PORT = click.IntRange(1, 65535)
+_port_option: Callable[[Any], Any] = click.option(
+    "--port", type=_PORT, metavar="P", default=6432, show_default=True, help="PgBouncer's port."
+)
+_socket_dir_option: Callable[[Any], Any] = click.option(
+    "--socket-dir",
+    metavar="DIR",
+    default="/var/run/postgresql",
+    show_default=True,
+    help="Directory of PgBouncer's Unix-domain socket.",
+)
+
+
+@click.group("pgbouncer")
+def command() -> None:
+    """Use PgBouncer, so that planned changes fail no transaction."""
+
+
+@command.command("config")
+@files_argument
+@_port_option
+@click.option(
+    "--listen",
+    metavar="ADDRESSES",
+    default="*",
+    show_default=True,
+    help="Addresses that PgBouncer listens on, separated by commas.",
+)
+@click.option(
+    "--entry-host",
+    metavar="HOST",
+    default="127.0.0.1",
+    show_default=True,
+    help="Host of the entry point (HAProxy).",
+)
+@click.option(
+    "--entry-port",
+    type=_PORT,
+    metavar="P",
+    default=5432,
+    show_default=True,
+    help="The entry point's port for connections to the primary.",
+)
+@_socket_dir_option
+@click.option(
+    "--auth-file",
+    metavar="PATH",
+    default="/etc/pgbouncer/userlist.txt",
+    show_default=True,
+    help="PgBouncer's file of users and passwords.",
+)
+@click.option(
+    "--auth-user",
+    metavar="ROLE",
+    help="Look up users that are not in that file in PostgreSQL, as this role.",
+)
+@output_option
+def config_command(
+    *,
+    files: tuple[str, ...],
+    port: int,
+    listen: str,
+    entry_host: str,
+    entry_port: int,
+    socket_dir: str,
+    auth_file: str,
+    auth_user: str | None,
+    output: str | None,
+) -> None:
+    """Generate pgbouncer.ini. FILE.yml... are the configuration files of all the cluster's agents.
+
+    PgBouncer pools transactions, and connects to the entry point, which finds the primary.
+    """
+    from pgregent.adapters.entry.pgbouncer import Pooler, render
+
+    _check("--listen", listen, rf"\*|{_HOST}(, ?{_HOST})*", "* or addresses separated by commas")
+    _check("--entry-host", entry_host, _HOST, "a host name or an IP address")
+    _check("--socket-dir", socket_dir, r"/.*(?<!\s)", "an absolute path")
+    _check("--auth-file", auth_file, r"/.*(?<!\s)", "an absolute path")
+    if auth_user is not None:
+        _check("--auth-user", auth_user, r"[\w.@-]+", "letters, digits and . @ _ -")
+    hold = common_hold_timeout(files, load_members(files))
+    pooler = Pooler(listen, port, socket_dir, entry_host, entry_port, hold, auth_file, auth_user)
+    write_output(render(pooler), output)
+
+
+@command.command("watch")
+@files_argument
+@_port_option
+@_socket_dir_option
+@click.option(
+    "--name", metavar="NAME", help="This pooler's name, unique in the cluster [default: HOST:PORT]."
+)
+def watch_command(files: tuple[str, ...], port: int, socket_dir: str, name: str | None) -> None:
+    """Run the PgBouncer watcher, which pauses PgBouncer during planned changes.
+
+    Before a switchover, a restart or a shutdown, the primary waits until every watcher has paused
+    its PgBouncer. Clients then wait instead of failing. Run one watcher next to each PgBouncer, as
+    PgBouncer's user. It runs in the foreground. FILE.yml... are as for `pgbouncer config`.
+    """
+    import socket
+
+    from pgregent.adapters.peers.auth import derive_key
+    from pgregent.api.tls import client_context
+    from pgregent.cli.pgbouncer_watcher import run_watch
+    from pgregent.config.load import load_config
+    from pgregent.ports.keyring import Keyring
+
+    name = f"{socket.gethostname()}:{port}" if name is None else name
+    _check("--name", name, r"[\w.:-]{1,100}", "at most 100 letters, digits and . : _ -")
+    configs = load_members(files)
+    first = configs[0]
+
+    def key_of_file() -> bytes | None:
+        with suppress(Refused):
+            return derive_key(load_config(Path(files[0])).secret, first.scope)
+        return None
+
+    run_watch(
+        name,
+        {c.name: (c.restapi.address.host, c.restapi.address.port) for c in configs},
+        Keyring(derive_key(first.secret, first.scope), key_of_file),
+        Path(socket_dir).absolute() / f".s.PGSQL.{port}",
+        client_context(first.restapi, first.ctl),
+    )
+
+
+def _check(option: str, value: str, pattern: str, expected: str) -> None:
+    if not (value.isprintable() and re.fullmatch(pattern, value)):
+        raise Refused(f"{option}: found {value!r}, expected {expected}")
