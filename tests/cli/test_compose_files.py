@@ -30,6 +30,12 @@ def test_haproxy_cfg_is_up_to_date(
     assert written == pgregent("haproxy", "config", *files, *ports)
 
 
+def test_pgbouncer_ini_is_up_to_date() -> None:
+    options = "--entry-host", "haproxy", "--socket-dir", "/tmp", "--auth-user", "postgres"
+    written = (COMPOSE / "pgbouncer" / "pgbouncer.ini").read_text()
+    assert written == pgregent("pgbouncer", "config", str(COMPOSE / NODES[0]), *options)
+
+
 @pytest.mark.parametrize("name", NODES)
 def test_the_files_pass_config_check(name: str) -> None:
     output = pgregent("config", "check", str(COMPOSE / name))

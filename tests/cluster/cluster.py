@@ -33,8 +33,9 @@ class Cluster(Nodes):
         self.bin_dir = bin_dir
         self._command = [
             *command, "up", str(self.dir), "--nodes", str(nodes), "--entry-port", "0",
-            "--port-base", "0", "--bin-dir", str(bin_dir), "--json", *arguments,
+            "--port-base", "0", "--bin-dir", str(bin_dir), "--json",
         ]  # fmt: skip
+        self.arguments = arguments
         self._up: subprocess.Popen[bytes] | None = None
         self.dsn = self.dsn_ro = ""
         self.ready_after = 0.0
@@ -49,7 +50,7 @@ class Cluster(Nodes):
         started = time.monotonic()
         with (self.base / "up.stderr").open("ab") as errors:
             self._up = subprocess.Popen(
-                self._command,
+                [*self._command, *self.arguments],
                 env=clean_environment(),
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.PIPE,

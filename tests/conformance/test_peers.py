@@ -24,7 +24,14 @@ from pgregent.adapters.peers import auth, channel
 from pgregent.adapters.peers.channel import MAX_PAYLOAD_BYTES, PATH, PeerChannel
 from pgregent.core.errors import Bug, Refused
 from pgregent.ports.keyring import Key, Keyring
-from pgregent.ports.peers import Evidence, PeerClosed, PeerConnected, PeerEvent, PeerMessage
+from pgregent.ports.peers import (
+    Evidence,
+    PeerClosed,
+    PeerConnected,
+    PeerEvent,
+    PeerMessage,
+    SubscriberMessage,
+)
 
 pytestmark = pytest.mark.filterwarnings("ignore:Overriding the .event_loop_policy. fixture")
 
@@ -530,13 +537,11 @@ def test_versions_that_do_not_overlap_are_refused():
         auth.make_hello(KEY, claim, b"[" * 100_000)
 
 
-@pytest.mark.parametrize("frame", ["text", "ping", "too large", "unsealed", "from a subscriber"])
+@pytest.mark.parametrize("frame", ["text", "ping", "too large", "unsealed"])
 async def test_an_authenticated_peer_that_breaks_the_protocol_is_closed(nodes, frame):
     two = await nodes("n2")
     two.know(n1=1)
-    subscriber = frame == "from a subscriber"
-    role = auth.Role.SUBSCRIBER if subscriber else auth.Role.PEER
-    async with raw_peer(two, "n1", role=role) as (ws, sealer, send):
+    async with raw_peer(two, "n1") as (ws, sealer, send):
         match frame:
             case "text":
                 await ws.send_str("hello")
@@ -544,13 +549,23 @@ async def test_an_authenticated_peer_that_breaks_the_protocol_is_closed(nodes, f
                 await ws.ping()
             case "too large":
                 await send(sealer.sign(bytes(MAX_PAYLOAD_BYTES + 1)))
-            case "unsealed":
-                await send(b"x" * 100)
             case _:
-                await send(sealer.sign(b"a subscriber speaks"))
+                await send(b"x" * 100)
         assert (await ws.receive(2)).type is WSMsgType.CLOSE
     assert two.payloads("n1") == []
-    assert two.closed() == ([] if subscriber else [("n1", Evidence.LOCAL)])
+    assert two.closed() == [("n1", Evidence.LOCAL)]
+
+
+async def test_a_subscriber_reports_only_to_the_agents_that_it_names(nodes):
+    one, two = await nodes("n1"), await nodes("n2")
+    watcher = await nodes("pooler", subscriber=True)
+    watcher.channel.report(b"before any connection", {"n1", "n2"})
+    watcher.know(n1=one.port, n2=two.port)
+    await until(lambda: len(watcher.turns()) == 2, "both are connected")
+    for node in (one, two):
+        watcher.channel.report(node.name.encode(), {node.name})
+        await until(lambda node=node: node.events, "the report arrives")
+        assert node.events == [SubscriberMessage("pooler", node.name.encode())]
 
 
 class Proxy:

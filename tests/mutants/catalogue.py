@@ -54,6 +54,7 @@ HEALTH = "tests/stories/test_health.py::"
 RESTORED = "tests/stories/test_restored.py::"
 RESTART = "tests/stories/test_restart.py::"
 ASYNCHRONOUS = "tests/stories/test_asynchronous.py::"
+POOLERS = "tests/stories/test_poolers.py::"
 SHORT_LEASE = "tests/stories/test_short_lease.py::"
 
 MUTANTS: tuple[Mutant, ...] = (
@@ -1125,6 +1126,33 @@ state.read_at = state.now
         why="A crash of the agent causes a failover, which can lose commits.",
         caught_by=SHORT_LEASE + "test_a_killed_agent_that_returns_keeps_its_server[3]",
         says="[election]",
+    ),
+    Mutant(
+        name="any report counts as drained",
+        file="core/poolers.py",
+        old="report is not None and report.drained == pause.number",
+        new="report is not None",
+        why="A planned change aborts running transactions.",
+        caught_by=POOLERS + "test_all_poolers_are_paused_until_a_primary_serves[Switchover]",
+        says="stopped before all poolers were drained",
+    ),
+    Mutant(
+        name="poolers forgotten by the next agent",
+        file="core/poolers.py",
+        old="for name in r.poolers or ())",
+        new="for name in ())",
+        why="A planned change silently goes ahead without a pooler.",
+        caught_by=POOLERS + "test_a_dead_watcher_is_missed_even_by_a_new_agent_and_then_forgotten",
+        says="p2 was not missed",
+    ),
+    Mutant(
+        name="pause needs no renewal",
+        file="core/pause_timer.py",
+        old="min(self.limit_at, self.requested_at + RENEW_WITHIN)",
+        new="self.limit_at",
+        why="Clients stay paused for minutes after the agents have died.",
+        caught_by=POOLERS + "test_a_watcher_resumes_if_no_primary_returns",
+        says="clients stay paused",
     ),
     Mutant(
         name="guard does not suspend",

@@ -33,13 +33,14 @@ def main() -> int:
     add("--unchecked-slots", default="", metavar="REGEX", help="these slots may stand still")
     add("--logs", type=Path, help="where to keep the logs of a failure")
     given = parser.parse_args()
-    needs = ["namespaces", "etcd", *(["postgresql-15", "pgbackrest"] * (given.postgresql == 15))]
+    needs = ["namespaces", "etcd", "haproxy", "pgbouncer"]
+    needs += ["postgresql-15", "pgbackrest"] * (given.postgresql == 15)
     if unmet := [reason for reason in map(why_unmet, needs) if reason]:
         parser.error("; ".join(unmet))
 
     operations = given.sequence or draw(given.seed, given.operations, given.only)
     logs = given.logs or Path(tempfile.gettempdir()) / f"pgregent-scenario-logs-{os.getpid()}"
-    options = given.inline_environment, given.unchecked_slots
+    options = given.inline_environment, given.unchecked_slots, not given.release
     plan = Plan(given.postgresql, given.mode == "sync", given.seed, operations, logs, *options)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="pgregent-scenario-", dir=places.memory()) as scratch:

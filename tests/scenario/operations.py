@@ -89,6 +89,13 @@ class Operations:
             say(f"    to {candidate}")
             site.command("switchover", "--candidate", candidate)
 
+    def stop(self) -> None:
+        """Stop the primary's agent, as a reboot does, and start it again."""
+        site, name = self._system.active, self._system.primary()
+        say(f"    {name}")
+        site.stop(name)
+        site.start(name)
+
     def kill(self) -> None:
         site, name = self._victim()
         if self._random.random() < 0.3:
@@ -237,6 +244,7 @@ class Operations:
 
 OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "switchover": (Operations.switchover, 5),
+    "stop": (Operations.stop, 2),
     "kill": (Operations.kill, 5),
     "freeze": (Operations.freeze, 2),
     "restart": (Operations.restart, 2),
@@ -251,3 +259,5 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "patroni": (Operations.patroni, 1),
 }
 """Each with its weight."""
+PLANNED = frozenset({"switchover", "stop", "restart", "mode", "parameters"})
+"""The operations that may fail no transaction behind the pooler."""

@@ -3,7 +3,7 @@
 import random
 import shutil
 from collections.abc import Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from subprocess import TimeoutExpired
@@ -20,7 +20,8 @@ from tests.scenario.backups import BaseBackup, PgBackRest
 from tests.scenario.checks import Checks
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.hosts import Machine
-from tests.scenario.operations import OPERATIONS, Operations
+from tests.scenario.operations import OPERATIONS, PLANNED, Operations
+from tests.scenario.pooled import PooledEntry
 from tests.scenario.system import SITE_SLOT, Cluster, System, eventually, say
 
 _CREATORS = ("the consumer", "Patroni", "pgregent")
@@ -38,6 +39,7 @@ class Plan:
     """Where the logs are copied after a failure."""
     inline_environment: bool = False
     unchecked_slots: str = ""
+    pooler: bool = True
 
 
 def draw(seed: int, count: int, names: Sequence[str]) -> list[str]:
@@ -67,14 +69,19 @@ def run(plan: Plan) -> None:
         system = System(first, second, plan.seed % 2 == 0, backups)
         consumers = Consumers(machine, system.conninfo)
         stack.callback(consumers.stop)
+        pooled = stack.enter_context(PooledEntry(system))
         how = "the archive" if system.by_archive else "streaming"
         say(f"PostgreSQL {plan.postgresql}, {tool.__name__}; the second site follows by {how}")
         try:
             _build(plan, machine, system, consumers)
-            writers = Writers(TABLE, [Client(1, system.conninfo, pace=_PACE)])
-            _operate(plan, system, consumers, stack.enter_context(writers))
+            clients = [Client(1, system.conninfo, pace=_PACE)]
+            if plan.pooler:
+                pooled.follow_active_site()
+                clients.append(pooled.client(2))
+            _operate(plan, system, consumers, stack.enter_context(Writers(TABLE, clients)), pooled)
         except BaseException:
             _keep_logs(plan.logs, base, system)
+            pooled.keep_logs(plan.logs)
             raise
 
 
@@ -137,13 +144,18 @@ def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -
     say("all members run")
 
 
-def _operate(plan: Plan, system: System, consumers: Consumers, writers: Writers) -> None:
+def _operate(
+    plan: Plan, system: System, consumers: Consumers, writers: Writers, pooled: PooledEntry
+) -> None:
     checks = Checks(system, consumers, writers, plan.seed, plan.unchecked_slots)
     operations = Operations(system, consumers, plan.seed)
     checks.run(restore=False)
     for number, name in enumerate(plan.operations, 1):
         say(f"{number}/{len(plan.operations)} {name} (the primary is {system.primary()})")
-        operations.apply(name)
+        with pooled.no_failure(writers) if plan.pooler and name in PLANNED else nullcontext():
+            operations.apply(name)
+        if plan.pooler:
+            pooled.follow_active_site()
         checks.run(restore=number % _RESTORE_EVERY == 0 and number < len(plan.operations))
     say("the last check")
     operations.end_absences()

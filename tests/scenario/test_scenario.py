@@ -7,8 +7,8 @@ import pytest
 from tests.scenario.run import Plan, run
 
 
-@pytest.mark.needs("namespaces", "etcd", "pgbackrest", "postgresql-15")
+@pytest.mark.needs("namespaces", "etcd", "haproxy", "pgbouncer", "pgbackrest", "postgresql-15")
 @pytest.mark.timeout(600)
 def test_backup_and_consumers_survive_changes_of_primary_and_site(tmp_path: Path) -> None:
-    operations = ["pause", "kill", "swap"]
+    operations = ["stop", "pause", "kill", "swap"]
     run(Plan(15, synchronous=True, seed=1, operations=operations, logs=tmp_path / "logs"))

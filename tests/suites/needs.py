@@ -72,6 +72,7 @@ NEEDS: Mapping[str, Need] = {
     ),
     "openssl": Need({"openssl": "openssl"}),
     "pgbackrest": Need({"pgbackrest": "pgbackrest"}),
+    "pgbouncer": Need({"pgbouncer": "pgbouncer"}),
     "postgresql-15": Need({str(servers.bin_dir_of(servers.DEBIAN) / "postgres"): "postgresql-15"}),
     "prometheus": Need({"prometheus": "prometheus", "promtool": "prometheus"}),
     "root": Need({"mount": "mount", "umount": "mount"}, root=True),

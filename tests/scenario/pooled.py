@@ -1,0 +1,80 @@
+"""HAProxy and PgBouncer in front of the active site, and the check that planned operations fail no
+transaction of the writer behind them."""
+
+import shutil
+import time
+from collections.abc import Generator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from pgregent.drill.writers import Client, Pace, Writers
+from tests.cluster.command import COMMAND, run_cli
+from tests.cluster.pooler import HOST, Pooler
+from tests.cluster.site import PASSWORD
+from tests.ports import free_port, free_ports
+from tests.scenario.system import Cluster, System, eventually, say
+
+_PATH = "pooler"
+_PACE = Pace(rate=20, connect_timeout=60, query_timeout=25, pause_when_refused=0.2)
+
+
+class PooledEntry(ExitStack):
+    """Use as a context manager. The pooler keeps its port when it moves to the other site."""
+
+    def __init__(self, system: System) -> None:
+        super().__init__()
+        self._system, self._port = system, free_port()
+        self._site: Cluster | None = None
+        self._pooler: Pooler | None = None
+
+    def client(self, number: int) -> Client:
+        login = f"user=postgres password='{PASSWORD}' dbname=postgres"
+        return Client(number, f"host={HOST} port={self._port} {login}", _PATH, _PACE)
+
+    def follow_active_site(self) -> Pooler:
+        site = self._system.active
+        if self._pooler is not None and self._site is site:
+            return self._pooler
+        self.close()
+        files, ports = [site.file(name) for name in site.names], free_ports(4)
+        pooler = self.enter_context(Pooler(files, ports[0], {"postgres": PASSWORD}, self._port))
+        words = [*map(str, files), "--socket", str(pooler.base / "haproxy.sock")]
+        names = ("--port", "--ro-port", "--stats-port", "--check-port")
+        options = (f"{name}={port}" for name, port in zip(names, ports, strict=True))
+        config = str(pooler.base / "haproxy.cfg")
+        done = run_cli("haproxy", "config", *words, *options, "-o", config)
+        assert done.code == 0, done.message
+        pooler.spawn("haproxy", [shutil.which("haproxy") or "/usr/sbin/haproxy", "-f", config])
+        pooler.spawn("haproxy-watcher", [*COMMAND, "haproxy", "watch", *words])
+        self._site, self._pooler = site, pooler
+        return pooler
+
+    @contextmanager
+    def no_failure(self, writers: Writers) -> Generator[None]:
+        """Check that every transaction during the block commits, unless the primary failed."""
+        system, name = self._system, self.follow_active_site().name
+        eventually(
+            "the primary knows the pooler", lambda: name in self._status().get("poolers", ())
+        )
+        began, term = self._wait_for_write(writers), self._status()["term"]
+        yield
+        self._wait_for_write(writers)
+        attempts = [a for a in writers.since(began) if a.path == _PATH]
+        failed = [attempt for attempt in attempts if attempt.outcome != "ok"]
+        causes = [entry["why"] for entry in self._status()["history"] if entry["term"] > term]
+        if failed and not all(why.startswith("switchover") for why in causes):
+            say(f"    {len(failed)} transactions failed in a failover to {system.primary()}")
+        else:
+            assert not failed, f"{len(failed)} pooled transactions failed, such as {failed[0]}"
+
+    def _status(self) -> dict:
+        return self._system.active.get(self._system.primary(), "/pgregent/status")[1]
+
+    def _wait_for_write(self, writers: Writers) -> float:
+        began = time.monotonic()
+        eventually("a write through the pooler", lambda: writers.acknowledged_since(began, _PATH))
+        return time.monotonic()
+
+    def keep_logs(self, to: Path) -> None:
+        for log in self._pooler.base.glob("*.log") if self._pooler is not None else ():
+            shutil.copy(log, to / f"pooler-{log.name}")

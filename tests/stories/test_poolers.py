@@ -1,0 +1,144 @@
+"""A primary stops for a planned change only once all poolers are paused, or after saying why."""
+
+from collections.abc import Callable
+
+import pytest
+
+from pgregent.core.events import Event, Leave, PoolerHeard, Restart, Switchover
+from pgregent.core.pause_timer import RENEW_WITHIN, PauseTimer
+from pgregent.core.poolers import FORGET_AFTER
+from pgregent.core.state import State
+from pgregent.core.types import PoolerReport
+from tests.sim.cluster import Gate
+from tests.stories.story import Story
+
+SESSION = "process 4711"
+
+
+class Watcher:
+    """A pooler's watcher. It hears the heartbeats that an entry point hears."""
+
+    def __init__(self, story: Story, name: str) -> None:
+        self.story, self.name, self.timer = story, name, PauseTimer()
+        self.alive, self.blocked, self.paused, self.pauses = True, False, 0, 0
+        self.gate: Gate = next(iter(story.cluster.gates.values()))
+        self._step()
+
+    def _step(self) -> None:
+        gate, world = self.gate, self.story.world
+        assert gate.newest is not None
+        primary = gate.records[gate.newest.primary.name]
+        serves = primary.record.serving and world.now - primary.at < 1.0
+        before, self.paused = self.paused, self.timer.update(primary, world.now, serves=serves)
+        self.pauses += bool(self.paused and not before)
+        report = PoolerReport(self.name, *((0, SESSION) if self.blocked else (self.paused, "")))
+        for node in self.story.cluster.nodes.values():
+            if self.alive and node.agent is not None:
+                node.agent.post(PoolerHeard(report))
+        world.call(0.05, None, self._step)
+
+
+def with_poolers() -> tuple[Story, Watcher, Watcher]:
+    story = Story()
+    watchers = Watcher(story, "p1"), Watcher(story, "p2")
+    story.run(0.5)
+    return story, *watchers
+
+
+def state_of(story: Story, name: str = "n1") -> State:
+    agent = story[name].agent
+    assert agent is not None
+    return agent.state
+
+
+def ask(story: Story, event: Event) -> None:
+    agent = story["n1"].agent
+    assert agent is not None
+    agent.post(event)
+
+
+def stops(story: Story) -> Callable[[], bool]:
+    return lambda: not story.serves("n1")
+
+
+def any_serves(story: Story) -> bool:
+    return any(map(story.serves, story.cluster.nodes))
+
+
+@pytest.mark.parametrize(
+    "event", [Switchover(1), Restart(), Leave(False)], ids=lambda e: type(e).__name__
+)
+def test_all_poolers_are_paused_until_a_primary_serves(event: Event) -> None:
+    story, first, second = with_poolers()
+    second.blocked = True
+    ask(story, event)
+    story.until("a second attempt", lambda: first.pauses == 2 or not story.serves("n1"), 8.0)
+    assert story.serves("n1"), "stopped before all poolers were drained"
+    second.blocked = False
+    story.until("n1 stops", stops(story), 1.0)
+    story.until("resumed", lambda: not (first.paused and second.paused), 8.0)
+    assert any_serves(story), "resumed before a primary serves"
+    story.silent("refused", "election")
+
+
+@pytest.mark.parametrize("event", [Switchover(1), Restart()], ids=lambda e: type(e).__name__)
+def test_a_long_transaction_cancels_the_change(event: Event) -> None:
+    story, first, second = with_poolers()
+    second.blocked, starts = True, story["n1"].starts
+    ask(story, event)
+    story.run(12.0)
+    state = state_of(story)
+    assert f"p2 could not be paused: {SESSION}" in state.switchover_failure + state.restart_failure
+    assert (first.pauses, first.paused, story["n1"].starts) == (3, 0, starts)
+    story.acknowledges("n1")
+
+
+@pytest.mark.parametrize(
+    "event",
+    [Switchover(1, ends_sessions=True), Restart(ends_sessions=True), Leave(False)],
+    ids=lambda e: type(e).__name__,
+)
+def test_sessions_are_ended_on_request_and_at_a_shutdown(event: Event) -> None:
+    story, first, second = with_poolers()
+    second.blocked = True
+    ask(story, event)
+    story.until("n1 stops", stops(story), 12.0)
+    assert first.paused
+    assert "going ahead, which ends the remaining sessions: pooler p2" in story.transcript()
+
+
+def test_a_dead_watcher_is_missed_even_by_a_new_agent_and_then_forgotten() -> None:
+    story, first, second = with_poolers()
+    second.alive = False
+    story["n1"].kill_agent()
+    story["n1"].start_agent()
+    story.primary_is("n1", within=5.0)
+    story.run(3.0)
+    ask(story, Switchover(1))
+    story.run(7.0)
+    assert "pooler p2 does not report" in state_of(story).switchover_failure, "p2 was not missed"
+    assert first.pauses == 0
+    story.run(FORGET_AFTER)
+    ask(story, Switchover(1, "n2"))
+    story.primary_is("n2", within=5.0)
+
+
+def test_a_watcher_resumes_if_no_primary_returns() -> None:
+    story, first, _ = with_poolers()
+    ask(story, Restart())
+    story.until("n1 stops", stops(story), 5.0)
+    for node in story.cluster.nodes.values():
+        node.kill()
+    story.run(RENEW_WITHIN - 1.0)
+    assert first.paused
+    story.run(2.0)
+    assert not first.paused, "clients stay paused"
+
+
+def test_stopping_a_standby_or_the_whole_cluster_pauses_nothing() -> None:
+    story, first, _ = with_poolers()
+    story["n2"].leave()
+    story.run(3.0)
+    story["n1"].leave(whole_cluster=True)
+    story.run(3.0)
+    assert first.pauses == 0
