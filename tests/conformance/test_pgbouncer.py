@@ -149,6 +149,10 @@ async def test_a_pause_waits_for_transactions_and_ends_when_a_primary_serves(rig
         await rig.primary.reports(f"process {pid} (user 'postgres', database 'postgres'")
     await rig.primary.drained()
     query = await rig.held_query()
+    rig.pooler.pgbouncer.send_signal(signal.SIGSTOP)
+    await rig.primary.reports("no answer")
+    rig.pooler.pgbouncer.send_signal(signal.SIGCONT)
+    await rig.primary.drained()
     rig.primary.end(serving=False)
     for _ in range(2):
         rig.primary.report = None
@@ -159,7 +163,7 @@ async def test_a_pause_waits_for_transactions_and_ends_when_a_primary_serves(rig
     assert rig.pool_size() == "20"
 
     # The watcher resumes at the limit, although the primary still asks.
-    await rig.resumes(await rig.pause(limit=2.0))
+    await rig.resumes(await rig.pause(limit=3.0))
 
 
 async def test_a_pause_interrupts_no_login_and_refreshes_cached_parameters(

@@ -97,19 +97,23 @@ class PgBouncerPause:
     async def advance(self) -> str:
         """Do the next step of pausing. Return what it waits for; empty if PgBouncer is drained."""
         try:
-            if not self._consoles or self._consoles[0].is_lost or self._file.read() is None:
-                # PgBouncer may have restarted, or been resumed while this process was frozen.
+            if self._file.read() is None:
+                # The child process may have resumed PgBouncer while this one was frozen.
                 await self.resume()
+            if not self._consoles or self._consoles[0].is_lost:
+                self._close()
                 for _ in range(2):
                     self._consoles.append(await Console.open(self._socket))
+                await self._prevent_logins(self._consoles[0])
             return await self._advance(*self._consoles)
         except BaseException:
             self._close()
             raise
 
     async def _advance(self, console: Console, pausing: Console) -> str:
-        changes = self._changes or await self._prevent_logins(console)
         if self._pause is None:
+            changes = self._changes
+            assert changes is not None
             if any(row["state"] == "new" for row in await pausing.run("SHOW SERVERS")):
                 return "a server login has not finished"
             self._record(Changes(changes.pool_size, paused=True))
@@ -123,13 +127,12 @@ class PgBouncerPause:
             return _describe(servers, await console.run("SHOW CLIENTS"))
         return "" if answered else "PgBouncer has not answered PAUSE"
 
-    async def _prevent_logins(self, console: Console) -> Changes:
+    async def _prevent_logins(self, console: Console) -> None:
         settings = {row["key"]: row["value"] for row in await console.run("SHOW CONFIG")}
         (row,) = await console.run("SHOW VERSION")
         version = tuple(map(int, re.findall(r"\d+", row["version"])))
-        changes = self._record(Changes(int(settings["default_pool_size"])))
+        self._record(self._changes or Changes(int(settings["default_pool_size"])))
         await console.run(f"SET default_pool_size = {int(version >= _ZERO_IS_UNLIMITED)}")
-        return changes
 
     async def _send_pause(self, console: Console, before: Changes) -> None:
         try:
@@ -139,10 +142,9 @@ class PgBouncerPause:
             if "already" not in str(error):
                 raise
 
-    def _record(self, changes: Changes) -> Changes:
+    def _record(self, changes: Changes) -> None:
         self._file.write(changes)
         self._changes = changes
-        return changes
 
     async def resume(self) -> None:
         """Undo whatever this watcher, or the one before it, has done."""
