@@ -69,11 +69,18 @@ def _terminate(cluster: Cluster, _: int) -> None:
     cluster.wait_gone({agent}, TIMEOUT_S)
 
 
+def _update(cluster: Cluster, number: int) -> None:
+    """A copy of the programs stands in for a newer minor version."""
+    copy = servers.copy_programs(cluster.bin_dir, cluster.base / f"minor-{number}")
+    _command(cluster, "upgrade", "--to", str(copy))
+
+
 CHANGES: Mapping[str, Callable[[Cluster, int], None]] = {
     "switchover": lambda cluster, _: _command(cluster, "switchover"),
     "restart": lambda cluster, _: _command(cluster, "restart", "--role", "primary"),
     "parameter": _change_parameter,
     "sigterm": _terminate,
+    "minor": _update,
 }
 """The planned changes. Each gets the cluster and the number of the round."""
 

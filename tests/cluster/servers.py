@@ -1,5 +1,6 @@
 """The PostgreSQL installations of tests and benchmarks: Debian's 15, and the wheel's 16 and 18."""
 
+import shutil
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -21,3 +22,14 @@ def bin_dir_of(version: int) -> Path:
 def preferred() -> Path:
     """Return the default of benchmarks: Debian's where it is installed, else the embedded one."""
     return bin_dir_of(DEBIAN) if (bin_dir_of(DEBIAN) / "postgres").exists() else bin_dir_of(18)
+
+
+def copy_programs(bin_dir: Path, place: Path) -> Path:
+    """Return a copy of `bin_dir` below `place`, with links to the libraries around it."""
+    copy = place.joinpath(*bin_dir.parts[-3:])
+    shutil.copytree(bin_dir, copy)
+    for parent, original in zip(copy.parents[:3], bin_dir.parents[:3], strict=True):
+        for path in original.iterdir():
+            if not (parent / path.name).exists():
+                (parent / path.name).symlink_to(path)
+    return copy

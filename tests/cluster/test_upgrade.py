@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.drill.verdict import lost_or_repeated
+from tests.cluster.servers import copy_programs
 from tests.cluster.upgrades import DIGEST, ODD_DATABASE, UpgradeSite
 from tests.cluster.writers import Writers
 from tests.suites.postgresql import reachable
@@ -121,12 +122,7 @@ def test_the_check_names_each_obstacle_and_changes_nothing(bin_dir: Path) -> Non
 def test_a_minor_update_restarts_each_member_once(bin_dir: Path) -> None:
     with UpgradeSite(bin_dir) as site:
         # Another directory with the same version stands in for a newer one.
-        new = site.base / "new" / bin_dir.parent.parent.name / bin_dir.parent.name / "bin"
-        shutil.copytree(bin_dir, new)
-        for place, original in zip(new.parents[:3], bin_dir.parents[:3], strict=True):
-            for path in original.iterdir():
-                if not (place / path.name).exists():
-                    (place / path.name).symlink_to(path)
+        new = copy_programs(bin_dir, site.base / "new")
         primary = site.start().wait_healthy()
         term = site.status(primary)["term"]
         older = site.cli("upgrade", "--to", str(reachable(16)), "--force")

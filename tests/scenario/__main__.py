@@ -8,6 +8,7 @@ import tempfile
 from pathlib import Path
 
 from tests import places, releases
+from tests.cluster import servers
 from tests.scenario.operations import OPERATIONS
 from tests.scenario.run import Plan, draw, run
 from tests.suites.needs import why_unmet
@@ -19,10 +20,16 @@ def _names(text: str) -> list[str]:
     return text.split(",")
 
 
+def _versions(text: str) -> list[Path]:
+    words = text.split(",")
+    return [servers.bin_dir_of(int(w)) if w in ("15", "16", "18") else Path(w) for w in words]
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.scenario")
     add = parser.add_argument
-    add("--postgresql", type=int, choices=(15, 18), default=15)
+    add("--postgresql", type=_versions, default="15,16,18", metavar="VERSION,…",
+        help="the first version, and those to upgrade to: 15, 16, 18 or directories")  # fmt: skip
     add("--mode", choices=("sync", "async"), default="sync")
     add("--seed", type=int, default=1)
     add("--operations", type=int, default=100)
@@ -34,11 +41,12 @@ def main() -> int:
     add("--logs", type=Path, help="where to keep the logs of a failure")
     given = parser.parse_args()
     needs = ["namespaces", "etcd", "haproxy", "pgbouncer"]
-    needs += ["postgresql-15", "pgbackrest"] * (given.postgresql == 15)
+    needs += ["postgresql-15", "pgbackrest"] * (servers.bin_dir_of(15) in given.postgresql)
     if unmet := [reason for reason in map(why_unmet, needs) if reason]:
         parser.error("; ".join(unmet))
 
-    operations = given.sequence or draw(given.seed, given.operations, given.only)
+    names = [n for n in given.only if not (given.release and n.startswith(("upgrade", "minor")))]
+    operations = given.sequence or draw(given.seed, given.operations, names)
     logs = given.logs or Path(tempfile.gettempdir()) / f"pgregent-scenario-logs-{os.getpid()}"
     options = given.inline_environment, given.unchecked_slots, not given.release
     plan = Plan(given.postgresql, given.mode == "sync", given.seed, operations, logs, *options)

@@ -22,7 +22,7 @@ class Backups(ABC):
     def __init__(self, machine: Machine, inline: bool) -> None:
         self._machine, self._inline = machine, inline
         self._host = directory(machine.base / "backup")
-        self._archive = directory(machine.base / "archive")
+        self._archive = directory(machine.base / f"archive-{type(self).__name__}")
 
     @abstractmethod
     def variables(self, data_dir: Path | str) -> dict[str, str]:
@@ -30,7 +30,7 @@ class Backups(ABC):
 
     @abstractmethod
     def take(self, host: Path, port: int) -> None:
-        """Back up the primary, which runs on this host."""
+        """Back up the primary, which runs on this host. This backup is restored from now on."""
 
     @abstractmethod
     def _unpack(self, host: Path) -> None:
@@ -101,11 +101,17 @@ class PgBackRest(Backups):
 
     def take(self, host: Path, port: int) -> None:
         server = [f"--pg1-port={port}", f"--pg1-socket-path={host}", "--pg1-user=postgres"]
-        for words in (["stanza-create"], ["backup", "--start-fast", "--archive-timeout=30"]):
+        for words in (
+            ["stanza-create"],
+            ["backup", "--type=full", "--start-fast", "--archive-timeout=30"],
+        ):
             self._machine.run(host, ["pgbackrest", *server, *words], self.variables(host / "data"))
 
     def _unpack(self, host: Path) -> None:
-        self._machine.run(host, ["pgbackrest", "restore"], self.variables(host / "data"))
+        # Without --set, pgBackRest refuses a backup from before an upgrade.
+        label = max(path.name for path in self._archive.glob("backup/main/*F"))
+        words = ["pgbackrest", "restore", f"--set={label}"]
+        self._machine.run(host, words, self.variables(host / "data"))
 
 
 class BaseBackup(Backups):
@@ -122,6 +128,8 @@ class BaseBackup(Backups):
         return {"WAL_ARCHIVE": str(self._archive)}
 
     def take(self, host: Path, port: int) -> None:
+        for old in ("data", "tablespace"):
+            shutil.rmtree(self._host / old, ignore_errors=True)
         program = self._machine.bin_dir / "pg_basebackup"
         source = ["-h", HOST, "-p", port, "-U", "standby"]
         self._machine.run(self._host, [program, *source, "-D", "data", "-c", "fast"])

@@ -47,6 +47,7 @@ class Checks:
         self._system, self._consumers, self._writers = system, consumers, writers
         self._random = random.Random(seed)
         self._marks: list[_Mark] = []
+        self._backups_replaced = 0
         self._lost: set[int] = set()
         """Acknowledged rows whose loss was excused."""
         self._excuses: dict[str, set[str]] = {}
@@ -55,6 +56,8 @@ class Checks:
 
     def run(self, restore: bool, last: bool = False) -> None:
         system = self._system
+        if self._backups_replaced != system.backups_replaced:
+            self._backups_replaced, self._marks = system.backups_replaced, []
         for _ in range(5):
             try:
                 self._run(restore, last)
@@ -81,9 +84,16 @@ class Checks:
         if not (self._system.down or self._consumers.decoder.paused or self._unchecked):
             self._wal_shrinks(mark)
         self._until(f"the archive has {mark.segment}", lambda: self._is_archived(mark))
+        if last:
+            self._until("doctor finds nothing critical", self._is_healthy_for_doctor)
         if restore:
             self._restore(mark)
         self._marks.append(mark)
+
+    def _is_healthy_for_doctor(self) -> bool:
+        """Reports of excused damage stay for a day."""
+        excused = ("--ignore", "archive_gap", "--ignore", "slot_lost")
+        return all(site.cli("doctor", *excused).code < 2 for site in self._system.sites)
 
     def _is_archived(self, mark: _Mark) -> bool:
         return self._system.backups.has(mark.segment)

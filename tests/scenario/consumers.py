@@ -67,10 +67,14 @@ class _Service:
 
     def __init__(self, machine: Machine, program: str, conninfo: str, options: Sequence[str]):
         self._machine, self._host = machine, directory(machine.base / program)
-        self._command = [machine.bin_dir / program, "-d", conninfo, "--slot", self.slot]
+        self._program, self._conninfo = program, conninfo
         self._options = [*options, "--no-loop", "--status-interval=1"]
         self._stop = threading.Event()
         self._thread: threading.Thread | None = None
+
+    @property
+    def _command(self) -> list[object]:
+        return [self._machine.bin_dir / self._program, "-d", self._conninfo, "--slot", self.slot]
 
     @property
     def paused(self) -> bool:
@@ -159,6 +163,13 @@ class WalReceiver(_Service):
             for file in self._files():
                 if complete and file.name >= complete[-1].name:
                     file.unlink()
+
+    def start_afresh(self) -> None:
+        """Follow an upgraded cluster."""
+        self.stop()
+        for file in self._wal.iterdir():
+            file.unlink()
+        self.start()
 
     def has(self, segment: str) -> bool:
         return (self._wal / segment).exists()

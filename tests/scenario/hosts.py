@@ -19,7 +19,7 @@ def directory(path: Path) -> Path:
     return path
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Machine:
     """`base` holds everything but the members."""
 

@@ -11,6 +11,7 @@ from pgregent.adapters import faults
 from tests.cluster.processes import belonging_to, working_in
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.system import SITE_SLOT, TAGS, Cluster, System, eventually, say
+from tests.scenario.upgrades import Upgrades
 
 _FAILOVER_S = 12.0
 """How long a fault lasts if no other member takes over."""
@@ -19,7 +20,8 @@ _ABSENCE = 3
 
 
 class Operations:
-    def __init__(self, system: System, consumers: Consumers, seed: int) -> None:
+    def __init__(self, system: System, consumers: Consumers, upgrades: Upgrades, seed: int) -> None:
+        self._upgrades = upgrades
         self._system, self._decoder = system, consumers.decoder
         self._random = random.Random(seed)
         self._count = self._member_returns = self._consumer_returns = 0
@@ -116,14 +118,14 @@ class Operations:
     def restart(self) -> None:
         site, name = self._victim()
         say(f"    {name}")
-        site.command("restart", f"site-{name[0]}", name)
+        site.command("restart", site.scope, name)
 
     def reinit(self) -> None:
         site = self._site()
         if standbys := self._standbys(site):
             name = self._random.choice(standbys)
             say(f"    {name}")
-            site.command("reinit", f"site-{name[0]}", name, "--wait")
+            site.command("reinit", site.scope, name, "--wait")
 
     def mode(self) -> None:
         """Change the replication mode, and change it back after a switchover."""
@@ -236,10 +238,27 @@ class Operations:
         for name in (primary, *standbys):
             done = site.on_host(name, "release")
             assert done.code == 0, f"release on {name}: {done.message}"
+        site.bin_dir = self._upgrades.bin_dir
         site.start_patroni(primary)
         system.primary()
         site.start_patroni(*standbys)
         system.adopt([primary, *standbys])
+
+    def minor(self) -> None:
+        self._start_absent()
+        self._upgrades.minor()
+
+    def upgrade(self) -> None:
+        self.end_absences()
+        self._upgrades.major()
+
+    def upgrade_back(self) -> None:
+        self.end_absences()
+        self._upgrades.go_back(self._random)
+
+    def upgrade_on(self) -> None:
+        self.end_absences()
+        self._upgrades.go_on(self._random)
 
 
 OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
@@ -257,7 +276,13 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "loss": (Operations.loss, 1),
     "swap": (Operations.swap, 2),
     "patroni": (Operations.patroni, 1),
+    "minor": (Operations.minor, 1),
+    "upgrade": (Operations.upgrade, 0),
+    "upgrade-back": (Operations.upgrade_back, 0),
+    "upgrade-on": (Operations.upgrade_on, 0),
 }
 """Each with its weight."""
-PLANNED = frozenset({"switchover", "stop", "restart", "mode", "parameters"})
+MAJOR_UPGRADES = ("upgrade", "upgrade-back", "upgrade-back", "upgrade-back", "upgrade-on")
+"""There are few versions, so these are spread over a run, in this order."""
+PLANNED = frozenset({"switchover", "stop", "restart", "mode", "parameters", "minor", "upgrade"})
 """The operations that may fail no transaction behind the pooler."""

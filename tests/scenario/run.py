@@ -20,9 +20,10 @@ from tests.scenario.backups import BaseBackup, PgBackRest
 from tests.scenario.checks import Checks
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.hosts import Machine
-from tests.scenario.operations import OPERATIONS, PLANNED, Operations
+from tests.scenario.operations import MAJOR_UPGRADES, OPERATIONS, PLANNED, Operations
 from tests.scenario.pooled import PooledEntry
 from tests.scenario.system import SITE_SLOT, Cluster, System, eventually, say
+from tests.scenario.upgrades import Upgrades
 
 _CREATORS = ("the consumer", "Patroni", "pgregent")
 _RESTORE_EVERY = 10
@@ -31,7 +32,8 @@ _PACE = Pace(rate=20, connect_timeout=5, pause_when_refused=0.2)
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    postgresql: int
+    versions: Sequence[Path]
+    """The bin directory to begin with, and those to upgrade to."""
     synchronous: bool
     seed: int
     operations: Sequence[str]
@@ -44,7 +46,12 @@ class Plan:
 
 def draw(seed: int, count: int, names: Sequence[str]) -> list[str]:
     """A random sequence of these operations."""
-    return random.Random(seed).choices(names, [OPERATIONS[name][1] for name in names], k=count)
+    weights = [OPERATIONS[name][1] for name in names]
+    drawn = random.Random(seed).choices(names, weights, k=count) if any(weights) else []
+    upgrades = [name for name in MAJOR_UPGRADES if name in names]
+    for number, name in reversed(list(enumerate(upgrades, 1))):
+        drawn.insert(number * count // (len(upgrades) + 1), name)
+    return drawn
 
 
 def run(plan: Plan) -> None:
@@ -55,9 +62,10 @@ def run(plan: Plan) -> None:
         stack.callback(shutil.rmtree, base)
         stack.callback(reap)
         stack.callback(kill_all_of, base)
-        programs, owner = servers.bin_dir_of(plan.postgresql), installation.service_owner()
-        machine = Machine(base, installation.reachable_bin_dir(programs, owner, base), location)
-        tool = PgBackRest if plan.postgresql == servers.DEBIAN else BaseBackup
+        owner = installation.service_owner()
+        oldest, *newer = (installation.reachable_bin_dir(one, owner, base) for one in plan.versions)
+        machine, version = Machine(base, oldest, location), installation.postgres_version(oldest)
+        tool = PgBackRest if version.major <= servers.DEBIAN else BaseBackup
         backups = tool(machine, plan.inline_environment)
         etcd = stack.enter_context(etcd_servers.running()).host
         first, second = (
@@ -71,14 +79,18 @@ def run(plan: Plan) -> None:
         stack.callback(consumers.stop)
         pooled = stack.enter_context(PooledEntry(system))
         how = "the archive" if system.by_archive else "streaming"
-        say(f"PostgreSQL {plan.postgresql}, {tool.__name__}; the second site follows by {how}")
+        say(f"PostgreSQL {version}, {tool.__name__}; the second site follows by {how}")
         try:
             _build(plan, machine, system, consumers)
             clients = [Client(1, system.conninfo, pace=_PACE)]
             if plan.pooler:
                 pooled.follow_active_site()
                 clients.append(pooled.client(2))
-            _operate(plan, system, consumers, stack.enter_context(Writers(TABLE, clients)), pooled)
+            writers = stack.enter_context(Writers(TABLE, clients))
+            checks = Checks(system, consumers, writers, plan.seed, plan.unchecked_slots)
+            upgrades = Upgrades(system, machine, consumers, newer)
+            operations = Operations(system, consumers, upgrades, plan.seed)
+            _operate(plan, system, operations, checks, writers=writers, pooled=pooled)
         except BaseException:
             _keep_logs(plan.logs, base, system)
             pooled.keep_logs(plan.logs)
@@ -145,10 +157,14 @@ def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -
 
 
 def _operate(
-    plan: Plan, system: System, consumers: Consumers, writers: Writers, pooled: PooledEntry
+    plan: Plan,
+    system: System,
+    operations: Operations,
+    checks: Checks,
+    *,
+    writers: Writers,
+    pooled: PooledEntry,
 ) -> None:
-    checks = Checks(system, consumers, writers, plan.seed, plan.unchecked_slots)
-    operations = Operations(system, consumers, plan.seed)
     checks.run(restore=False)
     for number, name in enumerate(plan.operations, 1):
         say(f"{number}/{len(plan.operations)} {name} (the primary is {system.primary()})")

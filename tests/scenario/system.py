@@ -70,12 +70,13 @@ class Cluster(Site):
         super().__init__(machine.bin_dir, names, {**dcs, "postgresql": postgresql}, TAGS)
         self.store = {"etcd3": {"host": etcd}}
         self._machine, self._backups = machine, backups
+        self.scope = f"site-{names[0][0]}"
         self._in_why: dict[str, set[str]] = {}
         """The last result of `warnings`: `why` is run only for what is new."""
 
     def _document(self, name: str, place: Path) -> dict[str, Any]:
         document = super()._document(name, place)
-        document["scope"] = f"site-{name[0]}"
+        document["scope"] = self.scope
         document["restapi"]["connect_address"] = document["restapi"]["listen"]
         document["bootstrap"]["initdb"] = [{"encoding": "UTF8"}, "data-checksums"]
         document["postgresql"] |= {
@@ -106,6 +107,13 @@ class Cluster(Site):
         """The hosts and ports of all members, as libpq takes them."""
         ports = [str(port) for port in self.ports.values()]
         return {"host": ",".join([HOST] * len(ports)), "port": ",".join(ports)}
+
+    def use_backups(self, backups: Backups) -> None:
+        """Change the archive's commands in the files, and reload them."""
+        self._backups = backups
+        for name in self.names:
+            self._write(name)
+        self.insist("reload")
 
     def command(self, *words: str) -> Finished:
         """Run a command that may be refused."""
@@ -159,6 +167,8 @@ class System:
     def __init__(self, first: Cluster, second: Cluster, by_archive: bool, backups: Backups) -> None:
         self.active, self.passive = first, second
         self.by_archive, self.backups = by_archive, backups
+        self.backups_replaced = 0
+        """How often a new backup has replaced the oldest one."""
         self.synchronous = False
         self.down: set[str] = set()
         """The members that the operator has taken down."""
@@ -206,6 +216,13 @@ class System:
         for site in self.sites:
             for name, kinds in site.warnings().items():
                 self.warned.setdefault(name, set()).update(kinds)
+
+    def use_backups(self, backups: Backups) -> None:
+        """Change to another archive. A site that reads the archive streams meanwhile."""
+        self.backups = backups
+        self.follow(streaming=True)
+        for site in self.sites:
+            site.use_backups(backups)
 
     def set_mode(self, synchronous: bool) -> None:
         for site in self.sites:

@@ -113,9 +113,9 @@ def command(
     after_primary = [name for name in standbys if _lowered(waiting[name])]
     for name in members:
         if name not in after_primary or _lowered(waiting[name]) != set(waiting[name]):
-            _restart(target, name, status_of[name], limit, terminate=terminate)
+            restart_member(target, name, status_of[name], limit, terminate=terminate)
     for name in after_primary:
-        _restart(target, name, _wait_for_replay(target, name, members[-1], limit), limit)
+        restart_member(target, name, _wait_for_replay(target, name, members[-1], limit), limit)
 
 
 def _parse(option: str, text: str, parser: Callable[[str], float]) -> float:
@@ -177,7 +177,7 @@ def _wait_for_replay(target: Target, name: str, primary: str, limit: float) -> M
     return seen[0]
 
 
-def _restart(
+def restart_member(
     target: Target,
     name: str,
     before: Mapping[str, Any] | None,
@@ -185,6 +185,7 @@ def _restart(
     *,
     terminate: bool = False,
 ) -> None:
+    """Restart a member's PostgreSQL, and wait for it. `before` is the member's status."""
     before = require_status(name, before)
     call_agent(target, name, RESTART, {"started_at": before["started_at"], "terminate": terminate})
     old = before["processes"]["postmaster"]

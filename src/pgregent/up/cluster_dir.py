@@ -44,7 +44,7 @@ class Node:
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """A PostgreSQL installation. `source` is "explicit", "wheel" or "system".
+    """A PostgreSQL installation. `source` is "explicit", "wheel", "system" or "upgrade".
 
     `bin_dir` is where it was found; `run_dir` is the same, or a copy that PostgreSQL's user can
     run.

@@ -5,12 +5,15 @@ import time
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from pgregent.adapters.postgres.process import upgraded_bin_dir
 from pgregent.adapters.postgres.process.installation import WHEEL, find_bin_dir, postgres_version
 from pgregent.core.errors import Refused
 from pgregent.up import free_ports, processes
 from pgregent.up.cluster_dir import ClusterDir, Node, Server, cluster_file, open_cluster
 
 NODES_MAX = 7
+UPGRADED = "upgrade"
+"""The source of a Server that `pgregent upgrade` has chosen."""
 NODES_DEFAULT = 3
 _ENTRY_DEFAULT, _PORT_DEFAULT, _REST_DEFAULT = 5435, 5441, 8008
 _HOLD_TIMEOUT_S = 15.0
@@ -61,11 +64,21 @@ def choose_server(requested: Path | None) -> Server:
     return Server(source, str(bin_dir), str(postgres_version(bin_dir)), str(bin_dir))
 
 
+def with_upgraded_server(cluster: ClusterDir) -> ClusterDir:
+    """Return the cluster with the programs that `pgregent upgrade` has given to all its members."""
+    saved = (upgraded_bin_dir.read(cluster.data_dir(node.name)) for node in cluster.nodes)
+    chosen = {one.bin_dir if one is not None else "" for one in saved}
+    if len(chosen) > 1 or not (bin_dir := chosen.pop()):
+        return cluster
+    found = choose_server(Path(bin_dir))
+    return replace(cluster, server=replace(found, source=UPGRADED, run_dir=cluster.server.run_dir))
+
+
 def find_server_again(cluster: ClusterDir) -> ClusterDir:
     """Locate the cluster's PostgreSQL again, with the same major version. Raises Refused."""
     server, major = cluster.server, cluster.server.version.split(".")[0]
     requested = Path(server.bin_dir)
-    if not requested.exists() and server.source != "explicit":
+    if not requested.exists() and server.source not in ("explicit", UPGRADED):
         requested = None
     try:
         found = choose_server(requested)
@@ -111,7 +124,9 @@ def check_resume(cluster: ClusterDir, options: UpOptions) -> None:
         ("--rest-port-base", options.rest_port_base or None, cluster.nodes[0].rest_port),
         ("--scope", options.scope, cluster.scope),
     ]
-    if options.bin_dir is not None and options.bin_dir.resolve() != Path(cluster.server.bin_dir):
+    # The command that has created a cluster also resumes it after an upgrade.
+    checked = options.bin_dir if cluster.server.source != UPGRADED else None
+    if checked is not None and checked.resolve() != Path(cluster.server.bin_dir):
         given.append(("--bin-dir", str(options.bin_dir), cluster.server.bin_dir))
     wrong = [f"{opt} {new} (was {old})" for opt, new, old in given if new not in (None, old)]
     if wrong:

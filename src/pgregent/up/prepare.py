@@ -18,6 +18,7 @@ def prepare(path: Path, options: plan.UpOptions) -> tuple[ClusterDir, Lock]:
     plan.check_nodes(options)
     cluster = plan.find_cluster(path)
     if cluster is not None:
+        cluster = plan.with_upgraded_server(cluster)
         plan.check_resume(cluster, options)
         cluster = plan.find_server_again(cluster)
         plan.check_ports(cluster)

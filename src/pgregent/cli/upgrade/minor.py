@@ -7,7 +7,7 @@ import click
 
 from pgregent.api.signing import BIN_DIR
 from pgregent.cli.agent_requests import call_agent, find_member, follow_operation, require_status
-from pgregent.cli.restart import _restart as restart_member
+from pgregent.cli.restart import restart_member
 from pgregent.cli.switchover import switch_over
 from pgregent.cli.target import Target, poll_agents_or_fail
 from pgregent.cli.upgrade.checks import Plan

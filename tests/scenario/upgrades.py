@@ -1,0 +1,162 @@
+"""Minor and major upgrades, also with kills, and what docs/upgrade.md tells the operator to do."""
+
+import itertools
+import random
+import shutil
+import subprocess
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from pgregent.adapters import faults
+from pgregent.adapters.postgres.process.installation import postgres_version
+from tests.cluster import servers
+from tests.cluster.command import COMMAND, clean_environment
+from tests.cluster.processes import belonging_to, wait_for
+from tests.scenario.backups import BaseBackup, PgBackRest
+from tests.scenario.consumers import TABLE, Consumers
+from tests.scenario.hosts import Machine
+from tests.scenario.system import SITE_SLOT, WITHIN_S, System, eventually, say
+
+_KEYS = f"SELECT key FROM {TABLE}"
+BEFORE_COMMIT = ("preparing", "pg_upgrade", "linking")
+
+
+class Upgrades:
+    """`versions` are the bin directories of the major versions to come."""
+
+    def __init__(
+        self, system: System, machine: Machine, consumers: Consumers, versions: Sequence[Path]
+    ) -> None:
+        self._system, self._machine, self._consumers = system, machine, consumers
+        self._versions = list(versions)
+        self._moments = itertools.cycle(BEFORE_COMMIT)
+        self._minors = itertools.count()
+        self._command: subprocess.Popen[bytes]
+
+    @property
+    def bin_dir(self) -> Path:
+        return self._machine.bin_dir
+
+    def minor(self) -> None:
+        """A copy of the programs stands in for a newer minor version."""
+        machine = self._machine
+        copy = servers.copy_programs(machine.bin_dir, machine.base / f"minor-{next(self._minors)}")
+        for site in reversed(self._system.sites):
+            site.insist("upgrade", "--to", str(copy))
+
+    def major(self) -> None:
+        self._attempt(lambda: None)
+
+    def go_back(self, chance: random.Random) -> None:
+        """Kill the primary's host or agent at the next of the moments before the commit."""
+        self._attempt(lambda: self._kill_at(next(self._moments), chance))
+
+    def go_on(self, chance: random.Random) -> None:
+        """Kill the primary's host or agent after the commit, and again while it analyzes."""
+
+        def strike() -> None:
+            self._kill_at("committed", chance)
+            self._kill_at("analyzing", chance)
+
+        self._attempt(strike)
+
+    def _attempt(self, strike: Callable[[], None]) -> None:
+        if not self._versions:
+            say("    no newer version is left")
+            return
+        system, new = self._system, self._versions[0]
+        site = system.active
+        self._replace_old_backup_tool(new)
+        rows = {key for (key,) in system.execute(_KEYS)}
+        file = site.file(site.names[0])
+        with (self._machine.base / "backup" / "upgrade.log").open("a+") as log:
+            begin = log.tell()
+            words = [*COMMAND, "upgrade", "-c", file, "--to", new, "--force"]
+            command = subprocess.Popen(words, env=clean_environment(), stdout=log, stderr=log)
+            self._command = command
+            strike()
+            code = command.wait(4 * WITHIN_S)
+            log.seek(begin)
+            said = log.read()
+        assert code != 2, said
+        outcome = eventually("the end of the upgrade", self._outcome)
+        say(f"    {outcome['phase']} {outcome['why']}")
+        if outcome["phase"] == "upgraded":
+            assert not outcome["why"] and "physical replication to" in said, said
+            self._after_upgrade(rows)
+
+    def _outcome(self) -> dict | None:
+        status = self._system.active.get(self._system.primary(), "/pgregent/status")[1]
+        upgrade = status.get("upgrade")
+        return upgrade if upgrade and upgrade["phase"] in ("cancelled", "upgraded") else None
+
+    def _kill_at(self, moment: str, chance: random.Random) -> None:
+        site, name = self._system.active, self._system.primary()
+        status: dict = {}
+
+        def has_come() -> bool:
+            status.update(site.get(name, "/pgregent/status")[1])
+            upgrade = status.get("upgrade") or {"phase": "", "step": ""}
+            return (
+                self._command.poll() is not None
+                or {
+                    "preparing": upgrade["phase"] == "preparing",
+                    "pg_upgrade": upgrade["step"].startswith(("Creating dump", "Restoring")),
+                    "linking": "to link" in status["why"],
+                    "committed": upgrade["phase"] == "analyzing",
+                    "analyzing": upgrade["step"].startswith("analyzing"),
+                }[moment]
+            )
+
+        wait_for(moment, has_come, timeout=4 * WITHIN_S, every=0.01)
+        whole = chance.random() < 0.5
+        say(f"    the {'host' if whole else 'agent'} of {name} dies: {moment}")
+        victims = belonging_to(site.base / name) if whole else {status["processes"]["agent"]}
+        faults.kill_at_once(sorted(victims))
+        if whole:
+            site.kill(name)
+        site.restart_agent(name)
+
+    def _replace_old_backup_tool(self, new: Path) -> None:
+        """Debian's pgBackRest ends at 15. The check has to say so."""
+        system = self._system
+        if not isinstance(system.backups, PgBackRest) or postgres_version(new).major <= 15:
+            return
+        refusal = system.active.cli("upgrade", "--to", str(new), "--check", timeout=WITHIN_S)
+        assert refusal.code == 2 and "install a newer pgBackRest" in refusal.message
+        say("    pgBackRest is too old; changing to pg_basebackup and cp")
+        system.use_backups(BaseBackup(self._machine, inline=True))
+        self._take_backup()
+
+    def _take_backup(self) -> None:
+        system, primary = self._system, self._system.primary()
+        system.backups.take(system.active.base / primary, system.active.ports[primary])
+        system.backups_replaced += 1
+
+    def _after_upgrade(self, rows: set[int]) -> None:
+        system, receiver = self._system, self._consumers.receiver
+        missing = rows - system.backups.restored(_KEYS)
+        assert not missing or system.was_asynchronous, f"the old backup lacks {len(missing)} rows"
+        self._machine.bin_dir = self._versions.pop(0)
+        system.wait_replayed(*system.running(system.active))
+        self._take_backup()
+        receiver.start_afresh()
+        self._create_second_site_again()
+        assert system.active.command("upgrade", "--finish").code == 0
+
+    def _create_second_site_again(self) -> None:
+        system = self._system
+        site, source = system.passive, system.active.address
+        stored = site.get(site.names[0], "/config")[1]
+        for name in site.names:
+            site.kill(name)
+            host = site.base / name
+            for path in (*host.glob("data*"), host / "tablespace"):
+                shutil.rmtree(path)
+        slot = {} if system.by_archive else {"primary_slot_name": SITE_SLOT}
+        site.dcs = {**stored, "standby_cluster": source | slot}
+        site.scope, site.bin_dir = f"{site.scope}-next", self._machine.bin_dir
+        site.start()
+        system.wait_replayed(*site.names)
+        if system.by_archive:
+            system.follow(streaming=False)
