@@ -19,6 +19,7 @@ from pgregent.core.effects import (
     Exit,
     Follow,
     Initdb,
+    InstallUpgrade,
     PostgresEffect,
     PrepareClone,
     Probe,
@@ -27,12 +28,14 @@ from pgregent.core.effects import (
     PutMember,
     ReadWalEnd,
     RemoveMember,
+    RevertUpgrade,
     Rewind,
     Seal,
     Slots,
     Start,
     Stop,
     Suspend,
+    UpgradeEffect,
     WriteRegister,
 )
 from pgregent.core.errors import Unavailable
@@ -53,6 +56,7 @@ from pgregent.core.events import (
     RegisterRead,
     SuspendConfirmed,
     Tick,
+    UpgradeEnded,
 )
 from pgregent.core.heartbeat import serving
 from pgregent.core.state import State
@@ -60,6 +64,7 @@ from pgregent.core.step import step
 from pgregent.core.synchronous_standbys import placeholder_names, synchronous_standby_names
 from pgregent.core.types import Incarnation, Record
 from pgregent.core.upstream import REMOTE
+from tests.sim.fake_upgrade import Upgrader
 from tests.sim.port import Port
 from tests.sim.world import Proc, Task, Work
 
@@ -80,6 +85,8 @@ class SimAgent:
         now = node.clock()
         self.state = State.at_start(node.settings, node.store, now, node.wall())
         self.port = Port(node)
+        self.upgrader = Upgrader(node)
+        self._upgrade_step: Task | None = None
         self._events: deque[Event] = deque()
         self._pg: Task | None = None
         self._barrier: Task | None = None
@@ -238,6 +245,22 @@ class SimAgent:
                 self.node.quit()
             case Detach():
                 self.node.replace_agent()
+            case _ if isinstance(effect, UpgradeEffect):
+                self._upgrade(effect)
+
+    def _upgrade(self, effect: UpgradeEffect) -> None:
+        def ended(result: Any, error: Exception | None) -> None:
+            if error is not None:
+                self.world.hit("an effect fails")
+            observes = isinstance(effect, InstallUpgrade | RevertUpgrade)
+            looked = self.port.look() if observes else None
+            self.post(UpgradeEnded(effect, str(error or ""), result, looked))
+
+        if self._upgrade_step is not None:
+            self._upgrade_step.cancel()
+        self.node.say(f"begins {type(effect).__name__}")
+        work, fails = self.upgrader.carry_out(effect), self.world.rates.effect_fails
+        self._upgrade_step = Task(self.world, self.proc, work, ended, fails)
 
     def _run_copy(self, effect: PrepareClone) -> Work:
         source, of = effect.source, effect.donor or effect.source

@@ -89,6 +89,9 @@ class Chaos:
         """Whether the node's WAL exists, is as long as any member knows it was, and counts."""
         disk, me = node.disk, node.store.incarnation
         there = disk.exists and disk.usable and not disk.foreign
+        upgrade = self.register.committed_upgrade if self.register is not None else None
+        if upgrade is not None and disk.system_id == upgrade.old_system_id:
+            there = there and me in upgrade.members and node.files.bundle is not None
         known = (n.agent.state for n in self.nodes() if n.agent is not None)
         counts = there and node.store.stage is Stage.NONE
         return counts and not any(has_lost_wal(state, me, disk.position) for state in known)

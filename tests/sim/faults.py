@@ -7,11 +7,10 @@ import itertools
 from collections.abc import Callable
 from dataclasses import replace
 
-from pgregent.core.types import Durable, PgState, Stage
+from pgregent.core.types import PgState, Stage
 from pgregent.core.wal_high_water import has_lost_wal
 from tests.sim.chaos import Chaos
-from tests.sim.fake_wal import Disk
-from tests.sim.node import Node
+from tests.sim.node import Node, Snapshot
 
 Fault = Callable[[Chaos], bool]
 
@@ -273,10 +272,10 @@ def restore_snapshot(chaos: Chaos) -> bool:
     return False
 
 
-def _restore(chaos: Chaos, node: Node, snapshot: tuple[Disk, Durable]) -> None:
+def _restore(chaos: Chaos, node: Node, snapshot: Snapshot) -> None:
     """Only if the primary stays, the others have all acknowledged commits and all their WAL, and
     they and the DCS know that this node's WAL was longer. Nothing is guaranteed otherwise."""
-    disk, durable = snapshot
+    disk, durable, _ = snapshot
     if chaos.register is None or chaos.register.electing:
         return
     others = [n for n in chaos.nodes() if n is not node]

@@ -6,7 +6,7 @@ from pgregent.core.effects import Announce
 from pgregent.core.heartbeat import serving
 from pgregent.core.rejoin import is_accepted_loss
 from pgregent.core.state import State
-from pgregent.core.types import Incarnation, PgState, Register
+from pgregent.core.types import ANALYZING, FINISHED, Incarnation, PgState, Register
 from tests.sim.fake_postgres import Server
 from tests.sim.fake_wal import CATCH_UP, Wal, holds
 
@@ -357,6 +357,35 @@ class Checker:
         if effect.how:
             self.ways.add(effect.how)
 
+    # --- major upgrades (S9) -------------------------------------------------------------------
+
+    def uses_data(self, node: "Node") -> None:
+        """A server or a tool is about to run on the node's data directory."""
+        if not node.can_read_data or node.disk.has_private_server:
+            self.broken(f"S9: {node.name} uses a data directory that is not ready for its version")
+
+    def installs(self, node: "Node") -> None:
+        """The node is about to replace its old cluster, whose table files the new one shares."""
+        rows = node.files.rows
+        later = node.disk.log[len(rows) :]
+        if node.server is not None:
+            self.broken(f"S9: {node.name} replaces the data directory of a running server")
+        if any(r.write is not None or r.timeline != rows[-1].timeline for r in later):
+            self.broken(f"S9: {node.name} installs files that the old version has changed since")
+
+    @staticmethod
+    def _upgrade_settled(register: Register, expected: list["Node"]) -> str:
+        """Empty if every member has gone back, or has finished; else why not."""
+        phase = register.upgrade.phase if register.upgrade is not None else ""
+        if register.pending_upgrade is not None or phase == ANALYZING:
+            return f"the upgrade is still {phase}"
+        for node in expected:
+            if node.files.plan or node.store.upgrade or (phase == FINISHED and node.files.has_old):
+                return f"{node.name} has files of the upgrade"
+            if node.agent is not None and node.agent.state.upgrading is not None:
+                return f"{node.name} still leads an upgrade"
+        return ""
+
     # --- the end -------------------------------------------------------------------------------
 
     def settled(self) -> str:
@@ -389,7 +418,7 @@ class Checker:
         wanted = self._settled_rule(primary, [n for n in expected if n.name in seen])
         if (register.sync_set.k, {m.name for m in register.sync_set.members}) != wanted:
             return f"the sync set is {register.sync_set}"
-        return self._reasons(register, expected)
+        return self._upgrade_settled(register, expected) or self._reasons(register, expected)
 
     @staticmethod
     def _settled_rule(primary: "Node", standbys: list["Node"]) -> tuple[int, set[str]]:

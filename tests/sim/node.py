@@ -10,6 +10,7 @@ from pgregent.core.lease import AGENT_RESTART_LIMIT
 from pgregent.core.types import Durable, Incarnation, Settings
 from tests.sim.agent import SimAgent
 from tests.sim.fake_postgres import Server
+from tests.sim.fake_upgrade import UpgradeFiles
 from tests.sim.fake_wal import Disk
 from tests.sim.port import REAPED
 from tests.sim.world import Proc, World
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 
 START = 100.0
 EPOCH = 1_700_000_000.0
+Snapshot = tuple[Disk, Durable, UpgradeFiles]
 
 
 class Guard:
@@ -78,6 +80,11 @@ class Node:
         self.world: World = cluster.world
         self.checker: Checker = cluster.checker
         self.disk = Disk()
+        self.files = UpgradeFiles()
+        self.failing_steps: tuple[type, ...] = ()
+        """The steps of an upgrade that always fail here."""
+        self.pg_upgrade_takes = 0.0
+        """Seconds; 0: a short while."""
         self.strangers = 0
         self.store = self.stranger()
         self.guard: Guard | None = None
@@ -143,6 +150,7 @@ class Node:
         """Start a guard, on a data directory that no process is left of."""
         if self.server is not None:
             self.server.die("its data directory is emptied of every process")
+        self.disk.has_private_server = False
         self.guard = Guard(self)
         self.guard.proc.frozen = int(self.frozen)
 
@@ -160,6 +168,7 @@ class Node:
     def run_server(self, deadline: float | None) -> Server:
         """The guard starts a server."""
         assert self.guard is not None
+        self.checker.uses_data(self)
         self.starts += 1
         self.server = Server(self, self.starts)
         self.server.paused = self.paused
@@ -293,6 +302,11 @@ class Node:
             self.agent.thawed()
 
     @property
+    def can_read_data(self) -> bool:
+        """Whether the agent's programs can read the control file."""
+        return not self.disk.disabled and self.disk.major == self.files.programs
+
+    @property
     def disk_hangs(self) -> bool:
         return self.world.now >= self.hangs_since
 
@@ -315,13 +329,15 @@ class Node:
         if self.server is not None:
             self.server.die("its data directory is gone")
         self.disk = Disk()
+        self.files = replace(self.files, bundle=None, rows=(), has_old=False)
         if state_too:
             self.kill_agent()
+            self.files = UpgradeFiles()
             self.store = self.stranger()
             # One that knows no cluster would take another's for its own.
             self.cluster_.dcs.misled.pop(self.name, None)
 
-    def snapshot(self) -> tuple[Disk, Durable]:
+    def snapshot(self) -> Snapshot:
         """What is on its disks now."""
         disk = self.disk
         copy = replace(
@@ -332,13 +348,13 @@ class Node:
             conf=replace(disk.conf),
             beside=None,
         )
-        return copy, self.store
+        return copy, self.store, self.files
 
-    def restore(self, snapshot: tuple[Disk, Durable]) -> None:
+    def restore(self, snapshot: Snapshot) -> None:
         """The machine is dead, and its disks are as they were."""
         self.kill()
         self.say("is restored from a snapshot")
-        self.disk, self.store = snapshot
+        self.disk, self.store, self.files = snapshot
 
     def remove_tags(self) -> None:
         """No tag keeps it from anything (which takes a restart of the agent)."""

@@ -1,10 +1,27 @@
 """The phases of the protocol, for counting when faults strike."""
 
-from pgregent.core.effects import Promote, Seal
+from pgregent.core.effects import (
+    ConcludeUpgrade,
+    CopyUpgrade,
+    InstallUpgrade,
+    PrepareUpgrade,
+    Promote,
+    RevertUpgrade,
+    RunUpgrade,
+    Seal,
+)
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Register
 from tests.sim.cluster import Cluster
 
+_UPGRADE_STEPS: dict[type, str] = {
+    PrepareUpgrade: "upgrade: preparation",
+    RunUpgrade: "upgrade: pg_upgrade",
+    CopyUpgrade: "upgrade: copy",
+    InstallUpgrade: "upgrade: installation",
+    RevertUpgrade: "upgrade: reversal",
+    ConcludeUpgrade: "upgrade: analysis",
+}
 PHASES = (
     "creation",
     "suspicion",
@@ -21,6 +38,9 @@ PHASES = (
     "change of the rule",
     "handover",
     "amnesia",
+    *_UPGRADE_STEPS.values(),
+    "upgrade: shutdown",
+    "upgrade: commit",
     "office",
 )
 """All that can be going on: steps of an election first to last, then the others."""
@@ -62,7 +82,14 @@ def _of_member(state: State, register: Register, found: set[str]) -> None:
             found.add("handover")
         elif not state.server.opened and state.postgres.state is PgState.PRIMARY:
             found.add("opening")
-    if state.cas is not None:
+    if step := _UPGRADE_STEPS.get(type(state.upgrade_work.effect)):
+        found.add(step)
+    if (upgrading := state.upgrading) is not None:
+        if upgrading.holding and not upgrading.stopped:
+            found.add("upgrade: shutdown")
+        elif upgrading.result is not None and register.pending_upgrade is not None:
+            found.add("upgrade: commit")
+    elif state.cas is not None:
         found.add(_of_write(register, state.cas.register))
 
 

@@ -122,6 +122,8 @@ class Port:
         disk = self.node.disk
         if not disk.exists:
             return Postgres(PgState.ABSENT)
+        if not self.node.can_read_data:
+            return Postgres(PgState.STOPPED)
         return Postgres(
             PgState.STOPPED,
             disk_timeline=disk.control_timeline if disk.standby else disk.position.timeline,
@@ -262,6 +264,7 @@ class Port:
         disk = self.node.disk
         if self.node.server is not None or not disk.usable or not disk.exists:
             raise Unavailable("postgres", "the server is running, or has no data")
+        self.node.checker.uses_data(self.node)
         return Sealed(round_, disk.position, max(disk.histories, default=1))
 
     def complete_wal(self, round_: int, names: str, source: str, until: int) -> Work:
@@ -396,6 +399,7 @@ class Port:
         server = self._source(source, None)
         if server.disk.system_id != disk.system_id or node.server is not None:
             raise Refused("pg_rewind refuses")
+        node.checker.uses_data(node)
         self.checkpoint_at(server)
         yield self.world.between(0.01, 0.5)
         self._source(source, server)
@@ -436,6 +440,8 @@ class Port:
         of = of or source
         relays = of != source
         server = self._source(of, None, standby=relays)
+        if server.disk.major > self.node.files.programs:
+            raise Refused("pg_basebackup: incompatible server version")
         for _ in range(4):
             yield self.world.between(0.05, 0.6)
             self._source(of, server, standby=relays)
@@ -444,6 +450,7 @@ class Port:
             raise Refused("the clone cannot follow the primary")
         self.node.disk.beside = Disk(
             exists=True,
+            major=server.disk.major,
             system_id=server.disk.system_id,
             log=list(server.disk.log),
             histories={newest: True} if newest > 1 else {},

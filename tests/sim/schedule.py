@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from tests.sim import faults, operators, sites
+from tests.sim import faults, operators, sites, upgrades
 from tests.sim.chaos import Chaos
 from tests.sim.cluster import Cluster
 from tests.sim.faults import AMBIENT, COUNTED
@@ -22,7 +22,7 @@ that is cut off, a clone, a retry, a stuck standby, the grace of one that does n
 CALM_PACE = 2.0
 """The factor for the clients' pauses while no fault is injected."""
 
-FAULTS: tuple[str, ...] = (*faults.FAULTS, *sites.FAULTS, *COUNTED)
+FAULTS: tuple[str, ...] = (*faults.FAULTS, *sites.FAULTS, *upgrades.FAULTS, *COUNTED)
 """The names of all that can strike."""
 
 _CRASHES = ("kill server", "kill node", "kill two nodes", "double strike")
@@ -90,6 +90,9 @@ _AT_SITES = (
     "reinitialize",
     "switchover",
 )
+UPGRADE = "upgrade"
+"""The theme in which a major upgrade begins, and meets a few kinds of faults."""
+_KILLS = ("kill agent", "kill node", "kill primary's node", "leave")
 _SLOW = ("false alarms", "slow DCS", "hanging disks", SHORT_LEASES)
 """Here a primary that is given up goes on for as long as it can."""
 ONE_FAULT = "one fault"
@@ -147,7 +150,11 @@ class Schedule:
         """Of what strikes when, while the tape is written."""
         if "theme" not in tape.choices and tape.choose(SITES, *[False] * 19, True):
             tape.choices["theme"] = SITES
+        if "theme" not in tape.choices and tape.choose(UPGRADE, *[False] * 39, True):
+            tape.choices["theme"] = UPGRADE
         self.theme: str = tape.choose("theme", *THEMES, ONE_FAULT, *["anything"] * 4)
+        mixed = self.theme == "anything" and tape.choose("upgrades", *[False] * 14, True)
+        self.upgrades: bool = mixed or self.theme == UPGRADE
         if self.theme == SHORT_LEASES:
             tape.choices.update(synchronous=False, short_lease=True)
         self.is_long: bool = tape.choose("long", *[False] * 15, True)
@@ -162,6 +169,8 @@ class Schedule:
         self.cluster.changes_mode = tape.choose("operator's mode", False, False, False, True)
         if self.theme in _SLOW:
             self.chaos.longest, self.pace = 8.0, 0.1
+        if self.theme == UPGRADE:
+            self.pounces, self.pace = self.draws.choice((0.2, 0.5)), 1.0
         self.seen = 0
 
     def _faults(self) -> list[tuple[str, int]]:
@@ -172,8 +181,12 @@ class Schedule:
             names = [n for n in faults.FAULTS if draws.random() < 0.3] or [*_CRASHES]
         elif self.theme == SITES:
             names = [*_AT_SITES]
+        elif self.theme == UPGRADE:
+            names = [draws.choice(_KILLS), *draws.sample([*faults.FAULTS], 3)]
         else:
             names = [*THEMES[self.theme]]
+        if self.upgrades:
+            names += [*upgrades.FAULTS, upgrades.START]
         return [(n, draws.choice((1, 1, 2, 5))) for n in names]
 
     @staticmethod
@@ -275,7 +288,7 @@ class Schedule:
             if (rate := tape.choose(f"rate of {name}", *[0.0] * 3, *rates))
         }
         lengths = (10.0, 15.0, 20.0) if self.is_long else (1.5, 3.0, 6.0)
-        if len(cluster.nodes) == 1 or self.theme in _SLOW:
+        if len(cluster.nodes) == 1 or self.theme in _SLOW or self.upgrades:
             lengths = (6.0, 8.0, 12.0)
         if self.theme in (LOSSES, SITES):
             lengths = (15.0, 20.0, 30.0)
@@ -344,7 +357,11 @@ class Schedule:
         elif self.theme == ONE_FAULT:
             self._strike(self.faults[0][0], self.draws.getrandbits(32))
         else:
-            self._draw()
+            if self.upgrades:
+                self._strike(upgrades.START, 0)
+                self.world.call(self.draws.uniform(0.0, 6.0), None, self._draw)
+            else:
+                self._draw()
             self.cluster.dcs.watchers["chaos"] = self._pounce
         self.cluster.run(seconds)
         self.cluster.dcs.watchers.pop("chaos", None)
@@ -372,7 +389,7 @@ class Schedule:
         if self.chaos.on:
             self.tape.written.append(Strike(self.world.now, name, seed))
             self.world.say("!", name)
-            fault = sites.FAULTS.get(name) or faults.FAULTS[name]
+            fault = sites.FAULTS.get(name) or upgrades.FAULTS.get(name) or faults.FAULTS[name]
             self.world.apart(seed, lambda: self.chaos.strike(name, fault))
 
 
