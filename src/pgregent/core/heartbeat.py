@@ -142,8 +142,9 @@ def _reported_wal_ends(state: State) -> dict[str, Position]:
 def _starts_after_planned_stop(state: State) -> bool:
     """Whether the standbys should wait for this primary's restart: not while it awaits the DCS."""
     begins = state.dcs_ok or isinstance(state.pg, Start)
-    upgrades = state.upgrading is not None and state.upgrading.holding
-    return upgrades or (state.restart_is_starting and state.is_primary and begins)
+    if state.upgrading is not None and state.upgrading.holding:
+        return state.now - state.upgrading.cut_off_since < state.settings.startup_grace
+    return state.restart_is_starting and state.is_primary and begins
 
 
 def _restarts_in(state: State) -> int:

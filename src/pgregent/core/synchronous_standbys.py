@@ -5,7 +5,15 @@ from dataclasses import replace
 from pgregent.core.health import is_stalled
 from pgregent.core.lease import AGENT_RESTART_LIMIT
 from pgregent.core.state import State
-from pgregent.core.types import PLACEHOLDER, Incarnation, PgState, Record, Register, SyncSet
+from pgregent.core.types import (
+    ANALYZING,
+    PLACEHOLDER,
+    Incarnation,
+    PgState,
+    Record,
+    Register,
+    SyncSet,
+)
 
 STALL_LIMIT = 0.3
 """Seconds without a confirmation after which a member does not count as streaming, if its agent is
@@ -290,8 +298,12 @@ def _streams_elsewhere(state: State, record: Record) -> bool:
 
 
 def _starts_new_version(state: State, record: Record) -> bool:
-    """Whether the member is stopped only because a major upgrade has just been committed."""
-    return record.upgrade is not None and not state.server.opened
+    """Whether the member may be missing only because a major upgrade has just been committed."""
+    upgrade = state.register.committed_upgrade if state.register is not None else None
+    if upgrade is None or state.recent_record(record.incarnation.name) is None:
+        return False
+    just_started = state.now - state.server_started_at < state.settings.standby_grace
+    return just_started and (upgrade.phase == ANALYZING or record.upgrade is not None)
 
 
 def _may_leave(state: State, member: Incarnation, met: bool) -> bool:

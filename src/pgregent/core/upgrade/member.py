@@ -1,7 +1,7 @@
 """Every member's part in a major upgrade: it brings its own directories in line with the register.
 
-`Durable.upgrade` is saved before any file is touched. While it is set, the member starts no server
-until the register has decided the upgrade, and the member has installed or removed its new cluster.
+`Durable.upgrade` is saved before any file is touched. The primary starts no server before the
+register has decided the upgrade. After that, a member first installs or removes its new cluster.
 """
 
 from dataclasses import replace
@@ -79,9 +79,17 @@ def plan_install(state: State, register: Register, upgrade: Upgrade) -> bool:
     elif postgres.state not in (PgState.STOPPED, PgState.ABSENT) or state.pg is not None:
         request(state, Stop(immediate=False), preempt=not isinstance(state.pg, Stop))
     else:
-        keep = state.me in upgrade.members and state.durable.stage is Stage.NONE
-        work(state, InstallUpgrade(upgrade, keep))
+        work(state, InstallUpgrade(upgrade, _may_keep(state, upgrade)))
     return True
+
+
+def _may_keep(state: State, upgrade: Upgrade) -> bool:
+    """Whether this member's new cluster is a copy of the primary's. A standby that was promoted
+    manually has written to the files that both versions share."""
+    postgres = state.postgres
+    wrote = postgres.was_primary and postgres.system_id == upgrade.old_system_id
+    intact = state.durable.stage is Stage.NONE and (not wrote or upgrade.members[:1] == (state.me,))
+    return intact and state.me in upgrade.members
 
 
 def plan_revert(state: State) -> bool:

@@ -2,6 +2,7 @@
 
 from pgregent.core.effects import Stop
 from pgregent.core.operations.switchover import HANDOVER_LIMIT
+from pgregent.core.running_operations import Pause
 from pgregent.core.state import State
 from pgregent.core.types import ANALYZING, FINISHED, UPGRADING, Register
 from pgregent.core.upgrade.member import (
@@ -17,6 +18,10 @@ from pgregent.core.upgrade.primary import plan_conclusion, plan_pending, store_b
 def plan_upgrade(state: State, register: Register) -> bool:
     """Continue an upgrade, if there is one; False if the member also continues as usual."""
     holds = _plan(state, register)
+    if holds and not state.is_primary:
+        # Its files may take long to repair, and the poolers belong to the new primary.
+        for operation in state.shutdowns:
+            operation.pause = Pause()
     if holds and state.leaving is not None:
         # The next agent continues. After this time, a primary no longer hands over.
         return state.now - max(state.leaving.since, state.exited_at) <= HANDOVER_LIMIT

@@ -22,7 +22,7 @@ from pgregent.core.operations.switchover import why_dcs_unavailable
 from pgregent.core.poolers import ensure_paused, pause_refusal
 from pgregent.core.rejoin import MAX_TERMS
 from pgregent.core.requests import request, write_register
-from pgregent.core.running_operations import Upgrading
+from pgregent.core.running_operations import Pause, Upgrading
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import make_sync_set
 from pgregent.core.types import (
@@ -119,6 +119,8 @@ def store_beginning(state: State, register: Register, operation: Upgrading) -> b
 def plan_pending(state: State, register: Register, upgrade: Upgrade) -> bool:
     """Do the next step up to the commit; False while the primary goes on as usual."""
     operation = state.upgrading
+    if operation is not None:
+        _note_cut_off(state, operation)
     why = _why_cancelled(state, operation) if operation else "the primary's agent has restarted"
     if operation is None or why:
         _write(state, register, replace(upgrade, phase=CANCELLED, why=why), "was cancelled")
@@ -126,6 +128,9 @@ def plan_pending(state: State, register: Register, upgrade: Upgrade) -> bool:
         holds = not state.running or isinstance(state.upgrade_work.effect, DrainConsumers)
         if holds := holds or isinstance(state.pg, Stop):
             state.why = f"upgrade: cancelling: {why}"
+        elif operation is not None:
+            # PostgreSQL was never stopped, so it serves again, with or without the DCS.
+            operation.holding, operation.pause = False, Pause()
         return holds
     mark(state, upgrade)
     if not operation.stopped:
@@ -138,6 +143,15 @@ def plan_pending(state: State, register: Register, upgrade: Upgrade) -> bool:
     else:
         _commit_when_ready(state, register, operation, upgrade, operation.result)
     return True
+
+
+def _note_cut_off(state: State, operation: Upgrading) -> None:
+    """Without the DCS, the stopped primary can neither commit nor go back. If that lasts, the
+    standbys stop waiting for it, and their election cancels the upgrade."""
+    records = (state.recent_record(name) for name in state.peers)
+    alone = not state.dcs_ok and any(record is not None and record.dcs_ok for record in records)
+    waits = alone and not isinstance(state.upgrade_work.effect, RunUpgrade)
+    operation.cut_off_since = min(operation.cut_off_since, state.now) if waits else float("inf")
 
 
 def _why_cancelled(state: State, operation: Upgrading) -> str:
