@@ -56,6 +56,7 @@ RESTART = "tests/stories/test_restart.py::"
 ASYNCHRONOUS = "tests/stories/test_asynchronous.py::"
 POOLERS = "tests/stories/test_poolers.py::"
 SHORT_LEASE = "tests/stories/test_short_lease.py::"
+UPGRADE = "tests/stories/test_upgrade.py::"
 
 MUTANTS: tuple[Mutant, ...] = (
     # Synchronous standby sets and their changes
@@ -240,7 +241,7 @@ MUTANTS: tuple[Mutant, ...] = (
         file="core/standby.py",
         old="""\
     elif postgres.state is PgState.STOPPED and postgres.was_primary:
-        timeline = postgres.disk_timeline
+        timeline = 0 if is_as_upgraded(state, register) else postgres.disk_timeline
 """,
         new="",
         why="A manually promoted member has the number of a term, but not that term's WAL.",
@@ -1162,5 +1163,60 @@ state.read_at = state.now
         why="The old primary acknowledges commits after an asynchronous failover.",
         caught_by=GUARD + "test_suspension_keeps_sessions_and_only_suspend_ends_it",
         says="not within 10 s",
+    ),
+    # Major upgrades
+    Mutant(
+        name="upgrade committed without standbys",
+        file="core/upgrade/primary.py",
+        old="    if not enough:\n",
+        new="    if False:\n",
+        why="Commits are on fewer members than the operator wants.",
+        caught_by=UPGRADE + "test_too_few_standbys_are_ready",
+        says="ends with {18}",
+    ),
+    Mutant(
+        name="failed standby counted in an upgrade",
+        file="core/upgrade/primary.py",
+        old="        elif report.failure:\n",
+        new="        elif False:\n",
+        why="The sync set names a member that has none of the commits.",
+        caught_by=UPGRADE + "test_a_standby_that_fails_is_cloned",
+        says="ANY 1 (n2, n3)",
+    ),
+    Mutant(
+        name="upgrade reverted before the register has decided",
+        file="core/upgrade/plan.py",
+        old="    if state.durable.upgrade not in (0, pending.id if pending is not None else 0):",
+        new="    if state.durable.upgrade and (not pending or state.is_primary and not operation):",
+        why="A commit that lands late names a primary that has removed its new cluster.",
+        caught_by=UPGRADE + "test_the_next_agent_waits_for_the_register_to_decide",
+        says="[rejoin]",
+    ),
+    Mutant(
+        name="new cluster installed under a running server",
+        file="core/upgrade/member.py",
+        old="postgres.state not in (PgState.STOPPED, PgState.ABSENT) or state.pg is not None",
+        new="False",
+        why="Servers of both versions write to the same files.",
+        caught_by=UPGRADE + "test_all_members_come_along[3-settings2]",
+        says="S9: ",
+    ),
+    Mutant(
+        name="changed files installed",
+        file="core/upgrade/member.py",
+        old="    wrote = postgres.was_primary and postgres.system_id == upgrade.old_system_id",
+        new="    wrote = False",
+        why="A standby has rows that its primary lacks.",
+        caught_by=UPGRADE + "test_a_manually_promoted_standby_is_cloned",
+        says="S9: ",
+    ),
+    Mutant(
+        name="unanswered commit of an upgrade forgotten",
+        file="core/upgrade/primary.py",
+        old="    if state.durable.handing != register.seq:",
+        new="    if False:",
+        why="After DCS data loss, members go on with both versions.",
+        caught_by=UPGRADE + "test_an_unanswered_commit_blocks_the_restore_of_the_dcs",
+        says="restored without the commit",
     ),
 )
