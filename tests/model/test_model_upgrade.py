@@ -45,7 +45,7 @@ def problem(model: Upgrade) -> str:
     "bounds", [TWO, THREE, pytest.param(WIDER, marks=pytest.mark.exhaustive)], ids=str
 )
 def test_the_protocol_holds(bounds: dict[str, int]) -> None:
-    assert problem(Upgrade(**bounds)) == ""
+    assert problem(Upgrade(Bug.NONE, **bounds)) == ""
 
 
 @pytest.mark.parametrize(

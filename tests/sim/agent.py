@@ -245,7 +245,8 @@ class SimAgent:
                 self.node.quit()
             case Detach():
                 self.node.replace_agent()
-            case _ if isinstance(effect, UpgradeEffect):
+            case _:
+                assert isinstance(effect, UpgradeEffect)
                 self._upgrade(effect)
 
     def _upgrade(self, effect: UpgradeEffect) -> None:
