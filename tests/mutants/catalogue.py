@@ -241,7 +241,7 @@ MUTANTS: tuple[Mutant, ...] = (
         file="core/standby.py",
         old="""\
     elif postgres.state is PgState.STOPPED and postgres.was_primary:
-        timeline = 0 if is_as_upgraded(state, register) else postgres.disk_timeline
+        timeline = 0 if state.is_as_upgraded else postgres.disk_timeline
 """,
         new="",
         why="A manually promoted member has the number of a term, but not that term's WAL.",

@@ -30,7 +30,6 @@ from pgregent.core.requests import address, new_incarnation, request, restart_if
 from pgregent.core.slots import maintain_slots
 from pgregent.core.state import State
 from pgregent.core.types import NEEDS_CLONE, Incarnation, PgState, Register, Stage
-from pgregent.core.upgrade.member import is_as_upgraded
 from pgregent.core.upstream import (
     NO_UPSTREAM,
     REMOTE,
@@ -195,7 +194,7 @@ def reclone_if_promoted_manually(state: State, register: Register) -> None:
     if postgres.state is PgState.PRIMARY and postgres.position is not None:
         timeline = postgres.position.timeline
     elif postgres.state is PgState.STOPPED and postgres.was_primary:
-        timeline = 0 if is_as_upgraded(state, register) else postgres.disk_timeline
+        timeline = 0 if state.is_as_upgraded else postgres.disk_timeline
     own = {durable.promoting, durable.promoted}
     own |= {t.term for t in register.terms if t.writer == state.me}
     if timeline and timeline not in own and durable.stage is Stage.NONE:
@@ -389,7 +388,7 @@ def _wait_for_primary(state: State, register: Register) -> bool:
     name = register.primary.name
     opens = state.now - state.register_seen_at < NEW_PRIMARY_WAIT
     # After an upgrade, the primary opens only once a standby has started.
-    opens = opens and not is_as_upgraded(state, register)
+    opens = opens and not state.is_as_upgraded
     # The register's last change is the one that lets the new primary open.
     reconnect = state.postgres.was_primary and state.now - state.seq_seen_at < RECONNECT_TIME
     if name == state.me.name:

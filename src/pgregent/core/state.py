@@ -483,6 +483,14 @@ class State:
         return own != register.system_id and self.durable.stage is Stage.NONE
 
     @property
+    def is_as_upgraded(self) -> bool:
+        """Whether the stopped server is as pg_upgrade has left the primary: it looks like a primary
+        that was shut down, but has written no WAL."""
+        upgrade = self.register.committed_upgrade if self.register is not None else None
+        at = (self.postgres.disk_timeline, self.postgres.checkpoint_lsn)
+        return upgrade is not None and at == (upgrade.term, upgrade.start_lsn)
+
+    @property
     def observing_since(self) -> float:
         """Since when this agent could have received a response from its server."""
         resumed_at = self.server.short_lease.resumed_at

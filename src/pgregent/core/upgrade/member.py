@@ -58,14 +58,6 @@ def has_unsettled_files(durable: Durable) -> bool:
     return bool(durable.upgrade) or (committed is not None and committed.id != durable.upgraded)
 
 
-def is_as_upgraded(state: State, register: Register) -> bool:
-    """Whether the stopped server is as pg_upgrade has left the primary: it looks like a primary
-    that was shut down, but has written no WAL."""
-    upgrade, postgres = register.committed_upgrade, state.postgres
-    at = (postgres.disk_timeline, postgres.checkpoint_lsn)
-    return upgrade is not None and at == (upgrade.term, upgrade.start_lsn)
-
-
 def plan_install(state: State, register: Register, upgrade: Upgrade) -> bool:
     """Change to the new version; False once this member has."""
     postgres = state.postgres
