@@ -6,6 +6,7 @@ import time
 from collections.abc import Generator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from pgregent.drill.writers import Client, Pace, Writers
 from tests.cluster.command import COMMAND, run_cli
@@ -36,7 +37,11 @@ class PooledEntry(ExitStack):
         if self._pooler is not None and self._site is site:
             return self._pooler
         self.close()
-        files, ports = [site.file(name) for name in site.names], free_ports(4)
+        # A host's processes are found by its path, so the watchers must not name that.
+        links = Path(self.enter_context(TemporaryDirectory()))
+        files, ports = [links / f"{name}.yml" for name in site.names], free_ports(4)
+        for link in files:
+            link.symlink_to(site.file(link.stem))
         pooler = self.enter_context(Pooler(files, ports[0], {"postgres": PASSWORD}, self._port))
         words = [*map(str, files), "--socket", str(pooler.base / "haproxy.sock")]
         names = ("--port", "--ro-port", "--stats-port", "--check-port")

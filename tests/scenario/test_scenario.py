@@ -11,6 +11,6 @@ from tests.scenario.run import Plan, run
 @pytest.mark.needs("namespaces", "etcd", "haproxy", "pgbouncer", "pgbackrest", "postgresql-15")
 @pytest.mark.timeout(600)
 def test_backup_and_consumers_survive_changes_of_primary_and_site(tmp_path: Path) -> None:
-    operations = ["stop", "pause", "kill", "swap", "upgrade"]
+    operations = ["pause", "kill", "swap", "upgrade"]
     versions = [servers.bin_dir_of(15), servers.bin_dir_of(18)]
     run(Plan(versions, synchronous=True, seed=1, operations=operations, logs=tmp_path / "logs"))

@@ -109,6 +109,8 @@ class Upgrades:
             )
 
         wait_for(moment, has_come, timeout=4 * WITHIN_S, every=0.01)
+        # The last two moments are short, and may have passed.
+        assert self._command.poll() is None or moment in ("linking", "analyzing"), status["upgrade"]
         whole = chance.random() < 0.5
         say(f"    the {'host' if whole else 'agent'} of {name} dies: {moment}")
         victims = belonging_to(site.base / name) if whole else {status["processes"]["agent"]}

@@ -84,7 +84,10 @@ def _restore_blocker(state: State, register: Register) -> str:
     if register.electing:
         return "an election was in progress, and its result is unknown: run `pgregent dcs restore`"
     if state.durable.handing == register.seq:
-        return "a switchover was in progress, and its result is unknown: run `pgregent dcs restore`"
+        return (
+            "a switchover or an upgrade was in progress, and its result is unknown: run "
+            "`pgregent dcs restore`"
+        )
     if primary != state.me:
         return f"waiting for the agent of primary {primary.name} to write the DCS keys again"
     absent = register.named - _members_confirming_loss(state, register)

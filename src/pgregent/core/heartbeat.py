@@ -49,7 +49,7 @@ def serving(state: State) -> bool:
         and state.is_primary
         and not register.electing
         and state.server.opened
-        and not state.holding
+        and not (state.holding or state.server.closed_to_clients)
         and state.postgres.state is PgState.PRIMARY
         and has_lease(state)
     )

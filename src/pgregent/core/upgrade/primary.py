@@ -40,8 +40,9 @@ from pgregent.core.types import (
 )
 from pgregent.core.upgrade.member import mark, work
 
-PAUSE_LIMIT = 3600.0
-"""Seconds after which the poolers resume although pg_upgrade is still running."""
+PAUSE_LIMIT = 900.0
+"""Seconds after which the poolers resume although pg_upgrade is still running. PgBouncer would drop
+their clients by then."""
 STRAGGLER_WAIT = 15.0
 STANDBY_WAIT = 120.0
 """Seconds after pg_upgrade for which the primary waits for all standbys, and for enough of them."""
