@@ -16,7 +16,7 @@ from typing import Any
 import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from bench.tables import describe_machine
+from bench.tables import describe_machine, show_logs_on_failure
 from tests.cluster.cluster import Cluster
 from tests.cluster.command import clean_environment
 from tests.cluster.plain import as_servers_user, own
@@ -152,7 +152,7 @@ def main() -> None:
     parser.add_argument("--gigabytes", type=float, default=5.0)
     given = parser.parse_args()
     old, new = given.old.absolute(), given.new.absolute()
-    with Cluster(old, 3, ["--pooler"]) as cluster:
+    with Cluster(old, 3, ["--pooler"]) as cluster, show_logs_on_failure(cluster):
         unlimited = ("--pg", "max_slot_wal_keep_size=-1", "--force")
         assert cluster.cli("edit-config", *unlimited).code == 0
         _load(cluster, old, given.tables, given.gigabytes)

@@ -1,15 +1,20 @@
 """`pgregent upgrade` on a cluster that is in use."""
 
+import json
 import shutil
 import time
 from pathlib import Path
 
+import psycopg
 import pytest
 
 from pgregent.drill.verdict import lost_or_repeated
+from pgregent.drill.writers import Pace
+from tests.cluster.cluster import Cluster
+from tests.cluster.processes import wait_for
 from tests.cluster.servers import copy_programs
 from tests.cluster.upgrades import DIGEST, ODD_DATABASE, UpgradeSite
-from tests.cluster.writers import Writers
+from tests.cluster.writers import CREATE, Writers
 from tests.suites.postgresql import reachable
 
 _FILE_OF_ITEMS = "SELECT pg_relation_filepath('items')"
@@ -138,3 +143,27 @@ def test_a_minor_update_restarts_each_member_once(bin_dir: Path) -> None:
         for name in site.names:
             assert Path(f"/proc/{site.process(name, 'postgres -D')}/exe").resolve().parent == new
         assert "already run" in site.cli("upgrade", "--to", str(new), "--force").out
+
+
+@pytest.mark.postgresql(16)
+@pytest.mark.needs("pgbouncer")
+def test_up_upgrades_without_a_failed_transaction_and_resumes(bin_dir: Path) -> None:
+    with Cluster(bin_dir, 2, ["--pooler"]) as cluster:
+        cluster.wait_healthy()
+        dsn, pace = cluster.with_password(), Pace(rate=20, connect_timeout=60, query_timeout=60)
+        with psycopg.connect(dsn) as conn:
+            conn.execute(CREATE.encode())
+        with Writers(dsn, through_entry=3, pace=pace) as writers:
+            done = cluster.cli("upgrade", "--to", str(reachable(18)), "--force", timeout=200)
+            assert done.code == 0, done.message
+            began = time.monotonic()
+            wait_for("writes", lambda: writers.acknowledged_since(began), timeout=30)
+        assert {attempt.outcome for attempt in writers.history} == {"ok"}
+
+        assert cluster.stop() == 0
+        cluster.start()
+
+        with psycopg.connect(cluster.with_password()) as conn:
+            assert conn.info.server_version // 10000 == 18
+        stored = json.loads((cluster.dir / "cluster.json").read_text())
+        assert stored["postgresql"]["version"].startswith("18.")

@@ -31,7 +31,8 @@ class Watcher:
         serves = primary.record.serving and world.now - primary.at < 1.0
         before, self.paused = self.paused, self.timer.update(primary, world.now, serves=serves)
         self.pauses += bool(self.paused and not before)
-        report = PoolerReport(self.name, *((0, SESSION) if self.blocked else (self.paused, "")))
+        answer = (0, SESSION) if self.blocked else (self.paused, "")
+        report = PoolerReport(self.name, *answer, process=str(id(self)))
         for node in self.story.cluster.nodes.values():
             if self.alive and node.agent is not None:
                 node.agent.post(PoolerHeard(report))
@@ -142,3 +143,13 @@ def test_stopping_a_standby_or_the_whole_cluster_pauses_nothing() -> None:
     story["n1"].leave(whole_cluster=True)
     story.run(3.0)
     assert first.pauses == 0
+
+
+def test_an_idle_watcher_cannot_answer_for_a_busy_one_of_the_same_name() -> None:
+    story = Story()
+    Watcher(story, "p").blocked = True
+    Watcher(story, "p")
+    story.run(0.5)
+    ask(story, Switchover(1))
+    story.until("the refusal", lambda: state_of(story).switchovers_ended > 0, 15.0)
+    assert "two watchers have that name" in state_of(story).switchover_failure

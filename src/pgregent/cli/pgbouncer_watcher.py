@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import secrets
 import ssl
 import time
 from collections.abc import Mapping
@@ -64,7 +65,7 @@ class _Watcher:
     ) -> None:
         channel = PeerChannel(f"pooler {self._name}", key, self._on_peer, subscriber=True, tls=tls)
         channel.set_peers(agents)
-        unreachable, stop = UnreachableAgents(), stop_signal()
+        unreachable, stop, process = UnreachableAgents(), stop_signal(), secrets.token_hex(4)
         await channel.start()
         try:
             while not stop.is_set():
@@ -76,7 +77,8 @@ class _Watcher:
                 draining = bool(wanted and obstacle)
                 early = draining and time.monotonic() - self._wanted_at < _SLOW_DRAIN_S
                 drained = 0 if obstacle else wanted
-                self._report(channel, PoolerReport(self._name, drained, "" if early else obstacle))
+                report = PoolerReport(self._name, drained, "" if early else obstacle, process)
+                self._report(channel, report)
                 unreachable.log(channel.reasons())
                 wait = _DRAIN_POLL_S if early else _POLL_S if wanted else REPORT_EVERY / 2
                 with suppress(TimeoutError):
@@ -122,6 +124,7 @@ class _Watcher:
         except OSError as error:
             why = error.strerror or str(error) or "no answer"
             problem = f"could not use PgBouncer's admin console at {self._socket}: {why}"
+            problem += "; start PgBouncer, or stop this watcher"
             # A PgBouncer that has stopped has no transactions to wait for.
             obstacle = "" if self._reached and isinstance(error, NOT_RUNNING) else problem
         if problem and problem != self._problem:

@@ -29,6 +29,8 @@ def handle_pooler_report(state: State, report: PoolerReport) -> None:
     """Store a watcher's report."""
     if report.name not in state.poolers and state.is_primary:
         state.announce("pooler", f"pooler {report.name} will be paused for planned changes")
+    if (last := _recent_report(state, report.name)) and last.process != report.process:
+        state.poolers_replaced_at[report.name] = state.now
     state.poolers[report.name] = report, state.now
 
 
@@ -137,6 +139,8 @@ def _check_attempt(state: State, operation: Shutdown, pause: Pause) -> None:
 def _obstacle(state: State, pause: Pause, name: str) -> str:
     """Why this pooler does not count as drained; empty if it does."""
     report = _recent_report(state, name)
+    if state.now - state.poolers_replaced_at.get(name, float("-inf")) < SILENT_AFTER:
+        return f"pooler {name} could not be paused: two watchers have that name; use --name"
     if report is not None and report.drained == pause.number:
         return ""
     obstacle = report.obstacle if report is not None else ""

@@ -222,6 +222,8 @@ class State:
         default_factory=dict[str, tuple[PoolerReport, float]]
     )
     """Each pooler's last report, and when it came."""
+    poolers_replaced_at: dict[str, float] = field(default_factory=dict[str, float])
+    """When a report last came from another process than the one just before it."""
 
     # the DCS as last seen
     read_at: float = float("-inf")

@@ -459,6 +459,8 @@ class PoolerReport:
     """The number of the request for which the pooler is paused and runs no transaction; else 0."""
     obstacle: str = ""
     """What keeps it from that."""
+    process: str = ""
+    """Distinguishes watchers that have the same name."""
 
 
 @dataclass(frozen=True, slots=True)

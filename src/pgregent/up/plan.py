@@ -115,6 +115,15 @@ def plan_cluster(path: Path, options: UpOptions, server: Server) -> ClusterDir:
     )
 
 
+def _names_server(bin_dir: Path, server: Server) -> bool:
+    """The command that has created a cluster also resumes it after an upgrade, even if the old
+    programs are gone."""
+    if bin_dir.resolve() == Path(server.bin_dir) or server.source != UPGRADED:
+        return bin_dir.resolve() == Path(server.bin_dir)
+    is_gone = not (bin_dir / "postgres").exists()
+    return is_gone or postgres_version(bin_dir) <= postgres_version(Path(server.bin_dir))
+
+
 def check_resume(cluster: ClusterDir, options: UpOptions) -> None:
     """Raise Refused for options that contradict the existing cluster's cluster.json."""
     given: list[tuple[str, object, object]] = [
@@ -124,9 +133,7 @@ def check_resume(cluster: ClusterDir, options: UpOptions) -> None:
         ("--rest-port-base", options.rest_port_base or None, cluster.nodes[0].rest_port),
         ("--scope", options.scope, cluster.scope),
     ]
-    # The command that has created a cluster also resumes it after an upgrade.
-    checked = options.bin_dir if cluster.server.source != UPGRADED else None
-    if checked is not None and checked.resolve() != Path(cluster.server.bin_dir):
+    if options.bin_dir is not None and not _names_server(options.bin_dir, cluster.server):
         given.append(("--bin-dir", str(options.bin_dir), cluster.server.bin_dir))
     wrong = [f"{opt} {new} (was {old})" for opt, new, old in given if new not in (None, old)]
     if wrong:

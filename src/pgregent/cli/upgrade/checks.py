@@ -46,7 +46,11 @@ def check_members(target: Target, bin_dir: str) -> Plan:
             elif answer["step"] != shown.get(name, ""):
                 shown[name] = answer["step"]
                 steps.show(f"{name}: {answer['step']}")
-    return _judge(dict(sorted(reports.items())), bin_dir)
+    plan = _judge(dict(sorted(reports.items())), bin_dir)
+    best = statuses.best or {}
+    if not plan.is_major and statuses.primary in plan.members and not best["candidates"]:
+        click.echo(f"The primary will restart instead of switching over: {best['succession']}")
+    return plan
 
 
 def _why_unfit(name: str, status: Mapping[str, Any] | None) -> str:

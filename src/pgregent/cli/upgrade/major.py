@@ -42,12 +42,15 @@ def abort(target: Target) -> None:
     status, upgrade = _last_upgrade(target)
     if upgrade["pending"]:
         call_agent(target, status["primary"], UPGRADE, {"action": "abort", "id": upgrade["id"]})
-        upgrade = _follow(target, upgrade["id"], until_decided=True)["upgrade"]
+        status = _follow(target, upgrade["id"], until_decided=True)
+        upgrade = status["upgrade"]
     if upgrade["phase"] != CANCELLED:
         raise Refused(
             f"too late to abort: PostgreSQL {upgrade['major']} uses the old cluster's files; only "
             "a backup can bring the old version back"
         )
+    if not status["serving"]:
+        raise Unavailable("upgrade", f"cancelled, but writes still wait: {status['why']}")
     click.echo("The upgrade is cancelled, and the cluster runs the old version")
 
 
@@ -111,7 +114,7 @@ def _follow(target: Target, upgrade_id: int, *, until_decided: bool = False) -> 
         phase = upgrade["phase"]
         if not upgrade["pending"] and phase != ANALYZING:
             ended_at = min(ended_at, steps.seconds)
-        ended = ended_at < float("inf") and _is_back(status, phase)
+        ended = ended_at < float("inf") and status["serving"] and not _missing_standbys(status)
         if (
             ended
             or steps.seconds - ended_at > _RECOVERY_S
@@ -122,12 +125,12 @@ def _follow(target: Target, upgrade_id: int, *, until_decided: bool = False) -> 
     return status
 
 
-def _is_back(status: Status, phase: str) -> bool:
-    """True if the primary serves, and the upgraded standbys are running."""
-    primary, members = status["primary"], status["upgrade"]["members"]
-    standbys = [] if phase == CANCELLED else [name for name in members if name != primary]
-    states = {find_member(status, name).get("state") for name in standbys}
-    return status["serving"] and not states & {"stopped", "starting"}
+def _missing_standbys(status: Status) -> list[Status]:
+    """Return the standbys that were upgraded in place, and are not running."""
+    upgrade = status["upgrade"]
+    names = () if upgrade["phase"] == CANCELLED else upgrade["members"]
+    members = (m for m in status["members"] if m["name"] in names)
+    return [m for m in members if m["state"] not in ("running", "streaming")]
 
 
 def _describe(statuses: Statuses, status: Status, phase: str) -> str:
@@ -154,5 +157,7 @@ def _report_end(target: Target, status: Status) -> None:
             name = member["name"]
             click.echo(f"{name} could not be upgraded in place, and is cloned: {member['why']}")
     click.echo("Take a base backup now. `pgregent upgrade --finish` removes the old directories.")
-    if upgrade["why"] or not status["serving"]:
-        raise Unavailable("upgrade", f"incomplete: {upgrade['why'] or status['why']}")
+    problems = [f"{m['name']}: {m['why']}" for m in _missing_standbys(status)]
+    problems += filter(None, (upgrade["why"], "" if status["serving"] else status["why"]))
+    if problems:
+        raise Unavailable("upgrade", f"incomplete: {'; '.join(problems)}")
