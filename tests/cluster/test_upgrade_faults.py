@@ -104,6 +104,7 @@ def test_a_consumer_that_confirms_nothing_keeps_its_changes(in_use: InUse) -> No
     site.patch(primary, "/config", {"ignore_slots": [{"name": "deaf"}]})
     site.sql(primary, "SELECT pg_create_logical_replication_slot('deaf', 'test_decoding')")
     site.begin_upgrade(reachable(18))
+    site.wait_sql(primary, "SHOW default_transaction_read_only", [("on",)])
 
     shown = site.cli("upgrade")
 

@@ -190,8 +190,8 @@ class PrepareUpgrade(UpgradeStep):
 
 @dataclass(frozen=True, slots=True)
 class DrainConsumers(UpgradeStep):
-    """If there are logical slots, close the primary to clients until AdmitClients, and wait until
-    the consumers have confirmed its last commit."""
+    """If there are logical slots, close the primary to clients until ApplySyncSet and AdmitClients,
+    and wait until the consumers have confirmed its last commit."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -123,7 +123,7 @@ class Role:
     no_apply_delay: bool = False
     """Replay without `recovery_min_apply_delay`, because the server is about to be promoted."""
     read_only: bool = False
-    """Keep clients from writing just after a promotion, while logical slots are not ready."""
+    """Keep clients from writing while logical slots are not ready for that."""
     synchronized_slots: tuple[str, ...] = ()
     """The standbys' slots for which logical consumers wait."""
 

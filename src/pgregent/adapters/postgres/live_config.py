@@ -110,6 +110,13 @@ class LiveConfig:
                     return await config_queries.pending_restart(conn)
             await asyncio.sleep(POLL)
 
+    async def lock_out_writers(self) -> None:
+        """Close pg_hba.conf, and make superusers, whom it still accepts, read-only by default. The
+        next change of the role undoes the latter."""
+        write = partial(conf_files.write_role, read_only=True, standbys=self.standbys)
+        await self._files(write, self._config(), *self.role)
+        await self.set_open_to_clients(False)
+
     async def set_open_to_clients(self, is_open: bool) -> None:
         """Open or close pg_hba.conf to clients, and wait until the postmaster has reloaded it."""
         self.open_to_clients = is_open

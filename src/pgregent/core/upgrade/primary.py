@@ -184,6 +184,7 @@ def _plan_shutdown(state: State, operation: Upgrading, upgrade: Upgrade) -> bool
         request(state, Stop(immediate=False), preempt=True)
     elif state.pg is None:
         state.why = "upgrade: waiting for logical consumers to confirm the last commit"
+        state.server.applied = state.server.confirmed = None
         work(state, DrainConsumers(upgrade))
     return True
 

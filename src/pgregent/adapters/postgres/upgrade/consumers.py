@@ -49,7 +49,7 @@ async def drain(conn: sql.Connection) -> Drained:
     while time.monotonic() < until:
         await facts.rows(conn, _END_SESSIONS, sql.APPLICATION_NAME)
         mark = (await sql.fetch(conn, _MARK, timeout=CONFIRM_TIMEOUT_S))[0]
-        why = "a background worker, a superuser or a prepared transaction kept writing"
+        why = "a background worker, a superuser's session or a prepared transaction kept writing"
         while mark["oldest"] >= mark["xid"] and time.monotonic() < until:
             slots = await logical_slots(conn)
             behind = [slot.name for slot in slots if slot.confirmed_lsn < mark["lsn"]]

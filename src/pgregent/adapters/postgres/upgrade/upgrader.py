@@ -123,7 +123,7 @@ class Upgrader:
         async with self._lock, self._config().local_session() as conn:
             self._drained = consumers.Drained()
             if await consumers.logical_slots(conn):
-                await self._live.set_open_to_clients(False)
+                await self._live.lock_out_writers()
                 self._drained = await consumers.drain(conn)
 
     async def run(self, upgrade: Upgrade) -> Upgraded:
