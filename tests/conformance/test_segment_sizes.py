@@ -190,7 +190,11 @@ async def test_a_failover_takes_wal_from_the_old_primarys_disk(trio: RealTrio, s
     await n1.stop(True)
     end = (await n1.read_wal_end(1)).position
     assert end.lsn // size > sealed.position.lsn // size
-    assert (await n2.complete_wal(1, NOBODY, trio.upstream("n1"), end.lsn)).position == end
+    name = segment_name(1, sealed.position.lsn // size, size)
+    with (path := n2.config.data_dir / "pg_wal" / name).open("rb") as of_walsender:
+        assert (await n2.complete_wal(1, NOBODY, trio.upstream("n1"), end.lsn)).position == end
+        is_current = of_walsender.read() == path.read_bytes()
+    assert is_current, "a cascading standby would get what followed the old end of WAL"
     await n2.promote(2, "")
     assert await trio.held("n2") == kept
 

@@ -1,7 +1,6 @@
 """Completes a sealed standby's WAL from the disk of a member whose server has stopped.
 
-Recovery polls pg_wal for new WAL. Each segment is replaced atomically, so recovery never reads one
-that is half written.
+Recovery polls pg_wal for new WAL. A segment is installed only once it has been fetched whole.
 """
 
 from collections.abc import Awaitable, Callable

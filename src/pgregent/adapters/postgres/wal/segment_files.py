@@ -29,15 +29,14 @@ def install_segment(
     with file_errors(f"could not install {path}"), open(source, "rb") as new:
         if not path.suffix:
             check_segment(new, path.name, system_id)
-        if archived:
-            if done.parent.is_dir():
-                write_file(done, b"", owner, durably=False)
-            # Overwrite the old file, too. A walsender keeps reading the file that it has open,
-            # and would send a cascading standby whatever follows the old end of WAL.
-            with contextlib.suppress(FileNotFoundError), path.open("r+b") as old:
-                new.seek(0)
-                shutil.copyfileobj(new, old)
+        if archived and done.parent.is_dir():
+            write_file(done, b"", owner, durably=False)
         os.fsync(new.fileno())
+        # Overwrite the old file, too. A walsender keeps reading the file that it has open, and
+        # would send a cascading standby whatever follows the old end of WAL.
+        with contextlib.suppress(FileNotFoundError), path.open("r+b") as old:
+            new.seek(0)
+            shutil.copyfileobj(new, old)
         source.replace(path)
         fsync_dir(path.parent)
 
