@@ -149,6 +149,8 @@ def kill_all_of(directory: Path, timeout: float = 10.0) -> None:
     def empty() -> bool:
         rest = belonging_to(directory)
         files.update(shared_memory_files(rest))
+        # As in a power cut, no process gets to react to the end of another.
+        send(rest, signal.SIGSTOP)
         send(rest, signal.SIGKILL)
         return not rest
 
