@@ -108,6 +108,7 @@ def test_the_pages(demo: Demo) -> None:
             primary_is_stopped_cleanly,
             file_has_an_error,
             password_is_changed,
+            postgresql_is_patched,
             release_is_changed_and_changed_back,
             member_comes_and_goes,
             disk_is_lost,
@@ -249,6 +250,13 @@ def password_is_changed(demo: Demo, _: Applications) -> None:
     demo.follow("Change passwords")
     assert "5432" in demo.primary().sh(f"PGPASSWORD=of-this-quarter {log_in}")
     assert "failed" in demo.primary().sh(f"! PGPASSWORD=choose-another {log_in} 2>&1")
+
+
+def postgresql_is_patched(demo: Demo, _: Applications) -> None:
+    """All members run the installed version, so nothing restarts."""
+    timeline = demo.timeline()
+    demo.run("Patch PostgreSQL", "pgregent upgrade")
+    assert demo.timeline() == timeline
 
 
 def release_is_changed_and_changed_back(demo: Demo, _: Applications) -> None:
