@@ -78,7 +78,7 @@ async def test_a_standby_that_becomes_the_primary(tmp_path: Path, watch: Watch) 
     assert await scripts.wait_for_calls(1) == ["on_start replica demo"]
     state.server.opened = False
     await observe(one, state, STARTING, STANDBY, PRIMARY)
-    state.server.opened = True
+    state.server.opened, state.server.closed_to_clients = True, False
     await observe(one, state, PRIMARY)
     assert await scripts.wait_for_calls(2) == [
         "on_start replica demo",

@@ -244,6 +244,7 @@ async def test_a_new_primary_takes_the_key_and_keeps_it(world: World) -> None:
         await world.until("n1 leads", leader("n1"))
         await world.store(NEXT_TERM)
         new.durable, new.server.opened = replace(new.durable, register=NEXT_TERM), True
+        new.server.closed_to_clients = False
         async with world.member(new):
             await world.until("n2 leads", leader("n2"))
             before = (await world.versions())[f"{BASE}/leader"]

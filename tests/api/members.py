@@ -107,7 +107,7 @@ def state(me: Incarnation, postgres: Postgres, **settings: Any) -> State:
 def primary(**settings: Any) -> State:
     """n1, which serves."""
     made = state(N1, PRIMARY, **settings)
-    made.server.opened = True
+    made.server.opened, made.server.closed_to_clients = True, False
     return made
 
 

@@ -301,7 +301,7 @@ async def test_a_standby_forwards_the_request_to_the_primary() -> None:
             await forward.switchover(api_url, asked)
             with_register(state, term=4, primary=N2, rules=(SyncSet(N2, 1, (N1,)),))
             state.postgres = replace(state.postgres, state=PgState.PRIMARY)
-            state.server.opened = True
+            state.server.opened, state.server.closed_to_clients = True, False
 
         async with agent(state, ask=begin) as asked:
             code, text = await asked.ask("/switchover", {"leader": "n1", "candidate": "n3"})

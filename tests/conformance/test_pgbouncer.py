@@ -215,7 +215,8 @@ async def test_an_operators_pause_stays_and_a_restarted_pgbouncer_is_paused(rig:
     pooler.console("PAUSE")
     query = await rig.pause()
     rig.primary.end()
-    await eventually(lambda: rig.primary.report == PoolerReport(pooler.name), "the end")
+    await eventually(lambda: not rig.primary.report.drained, "the end")
+    assert not rig.primary.report.obstacle
     pooler.console("RESUME")  # This fails unless PgBouncer is still paused.
     await rig.resumes(query)
 

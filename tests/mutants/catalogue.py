@@ -641,6 +641,7 @@ state.read_at = state.now
         old="    elif state.server.applied != sync_set:\n",
         new="""\
     elif not state.server.opened:
+        state.server.closed_to_clients = False
         _open(state, register)
     elif state.server.applied != sync_set:
 """,

@@ -82,6 +82,7 @@ def test_a_primary_whose_lease_expired_does_not_serve() -> None:
     """Also where its guard is late."""
     state = _primary()
     state.postgres, state.server.opened = Postgres(PgState.PRIMARY, Position(2, 20)), True
+    state.server.closed_to_clients = False
     step(state, _answer(state, N2), 10.1)
     assert serving(state)
     step(state, Tick(), 10.0 + LEASE)
