@@ -1,0 +1,31 @@
+"""Programs that Debian 12 lacks, from conda-forge. They are installed once, in the user's cache."""
+
+import fcntl
+import hashlib
+import os
+import subprocess
+from pathlib import Path
+
+CONSUL = ("consul",)
+KUBERNETES = (
+    *(f"kubernetes-{part}=1.34" for part in ("server", "node", "client")),
+    *("kubernetes-helm", "etcd", "coredns"),
+)
+_CACHE = Path("/var/tmp", f"pgregent-tests-{os.geteuid()}")
+"""Not in the home directory, which the unprivileged users of test servers cannot enter."""
+_INSTALL_S = 600
+
+
+def bin_dir(packages: tuple[str, ...]) -> Path:
+    """Return the directory with the programs of these packages. The test needs "micromamba"."""
+    _CACHE.mkdir(mode=0o755, exist_ok=True)
+    assert _CACHE.lstat().st_uid == os.geteuid(), f"{_CACHE} belongs to another user"
+    prefix = _CACHE / hashlib.sha256(" ".join(packages).encode()).hexdigest()[:12]
+    with prefix.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (done := prefix / ".installed").exists():
+            create = ("micromamba", "create", "--quiet", "--yes", "--prefix", prefix)
+            channel = ("--override-channels", "--channel", "conda-forge")
+            subprocess.run([*create, *channel, *packages], check=True, timeout=_INSTALL_S)
+            done.touch()
+    return prefix / "bin"
