@@ -8,8 +8,9 @@ from functools import lru_cache
 
 from pgregent.agent.duplicate_address import DuplicateAddressCheck
 from pgregent.agent.execute import Executor, spawn
+from pgregent.agent.peer_addresses import PeerAddresses
 from pgregent.agent.state_file import StateFile
-from pgregent.core.cluster_view import is_foreign_register
+from pgregent.core.cluster_view import HEARD_WITHIN, is_foreign_register
 from pgregent.core.codec import (
     HeartbeatDecoder,
     HeartbeatEncoder,
@@ -118,7 +119,7 @@ class Agent:
         self._put: asyncio.Task[None] | None = None
         self._to_put: PutMember | None = None
         self._addresses: dict[str, tuple[str, int]] = {}
-        self._configured_peers: Mapping[str, tuple[str, int]] = {}
+        self._peer_addresses = PeerAddresses()
         self._duplicate_addresses = DuplicateAddressCheck(state)
 
     def post(self, event: Event) -> None:
@@ -130,8 +131,8 @@ class Agent:
         return {n: p.record for n, p in self.state.peers.items() if p.record is not None}
 
     def set_configured_peers(self, peers: Mapping[str, tuple[str, int]]) -> None:
-        """Use these addresses, from the configuration, for peers whose own records have none."""
-        self._configured_peers = peers
+        """Use these addresses, from the configuration, for peers not reached otherwise."""
+        self._peer_addresses.configured = peers
 
     def on_peer(self, event: channel.PeerEvent) -> None:
         """Handle an event of the channel between agents."""
@@ -265,11 +266,14 @@ class Agent:
         if self.peers is None:
             return
         self.peers.publish(self._encoder.encode(record))
-        addresses = dict(self._configured_peers) | {
+        recorded = {
             name: address
             for name, r in self.records().items()
             if (address := _address_of(r.api_url)) is not None
         }
+        now = self.state.now
+        heard = [n for n, peer in self.state.peers.items() if now - peer.heard_at < HEARD_WITHIN]
+        addresses = self._peer_addresses.choose(recorded, heard, now)
         if addresses != self._addresses:
             self._addresses = addresses
             self.peers.set_peers(addresses)
