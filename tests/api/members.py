@@ -97,9 +97,11 @@ def state(me: Incarnation, postgres: Postgres, **settings: Any) -> State:
         read_at=NOW - 0.5,
         dcs_ok=True,
         why="all is well",
+        sent_at={7: NOW - 0.2},
     )
     for other in {N1, N2, N3} - {me}:
         reported = record(other, PRIMARY if other == N1 else STANDBY, serving=other == N1)
+        reported = replace(reported, heard={me.name: 7})
         made.peers[other.name] = Peer(record=reported, heard_at=NOW - 0.1)
     return made
 

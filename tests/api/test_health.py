@@ -111,6 +111,10 @@ SITUATIONS: dict[str, tuple[Callable[[], Node], set[str]]] = {
         lambda: node(standby(postgres=replace(STANDBY, streaming=False))),
         IN_QUORUM - {"/readiness"},
     ),
+    "standby: the primary has heard only its previous agent": (
+        lambda: node(changed(standby(), sent_at={9000: 0.0})),
+        IN_QUORUM - {"/readiness"},
+    ),
     "standby never heard of the primary": (
         lambda: node(without_primary(standby())),
         IN_QUORUM - {"/readiness"},

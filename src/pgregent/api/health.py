@@ -5,6 +5,7 @@ from collections.abc import Mapping
 
 from pgregent.api.node import Node
 from pgregent.core.errors import Refused
+from pgregent.core.state import State
 
 PRIMARY = frozenset({"/", "/primary", "/master", "/read-write", "/leader"})
 STANDBY_LEADER = frozenset({"/standby-leader", "/standby_leader"})
@@ -36,7 +37,8 @@ def passes_check(node: Node, path: str, parameters: Mapping[str, str]) -> bool:
 
 
 def is_ready(node: Node, parameters: Mapping[str, str]) -> bool:
-    """True if this member accepts writes, or streams with acceptable lag. Raises Refused."""
+    """True if this member accepts writes, or streams with acceptable lag from a primary that could
+    switch over to it. Raises Refused."""
     limit = _parse_lag(parameters)
     mode = parameters.get("mode", "apply")
     if mode not in ("apply", "write"):
@@ -48,7 +50,14 @@ def is_ready(node: Node, parameters: Mapping[str, str]) -> bool:
     if node.is_standby_leader:
         return node.replication_state is not None
     streams = node.is_replica and node.replication_state == "streaming"
-    return streams and lag is not None and lag <= limit
+    return streams and lag is not None and lag <= limit and _is_heard_by_primary(node.state)
+
+
+def _is_heard_by_primary(state: State) -> bool:
+    """Whether the primary has confirmed one of this agent's recent heartbeats."""
+    peer = state.peers.get(state.register.primary.name) if state.register is not None else None
+    heard = peer.record.heard if peer is not None and peer.record is not None else {}
+    return state.is_primary or heard.get(state.me.name) in state.sent_at
 
 
 def _parse_lag(parameters: Mapping[str, str]) -> int | None:
