@@ -69,8 +69,7 @@ async def test_external_causes_are_not_blamed_on_the_data(members: Members) -> N
 
     config.data_dir.chmod(0o777)
     why, data_at_fault = await exit_of(server, members.deadline)
-    assert (data_at_fault, "has mode 0777" in why) == (False, True), why
-    config.data_dir.chmod(0o700)
+    assert (data_at_fault, config.data_dir.stat().st_mode & 0o777) == (False, 0o700), why
 
     if members.owner is not None:
         lost = config.data_dir / "global" / "pg_filenode.map"

@@ -15,6 +15,7 @@ from pgregent.adapters.postgres.preflight import check_configuration
 from pgregent.adapters.postgres.process import upgraded_bin_dir
 from pgregent.adapters.postgres.process.guard_client import is_guard_running
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.start_failure import correct_mode
 from pgregent.agent.dynamic_config import DynamicConfig
 from pgregent.agent.log import configure_log
 from pgregent.agent.open_dcs import keys, open_dcs
@@ -35,7 +36,7 @@ from pgregent.config.load import Loaded
 from pgregent.config.lockfile import hold_lock
 from pgregent.config.schema import AgentConfig
 from pgregent.core.cluster_view import is_foreign_register
-from pgregent.core.errors import Unavailable
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.migration.adoption import is_untouched
 from pgregent.core.state import State
 
@@ -49,8 +50,7 @@ def run_agent(loaded: Loaded, load_config: Callable[[], Loaded]) -> int:
     configure_log(config.log)
     for warning in loaded.warnings:
         log.warning("%s", warning)
-    if tablespace_warning := tablespaces.mount_point_problem(config.postgresql.data_dir):
-        log.warning("%s", tablespace_warning)
+    _check_mount_point(config.postgresql.data_dir)
     if watchdog_problem := watchdog_error(config):
         log.error("%s", watchdog_problem)
     _raise_file_limit()
@@ -59,6 +59,7 @@ def run_agent(loaded: Loaded, load_config: Callable[[], Loaded]) -> int:
     make_dir(state_dir)
     with ExitStack() as locks:
         locks.callback(hold_lock(state_dir / "agent.lock").release)
+        correct_mode(config.postgresql.data_dir)
         upgraded_bin_dir.forget_if_superseded(config.postgresql.bin_dir, config.postgresql.data_dir)
         folder = config.postgresql.config_dir
         if folder is not None and os.access(folder, os.W_OK | os.X_OK):
@@ -70,6 +71,17 @@ def run_agent(loaded: Loaded, load_config: Callable[[], Loaded]) -> int:
             log.error("agent exiting after an error: %s", error)
             return 1
     return 0
+
+
+def _check_mount_point(data_dir: Path) -> None:
+    """Warn if the data directory is a mount point. Raises Refused if the state directory next to it
+    would be deleted with its pod."""
+    if not (problem := tablespaces.mount_point_problem(data_dir)):
+        return
+    in_pod = "KUBERNETES_SERVICE_HOST" in os.environ
+    if in_pod and data_dir.parent.stat().st_dev == os.stat("/").st_dev:
+        raise Refused(f"{problem}; otherwise the member's state is lost with the pod")
+    log.warning("%s", problem)
 
 
 def _raise_file_limit() -> None:

@@ -30,8 +30,13 @@ def agent(config: str | None) -> None:
 
     SIGHUP reloads the configuration. SIGTERM stops PostgreSQL and the agent; a primary switches
     over first. SIGINT stops both without a switchover: use it to stop the entire cluster. SIGUSR1
-    stops only the agent; PostgreSQL keeps running until the next agent takes it over.
+    stops only the agent; PostgreSQL keeps running until the next agent takes it over. As
+    process 1 of a container, the command starts that next agent itself.
     """
+    if os.getpid() == 1:
+        from pgregent.agent.container_init import fork_agents
+
+        fork_agents()
     # Imports create no garbage, and collecting would take a sixth of the agent's startup time.
     gc.disable()
     from pgregent.agent import memory

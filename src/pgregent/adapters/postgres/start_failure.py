@@ -31,6 +31,7 @@ _EXTERNAL_CAUSE = re.compile(
     r"|Permission denied|not permitted|Too many open files"
 )
 """Matches causes that recloning would not fix. PostgreSQL names its data by relative paths."""
+_REJECTED_MODE = 0o027
 STALE_AFTER = 1.0
 """Seconds after which an empty lock file is stale, and not still being written."""
 
@@ -70,6 +71,7 @@ async def _repair(config: ServerConfig, log_tail: LogTail) -> bool:
     """Clean up after a power failure or a reboot. Return True if anything was repaired."""
     locks = [config.data_dir / "postmaster.pid", *map(Path, _SOCKET_LOCK.findall(log_tail.text))]
     repaired = any([await asyncio.to_thread(_remove_if_blank, lock) for lock in locks])
+    repaired = await asyncio.to_thread(correct_mode, config.data_dir) or repaired
     if config.major < dry_run.MEMORY_SIZE_SINCE:
         # Debian puts this directory below /run, and only its own start script creates it.
         with contextlib.suppress(OSError, KeyError, Refused, Unavailable):
@@ -81,6 +83,18 @@ async def _repair(config: ServerConfig, log_tail: LogTail) -> bool:
             log.warning("created missing %s %s", name, directory)
             return True
     return repaired
+
+
+def correct_mode(data_dir: Path) -> bool:
+    """Change a mode that PostgreSQL rejects. Kubernetes' fsGroup sets one for each new pod. Return
+    True if it was changed."""
+    with contextlib.suppress(OSError):
+        mode = data_dir.stat().st_mode & 0o777
+        if mode & _REJECTED_MODE and (data_dir / "PG_VERSION").exists():
+            data_dir.chmod(0o700)
+            log.warning("changed the mode of %s from %04o to 0700 for PostgreSQL", data_dir, mode)
+            return True
+    return False
 
 
 def _remove_if_blank(lock: Path) -> bool:
@@ -143,4 +157,4 @@ def _ownership_problem(config: ServerConfig) -> str:
         if (found := path.stat().st_uid) != uid:
             return f"{path} is owned by uid {found}, but PostgreSQL runs as {uid}; change the owner"
     mode = data.stat().st_mode & 0o777
-    return f"{data} has mode {mode:04o}; change it to 0700 or 0750" if mode & 0o027 else ""
+    return f"{data} has mode {mode:04o}; change it to 0700 or 0750" if mode & _REJECTED_MODE else ""
