@@ -120,7 +120,7 @@ def test_a_copied_file_has_the_address_of_another_member(tmp_path: Path) -> None
 @pytest.mark.needs("postgresql-15")
 def test_all_errors_are_reported_before_warnings(tmp_path: Path) -> None:
     """Includes errors that only PostgreSQL or an agent's startup checks find."""
-    file = variant(tmp_path, "   wal_level: replica", "   fsync: off\n       work_mem: much")
+    file = variant(tmp_path, "   wal_level: replica", "   fsync: off\n       timezone: much")
     text = file.read_text().replace("ttl: 30", "ttl: fast")
     text = text.replace("tags:", "consul: {host: a}\ntags:")
     text = text.replace("unix_socket_directories", "unix_sokket: 1\n   unix_socket_directories")
@@ -132,7 +132,7 @@ def test_all_errors_are_reported_before_warnings(tmp_path: Path) -> None:
     for place, words in (
         ("   ttl", 'bootstrap.dcs.ttl: found "fast"'),
         ("       fsync", "postgresql.parameters.fsync: found off"),
-        ("       work_mem", "postgresql.parameters: PostgreSQL would not start: invalid value"),
+        ("       timezone", "postgresql.parameters: PostgreSQL would not start: invalid value"),
         ("consul", "consul: not supported yet"),
     ):
         assert [one for one in messages if one.startswith(f"{lines[place]}: {words}")], (
@@ -155,3 +155,18 @@ def test_postgresql_is_started_without_parameters_that_it_does_not_know(tmp_path
     assert "would start with these settings" in done.stdout
     (warning,) = [line for line in done.stdout.splitlines() if "  warning: " in line]
     assert "stats_temp_directory: no effect: the installed PostgreSQL does not recognize" in warning
+
+
+@pytest.mark.needs("postgresql-15")
+def test_values_that_patroni_drops_are_dropped_with_a_warning(tmp_path: Path) -> None:
+    wrong = {"work_mem": "8mb", "jit": "maybe", "log_statement": "some", "no_such": "1"}
+    lines = "".join(f"{name}: {value}\n   " for name, value in wrong.items())
+    file = variant(tmp_path, "unix_socket_directories", f"{lines}unix_socket_directories")
+    file.write_text(file.read_text().replace("/var/lib/postgresql/data", str(tmp_path)))
+    done = check(file)
+    assert done.exit_code == 0, done.stderr
+    assert "would start with these settings" in done.stdout
+    for name in wrong:
+        what = "parameter" if name == "no_such" else "value"
+        why = f"no effect: the installed PostgreSQL does not recognize this {what}"
+        assert f"postgresql.parameters.{name}: {why}" in done.stdout

@@ -246,9 +246,9 @@ def test_all_errors_are_reported_at_once_with_their_lines(tmp_path: Path) -> Non
         ),
         (
             "postgresql:\n",
-            "postgresql:\n  parameters: {'work mem': 1}\n",
+            "postgresql:\n  parameters: {'work mem.a': 1}\n",
             6,
-            "postgresql.parameters.work mem",
+            "postgresql.parameters.work mem.a",
             "a parameter name",
         ),
     ],

@@ -37,6 +37,13 @@ def test_names_have_no_case() -> None:
     assert "once" in found[0].text
 
 
+@pytest.mark.parametrize("line", ["pg_stat_statements: {max: 1000}", "work mem: 8MB"])
+def test_what_patroni_drops_is_dropped_with_a_warning(line: str) -> None:
+    parameters, (warning,) = local(f"{line}, jit: off")
+    assert parameters == {"jit": "off"}
+    assert warning.startswith(f"postgresql.parameters.{line.partition(':')[0]}: ignored: ")
+
+
 def test_managed_parameters_are_dropped_with_a_warning_if_they_differ() -> None:
     parameters, warnings = local("hot_standby: on, wal_log_hints: off, port: 5433")
     assert parameters == {}

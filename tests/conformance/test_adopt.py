@@ -194,7 +194,7 @@ async def test_adopt_rejects_states_that_could_lose_commits(host: Host) -> None:
 async def test_adopt_rejects_unusable_configurations(host: Host) -> None:
     host.put(config={**CONFIG, "slots": {"x": {"type": "logical"}}})
     await host.assert_refused("adopt", "slots")
-    host.put(config={**CONFIG, "postgresql": {"parameters": {"work_mem": "much"}}})
+    host.put(config={**CONFIG, "postgresql": {"parameters": {"work_mem": "1kB"}}})
     await host.assert_refused("adopt", "work_mem")
     host.put(config=CONFIG)
     host.write(consul={"host": "x"})

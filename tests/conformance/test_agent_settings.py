@@ -235,7 +235,7 @@ async def test_a_patroni_file_creates_the_same_cluster_as_patroni(
     await conn.close()
     assert row == ("-1",)
     log = agent.log.read_text()
-    assert "stats_temp_directory: no effect: unknown to this PostgreSQL version" in log
+    assert "stats_temp_directory: no effect: the installed PostgreSQL does not" in log
     assert "bootstrap.users: no effect" in log and "s3cret" not in log
     _, config = await agent.get("/config")
     assert "pg_hba" not in config["postgresql"]

@@ -113,8 +113,8 @@ def _has_missed_upgrade(durable: Durable, stored: Register | None) -> bool:
 async def drop_unknown_parameters(config: ServerConfig) -> ServerConfig:
     """Return the configuration without parameters unknown to this PostgreSQL, as Patroni does."""
     unknown = await unknown_parameters(config)
-    for name in sorted(unknown):
-        log.warning("postgresql.parameters.%s: no effect: unknown to this PostgreSQL version", name)
+    for name, why in sorted(unknown.items()):
+        log.warning("postgresql.parameters.%s: no effect: %s", name, why)
     return without_parameters(config, unknown)
 
 

@@ -62,14 +62,16 @@ class ParsedConfig:
 
 def read(path: Path | None, environ: Mapping[str, str]) -> ParsedConfig:
     """Read a file or a directory of files; the environment overrides it. If `path` is None, read
-    the text in PGREGENT_CONFIGURATION or PATRONI_CONFIGURATION, and ignore other variables. Raises
-    Refused if nothing can be read."""
+    the text in PGREGENT_CONFIGURATION or PATRONI_CONFIGURATION, and ignore other variables; without
+    that text, read only the variables. Raises Refused if nothing can be read."""
     if path is not None:
         return _validate_document(str(path), read_document(path), environ)
     where, text = full_config_text(environ)
-    if not where:
+    if where:
+        return _validate_document(where, parse_yaml(text), {})
+    if not (environ.get("PGREGENT_SCOPE") or environ.get("PATRONI_SCOPE")):
         raise Refused(f"no configuration: name a file, or put its text into PGREGENT_{FULL_CONFIG}")
-    return _validate_document(where, parse_yaml(text), {})
+    return _validate_document("the environment", Document({}), environ)
 
 
 def _validate_document(where: str, document: Document, environ: Mapping[str, str]) -> ParsedConfig:

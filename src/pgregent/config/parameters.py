@@ -48,8 +48,8 @@ CLUSTER_WIDE = frozenset(
 
 
 def normalise(given: Any) -> Any:
-    """Return the parameters with lower-case names, without nulls and those in `MANAGED`;
-    wal_keep_segments is converted to wal_keep_size.
+    """Return the parameters with lower-case names, without nulls, those in `MANAGED` and those
+    that Patroni drops; wal_keep_segments is converted to wal_keep_size.
 
     A value that is not a mapping is returned unchanged, for pydantic to reject. Raises a
     `config_error` for an invalid key.
@@ -59,7 +59,7 @@ def normalise(given: Any) -> Any:
     parameters: dict[Any, Any] = {}
     for key, value in cast(Mapping[Any, Any], given).items():
         name = key.lower() if isinstance(key, str) else key
-        if value is None:
+        if value is None or _why_dropped(str(name), value):
             continue
         if name in MANAGED:
             _expect_plain(key, value)
@@ -76,6 +76,17 @@ def normalise(given: Any) -> Any:
         size = _segments_as_size(segments)
         parameters.setdefault("wal_keep_size", size)
     return parameters
+
+
+def _why_dropped(name: str, value: object) -> str | None:
+    """Return the warning for a key that cannot be a parameter. Patroni drops it, too."""
+    if isinstance(value, Mapping):
+        return (
+            "ignored: found a section, expected a value; write each parameter as `prefix.name: …`"
+        )
+    if "." not in name and not _NAME.fullmatch(name):
+        return "ignored: not a parameter name; correct or remove it"
+    return None
 
 
 Parameters = Annotated[Mapping[str, Annotated[str, PARAMETER]], BeforeValidator(normalise)]
@@ -127,7 +138,9 @@ def parameter_warnings(given: Mapping[Any, Any], *, local: bool) -> list[tuple[s
     found: list[tuple[str, str]] = []
     for key, value in given.items():
         name = str(key).lower()
-        text = _warning(name, parameter_text(value), names, local) if value is not None else None
+        if value is None:
+            continue
+        text = _why_dropped(name, value) or _warning(name, parameter_text(value), names, local)
         if text is not None:
             found.append((str(key), text))
     return found

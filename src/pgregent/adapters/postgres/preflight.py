@@ -13,6 +13,7 @@ from pathlib import Path
 from pgregent.adapters.dns import is_address
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.conf import dry_run, hba
+from pgregent.adapters.postgres.conf.unreadable_values import unreadable_values
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.server_config import CLUSTER_PARAMETERS, ServerConfig
 from pgregent.adapters.postgres.wal.control_file import controldata, tool_environment
@@ -108,8 +109,10 @@ async def check_configuration(config: ServerConfig, before: ServerConfig | None 
     if before is not None and _startup_inputs(config) == _startup_inputs(before):
         return
     unknown = await unknown_parameters(config)
-    ignored = unknown if before is None else unknown & before.parameters.keys()
-    config = without_parameters(config, ignored)
+    if before is not None:
+        # A change may keep what was ignored before, but must not add to it.
+        unknown = unknown.keys() & (await unknown_parameters(before) if unknown else ())
+    config = without_parameters(config, unknown)
     check_replication(config)
     await check_values(config)
     await check_files(config)
@@ -161,9 +164,19 @@ def _collect_refusal(found: list[str]) -> Generator[None]:
         found += str(refused).splitlines()
 
 
-async def unknown_parameters(config: ServerConfig) -> frozenset[str]:
-    """Return the parameters unknown to the installed PostgreSQL. Patroni ignores them, too."""
-    return (await _parse(config, conf_format.settings(config.parameters).encode())).unknown
+async def unknown_parameters(config: ServerConfig) -> Mapping[str, str]:
+    """Return the parameters whose name or value the installed PostgreSQL does not recognize, each
+    with a warning. Patroni ignores them, too."""
+    errors = (await _parse(config, conf_format.settings(config.parameters).encode())).errors
+    names = _UNKNOWN.findall(errors)
+    if names:  # The parser reads the values only if it knows all names.
+        known = without_parameters(config, names).parameters
+        errors = (await _parse(config, conf_format.settings(known).encode())).errors
+    values = await unreadable_values(config.bin_dir, errors)
+    why = "the installed PostgreSQL does not recognize this"
+    return dict.fromkeys(names, f"{why} parameter") | dict.fromkeys(
+        values, f"{why} value; correct it"
+    )
 
 
 def without_parameters(config: ServerConfig, unknown: Collection[str]) -> ServerConfig:
@@ -304,8 +317,8 @@ class _ParseResult:
     text: str = ""
     data_directory: str = ""
     """The data directory that the configuration names; empty if it names none."""
-    unknown: frozenset[str] = frozenset()
-    """The parameters that this PostgreSQL does not know."""
+    errors: str = ""
+    """All of the parser's messages."""
 
 
 async def _parse(config: ServerConfig, content: bytes) -> _ParseResult:
@@ -341,7 +354,7 @@ async def _run_parser(config: ServerConfig, content: bytes) -> _ParseResult:
             code=process.returncode or 0,
             text=_one_line(shown),
             data_directory="" if place == os.path.realpath(folder) else place,
-            unknown=frozenset(_UNKNOWN.findall(shown)),
+            errors=shown,
         )
 
 

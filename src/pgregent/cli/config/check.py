@@ -3,7 +3,7 @@
 import asyncio
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, cast
@@ -38,24 +38,24 @@ class CheckResult:
     parsed: ParsedConfig
     errors: tuple[Finding, ...]
     warnings: tuple[Finding, ...]
-    unknown_parameters: frozenset[str]
-    """The parameters that the installed PostgreSQL does not recognize."""
+    unknown_parameters: Collection[str]
+    """The parameters whose name or value the installed PostgreSQL does not recognize."""
     test_start: str  # Whether PostgreSQL was test-started with the settings, or why not.
 
 
-def check_file(file: str, environ: Mapping[str, str]) -> CheckResult:
-    """Check the file as an agent does at startup, and continue after errors. Raises Refused if the
-    file cannot be read."""
-    parsed = read(Path(file), environ)
+def check_file(file: str | None, environ: Mapping[str, str]) -> CheckResult:
+    """Check the file as an agent does at startup, and continue after errors. None stands for the
+    environment. Raises Refused if the file cannot be read."""
+    parsed = read(None if file is None else Path(file), environ)
     errors, warnings = list(parsed.document.errors), list(parsed.warnings)
-    config, test_start, unknown = parsed.valid_part, "", frozenset[str]()
+    config, test_start, unknown = parsed.valid_part, "", dict[str, str]()
     if config is not None:
         try:
             server, on_its_host, test_start = _server_to_test(config)
             messages = asyncio.run(preflight.collect_errors(server, on_member_host=on_its_host))
             unknown = asyncio.run(preflight.unknown_parameters(server))
             warnings += (
-                _unknown_parameter_warning(parsed.document, name) for name in sorted(unknown)
+                _unknown_parameter_warning(parsed.document, *one) for one in sorted(unknown.items())
             )
             warnings[:0] = _hba_warnings(parsed.document, server)
             if on_its_host and (lacking := watchdog_error(config)):
@@ -93,10 +93,9 @@ def _hba_warnings(document: Document, server: ServerConfig) -> Iterator[Finding]
         yield _locate(document, str(refused), 0)
 
 
-def _unknown_parameter_warning(document: Document, name: str) -> Finding:
-    text = f"{NO_EFFECT}: the installed PostgreSQL does not recognize this parameter"
+def _unknown_parameter_warning(document: Document, name: str, why: str) -> Finding:
     keys = next(_parameter_keys(document, name), ("postgresql", "parameters"))
-    return document.finding(keys, text)
+    return document.finding(keys, f"{NO_EFFECT}: {why}")
 
 
 def _locate(document: Document, text: str, initdb_lines: int) -> Finding:
