@@ -1,15 +1,16 @@
 """Sends signed requests to agents, and follows the operations that they start."""
 
-import asyncio
 import json
 import time
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, cast
+from typing import Any
 
 import click
 
-from pgregent.api.client import Statuses, request
+from pgregent.api.client import Statuses
 from pgregent.api.signing import HEADER, sign
+from pgregent.cli.patroni_routes import call_patroni_route
+from pgregent.cli.rest import send
 from pgregent.cli.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
 
@@ -28,42 +29,23 @@ def call_agent(
     target: Target, name: str, path: str, payload: Mapping[str, object], limit: float = TIMEOUT_S
 ) -> dict[str, Any]:
     """POST `payload` to `path` on the agent of member `name`, and return its answer within `limit`
-    seconds. Raises Refused with the agent's reason, and Unavailable."""
-    if name not in target.agents:
-        raise Unavailable(
-            f"agent {name}", "neither the DCS nor another agent knows its address; start it"
-        )
+    seconds. Without the cluster's secret, use Patroni's route if there is one. Raises Refused with
+    the agent's reason, and Unavailable."""
+    if not target.has_secret:
+        answer = call_patroni_route(target, name, path, payload)
+        if answer is not None:
+            return answer
     body = json.dumps(payload).encode()
     header = f"{HEADER}: {sign(target.key(), path, body)}\r\n"
-    host, port = target.agents[name]
-
-    async def post() -> tuple[int, bytes]:
-        async with asyncio.timeout(limit):
-            return await request(
-                host, port, "POST", path, body=body, headers=header, tls=target.tls
-            )
-
-    try:
-        code, answer = asyncio.run(post())
-    except (OSError, TimeoutError, ValueError, asyncio.IncompleteReadError) as error:
-        raise Unavailable(f"agent {name}", f"no answer from {host}:{port}: {error!r}") from None
-    found = _parse_object(answer)
-    if code in (200, 202):
-        return found
-    reason = found.get("error") or f"HTTP status {code}: {answer[:200].decode(errors='replace')}"
-    if code == 503:
-        raise Unavailable(f"agent {name}", reason)
-    if code == 401:
-        reason += ": check that the file belongs to this cluster and has its current password"
-    raise Refused(f"{name}: {reason}")
-
-
-def _parse_object(answer: bytes) -> dict[str, Any]:
-    try:
-        found: Any = json.loads(answer)
-    except ValueError:
-        found = None
-    return cast(dict[str, Any], found) if isinstance(found, dict) else {}
+    reply = send(target, name, "POST", path, body=body, headers=header, limit=limit)
+    if reply.code == 401 and not target.has_secret:
+        raise Refused(
+            f"{target.origin}: this request must be signed; add the members' `pgregent.key`, or if "
+            "they have none, their `postgresql.authentication.replication.password`"
+        )
+    return reply.expect_success(
+        "check that the file belongs to this cluster and has its current password"
+    ).document
 
 
 def select_members(

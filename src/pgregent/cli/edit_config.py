@@ -13,6 +13,7 @@ import click
 from pgregent.api.signing import EDIT_CONFIG, SHOW_CONFIG
 from pgregent.cli.agent_requests import TIMEOUT_S, call_agent
 from pgregent.cli.options import as_yaml, confirm, force_option
+from pgregent.cli.rest import call_rest
 from pgregent.cli.target import Target, cluster_argument, poll_agents_or_fail, target_options
 from pgregent.core.errors import Refused
 
@@ -129,9 +130,24 @@ def _open_editor(config: Mapping[str, Any]) -> dict[str, Any]:
 def store_config(
     target: Target, stored: StoredConfig, config: Mapping[str, Any], limit: float = TIMEOUT_S
 ) -> None:
-    """Replace the configuration, unless it has changed since `stored` was read."""
+    """Replace the configuration, unless it has changed since `stored` was read. Patroni's route has
+    no such condition, so it gets only the keys that differ."""
+    if not target.has_secret:
+        call_rest(target, stored.agent, "PATCH", "/config", _patch(stored.config, config))
+        return
     request = {"config": config, "version": stored.version}
     call_agent(target, stored.agent, EDIT_CONFIG, request, limit)
+
+
+def _patch(before: Mapping[str, Any], after: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the JSON Merge Patch that turns `before` into `after`."""
+    patch: dict[str, Any] = dict.fromkeys(before.keys() - after.keys())
+    for key, new in after.items():
+        old = before.get(key)
+        if new != old:
+            sections: tuple[Any, Any] = old, new
+            patch[key] = _patch(*sections) if all(isinstance(s, dict) for s in sections) else new
+    return patch
 
 
 def with_settings(config: Mapping[str, Any], pairs: Iterable[str]) -> dict[str, Any]:

@@ -3,7 +3,9 @@
 import errno
 import importlib
 import os
+import re
 import sys
+from collections.abc import Mapping
 from typing import Any
 
 import click
@@ -32,6 +34,7 @@ COMMANDS = {
     "restart": "restart",
     "upgrade": "upgrade.command",
     "reinit": "reinit",
+    "flush": "flush",
     "remove": "remove",
     "pause": "pause:pause",
     "resume": "pause:resume",
@@ -48,6 +51,7 @@ COMMANDS = {
     "gate": "gate",
 }
 """Each command's module and function. The function defaults to `command`."""
+_SELECTS = re.compile(r"-[cd]|--(config|dir)(=|$)")
 _EXIT_BAD_INPUT = 2
 _EXIT_UNAVAILABLE = 1
 
@@ -55,30 +59,36 @@ _EXIT_UNAVAILABLE = 1
 class Commands(click.Group):
     """Loads subcommands by name, and turns expected errors into a message and an exit code."""
 
+    modules: Mapping[str, str] = COMMANDS
+
     def list_commands(self, ctx: click.Context) -> list[str]:
-        return list(COMMANDS)
+        return list(self.modules)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        if cmd_name not in COMMANDS:
+        if cmd_name not in self.modules:
             return None
-        name, _, function = COMMANDS[cmd_name].partition(":")
+        name, _, function = self.modules[cmd_name].partition(":")
         module = importlib.import_module(f"pgregent.cli.{name}")
         command: click.Command = getattr(module, function or "command")
         return command
 
     def resolve_command(self, ctx: click.Context, args: list[str]) -> Any:
         name = args[0]
-        if name not in COMMANDS and not name.startswith("-"):
-            raise Refused(f"unknown command {name!r}{did_you_mean(name, COMMANDS)}")
-        return super().resolve_command(ctx, args)
+        if name not in self.modules and not name.startswith("-"):
+            raise Refused(f"unknown command {name!r}{did_you_mean(name, self.modules)}")
+        # The command gets the leading options, so that one without them rejects them.
+        leading = [f"--{key}={ctx.params[key]}" for key in ("config", "dir") if ctx.params.get(key)]
+        if leading and any(_SELECTS.match(word) for word in args):
+            raise Refused("-c or -d is given both before and after the command; use only one")
+        return super().resolve_command(ctx, [*args, *leading])
 
     def invoke(self, ctx: click.Context) -> Any:
         try:
             return super().invoke(ctx)
         except Refused as refused:
-            _fail(str(refused), _EXIT_BAD_INPUT)
+            self.fail(str(refused), _EXIT_BAD_INPUT)
         except Unavailable as unavailable:
-            _fail(str(unavailable), _EXIT_UNAVAILABLE)
+            self.fail(str(unavailable), _EXIT_UNAVAILABLE)
         except BrokenPipeError:
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
             sys.exit(_EXIT_UNAVAILABLE)
@@ -86,19 +96,21 @@ class Commands(click.Group):
             if error.errno not in (errno.EACCES, errno.EPERM, errno.ENOSPC, errno.EROFS):
                 raise
             where = f": {error.filename}" if error.filename else ""
-            _fail(f"{error.strerror}{where}", _EXIT_BAD_INPUT)
+            self.fail(f"{error.strerror}{where}", _EXIT_BAD_INPUT)
 
-
-def _fail(text: str, code: int) -> None:
-    click.echo(f"pgregent: error: {text}", err=True)
-    sys.exit(code)
+    def fail(self, text: str, code: int) -> None:
+        """Report an error, and exit."""
+        click.echo(f"pgregent: error: {text}", err=True)
+        sys.exit(code)
 
 
 @click.group(
     cls=Commands, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100}
 )
 @click.version_option(__version__, prog_name="pgregent")
-def main() -> None:
+@click.option("-c", "--config", metavar="FILE.yml", help="The same as -c after the command.")
+@click.option("-d", "--dir", metavar="DIR", help="The same as -d after the command.")
+def main(**_leading: str | None) -> None:
     """High availability for PostgreSQL: if the primary fails, pgregent promotes a standby.
 
     `pgregent up` creates and runs a cluster on this machine. `pgregent agent` runs one member of

@@ -40,5 +40,6 @@ def _reload(target: Target, name: str) -> bool:
     except Refused as refused:
         click.echo(f"failed: {refused}", err=True)
         return False
-    click.echo("\n".join((f"{name}: configuration reloaded", *(f"  {r}" for r in warnings))))
+    done = "configuration reloaded" if target.has_secret else "reload requested; see its log"
+    click.echo("\n".join((f"{name}: {done}", *(f"  {r}" for r in warnings))))
     return True

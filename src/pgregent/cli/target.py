@@ -1,11 +1,12 @@
-"""Finds the cluster that a command acts on, from a directory of `up` or an agent's file."""
+"""Finds the cluster that a command acts on, from a directory of `up` or a configuration file."""
 
 import asyncio
+import base64
 import functools
 import os
 import ssl
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -20,8 +21,18 @@ if TYPE_CHECKING:
     from pgregent.config.schema import AgentConfig
 
 CONFIG_VARIABLE = "PGREGENT_CONFIG_FILE"
+PATRONICTL_VARIABLE = "PATRONICTL_CONFIG_FILE"
 Agents = Mapping[str, tuple[str, int]]
 """Each member's REST address by its name."""
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """The options before patronictl's command. Without `path`, only the environment is read."""
+
+    path: Path | None
+    dcs_url: str | None = None
+    insecure: bool = False
 
 
 def target_options(command: Callable[..., Any]) -> Callable[..., Any]:
@@ -29,15 +40,19 @@ def target_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
     @functools.wraps(command)
     def with_target(directory: str | None, config_file: str | None, **others: Any) -> Any:
-        return command(find_target(directory, config_file), **others)
+        named: str | None = others.get("cluster") or next(iter(others.get("names", ())), None)
+        source = click.get_current_context().find_object(Source)
+        if source is None or directory or config_file:
+            return command(find_target(directory, config_file, named), **others)
+        return command(target_from(source, named), **others)
 
     config = click.option(
         "-c",
         "--config",
         "config_file",
         metavar="FILE.yml",
-        help="Configuration file of any agent of the cluster; works from any machine that reaches "
-        f"the cluster [default: ${CONFIG_VARIABLE}].",
+        help="Configuration file of any agent, or one with only the DCS; works from any machine "
+        f"that reaches the cluster [default: ${CONFIG_VARIABLE}].",
     )
     return dir_option(config(with_target))
 
@@ -61,7 +76,7 @@ class Target:
     """How commands reach a cluster. `directory` is None if `up` did not create the cluster."""
 
     scope: str
-    origin: Path
+    origin: Path | str
     """The directory or file that names the cluster."""
     agents: Agents
     secret: Callable[[], str]
@@ -69,6 +84,10 @@ class Target:
     directory: ClusterDir | None = None
     tls: ssl.SSLContext | None = None
     """The context for connections to the agents; None if they do not use TLS."""
+    has_secret: bool = True
+    """False for a file without the secret. Commands then use Patroni's routes."""
+    login: str = field(default="", repr=False)
+    """The header line with the credentials for Patroni's routes; empty without any."""
 
     @property
     def no_answer_message(self) -> str:
@@ -86,55 +105,113 @@ class Target:
         return derive_key(self.secret(), self.scope)
 
 
-def find_target(directory: str | None, config_file: str | None) -> Target:
-    """Return the cluster that -d, -c or the environment selects. Raises Refused."""
+def find_target(directory: str | None, config_file: str | None, named: str | None = None) -> Target:
+    """Return the cluster that -d, -c or the environment selects. `named` is the command's first
+    argument, which names the cluster if the file does not. Raises Refused."""
     if directory and config_file:
         raise Refused(f"-d {directory} and -c {config_file} both select a cluster; use only one")
-    chosen = config_file or (None if directory else os.environ.get(CONFIG_VARIABLE))
+    chosen = config_file or (None if directory else _file_from_environment())
     if chosen:
-        return _target_from_file(Path(chosen).absolute())
+        path = Path(chosen).absolute()
+        return target_from(Source(path), None if _has_scope(path) else named)
     cluster = open_cluster(resolve_dir(None, directory))
     return Target(cluster.scope, cluster.path, cluster.agents, cluster.cluster_secret, cluster)
 
 
-def _target_from_file(path: Path) -> Target:
-    from pgregent.api.tls import client_context
-    from pgregent.config.load import load
+def _file_from_environment() -> str | None:
+    """Patroni's variable must not redirect a command that is meant for a cluster of `up`."""
+    is_for_up = os.environ.get("PGREGENT_DIR") or resolve_dir(None, None).exists()
+    return os.environ.get(CONFIG_VARIABLE) or (
+        None if is_for_up else os.environ.get(PATRONICTL_VARIABLE)
+    )
 
-    config = load(path, os.environ).config
-    own = config.restapi.address
+
+def _has_scope(path: Path) -> bool:
+    from pgregent.config.environment import apply_environment
+    from pgregent.config.files import read_document
+
+    document = read_document(path)
+    apply_environment(document, os.environ)
+    return document.at(("scope",)) is not None
+
+
+def target_from(source: Source, cluster: str | None) -> Target:
+    """Return the cluster of this name, or else the one that the source names. Raises Refused."""
+    from pgregent.config.client import load_client
+    from pgregent.core.codec import api_address
+
+    client = load_client(source.path, os.environ, cluster, source.dcs_url)
+    config = client.config
     agents: dict[str, tuple[str, int]] = {
         name: (address.host, address.port) for name, address in config.pgregent.peers.items()
     }
-    agents.update(asyncio.run(_read_agents_from_dcs(config)))
-    agents[config.name] = (own.host, own.port)
-    tls = client_context(config.restapi, config.ctl)
+    try:
+        urls = asyncio.run(_read_urls_from_dcs(config))
+    except Unavailable:
+        if not (agents or client.is_member):
+            raise
+        urls = {}
+    agents |= {name: address for name, url in urls.items() if (address := api_address(url))}
+    if client.is_member:
+        agents[config.name] = (config.restapi.address.host, config.restapi.address.port)
+    uses_tls = config.restapi.certfile is not None
+    if urls and not client.is_member:
+        uses_tls = any(url.startswith("https:") for url in urls.values())
+    tls = _tls_context(config, source.insecure) if uses_tls else None
     # An unreachable or wiped DCS lists no members, but the agents that answer know the others.
     agents = {**asyncio.run(_discover_agents(agents, tls)), **agents}
-    return Target(config.scope, path, agents, lambda: config.secret, tls=tls)
+    return Target(
+        config.scope,
+        source.path or "the environment",
+        agents,
+        lambda: config.secret,
+        tls=tls,
+        has_secret=client.is_member or bool(config.secret),
+        login=_login_header(config),
+    )
 
 
-async def _read_agents_from_dcs(config: "AgentConfig") -> Agents:
-    """Return the agents that have a key in the DCS, or none if the DCS does not answer."""
+def _tls_context(config: "AgentConfig", insecure: bool) -> ssl.SSLContext | None:
+    from pgregent.api.tls import client_context
+
+    ctl = config.ctl.model_copy(update={"insecure": insecure or config.ctl.insecure})
+    certfile = config.restapi.certfile or ctl.certfile
+    if certfile is not None:
+        return client_context(config.restapi.model_copy(update={"certfile": certfile}), ctl)
+    cafile = None if ctl.insecure else ctl.cacert or config.restapi.cafile
+    try:
+        context = ssl.create_default_context(cafile=cafile)
+    except OSError as error:
+        raise Refused(
+            f"ctl.cacert: could not load {cafile}: {error.strerror}; expected PEM certificates"
+        ) from None
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # As between agents.
+    if ctl.insecure:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
+
+
+def _login_header(config: "AgentConfig") -> str:
+    login = config.ctl.authentication or config.restapi.authentication
+    if login is None:
+        return ""
+    pair = f"{login.username}:{login.password.get_secret_value()}"
+    return f"Authorization: Basic {base64.b64encode(pair.encode()).decode()}\r\n"
+
+
+async def _read_urls_from_dcs(config: "AgentConfig") -> dict[str, str]:
+    """Return the REST URL of each member that has a key in the DCS. Raises Unavailable."""
     from pgregent.agent.open_dcs import keys, open_dcs
-    from pgregent.core.codec import api_address, decode
+    from pgregent.core.codec import decode
     from pgregent.core.types import Record
 
     dcs = await open_dcs(config, f"cli-{os.getpid()}")
     try:
-        values = await dcs.read(keys(config).prefix)
-    except Unavailable:
-        return {}
+        values = await dcs.read(keys(config).members)
     finally:
         await dcs.close()
-    found: dict[str, tuple[str, int]] = {}
-    for key, value in values.items():
-        if key != keys(config).register:
-            record = decode(Record, value.value, f"the DCS key {key}")
-            address = api_address(record.api_url)
-            if address is not None:
-                found[record.incarnation.name] = address
-    return found
+    records = (decode(Record, value.value, f"the DCS key {key}") for key, value in values.items())
+    return {record.incarnation.name: record.api_url for record in records}
 
 
 async def _discover_agents(agents: Agents, tls: ssl.SSLContext | None) -> Agents:
@@ -154,6 +231,9 @@ def poll_agents(target: Target) -> Statuses:
 
 def poll_agents_or_fail(target: Target) -> Statuses:
     """Like `poll_agents`, but raises Unavailable if no agent answers."""
+    if not target.agents:
+        why = f"{target.scope} has no members in the DCS; check the name and `namespace`"
+        raise Unavailable("agents", why)
     statuses = poll_agents(target)
     if statuses.best is None:
         names = ", ".join(f"{n} at {host}:{port}" for n, (host, port) in target.agents.items())

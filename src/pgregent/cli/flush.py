@@ -1,0 +1,55 @@
+"""`pgregent flush`: cancel scheduled restarts, or the scheduled switchover."""
+
+import click
+
+from pgregent.api.client import Statuses
+from pgregent.cli.agent_requests import role_option, select_members
+from pgregent.cli.options import confirm, force_option
+from pgregent.cli.rest import send
+from pgregent.cli.target import Target, poll_agents_or_fail, target_options
+from pgregent.core.errors import Refused, Unavailable
+
+
+@click.command("flush")
+@target_options
+@click.argument("names", nargs=-1, metavar="[CLUSTER] [MEMBER]...")
+@click.argument("action", type=click.Choice(("restart", "switchover")))
+@role_option("Only members with this role.", default="any")
+@force_option
+def command(target: Target, names: tuple[str, ...], action: str, role: str, force: bool) -> None:
+    """Cancel scheduled restarts, or the scheduled switchover.
+
+    Without MEMBER, the restarts of all members are canceled. Exit code 1 if an agent does not
+    answer or rejects the request. The request is not signed: it uses `restapi.authentication`.
+    """
+    statuses = poll_agents_or_fail(target)
+    members = select_members(target, statuses, names, role)
+    if action == "switchover":
+        _flush_switchover(target, statuses)
+        return
+    confirm(f"Are you sure you want to flush members {', '.join(members)}?", force)
+    failed = [name for name in members if not _flush_restart(target, name)]
+    if failed:
+        raise SystemExit(1)
+
+
+def _flush_switchover(target: Target, statuses: Statuses) -> None:
+    reply = send(target, str(statuses.best_name), "DELETE", "/switchover")
+    if reply.code == 404:
+        click.echo("No pending scheduled switchover")
+    else:
+        click.echo(f"Success: {reply.expect_success().text}")
+
+
+def _flush_restart(target: Target, name: str) -> bool:
+    try:
+        reply = send(target, name, "DELETE", "/restart")
+        if reply.code == 404:
+            click.echo(f"No scheduled restart for member {name}")
+            return True
+        reply.expect_success()
+    except (Refused, Unavailable) as error:
+        click.echo(f"Failed: flush scheduled restart for member {name}: {error}", err=True)
+        return False
+    click.echo(f"Success: flush scheduled restart for member {name}")
+    return True

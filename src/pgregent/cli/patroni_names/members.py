@@ -1,0 +1,115 @@
+"""`patronictl list`: exactly Patroni's columns and roles, because scripts search this output."""
+
+import time
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import click
+import yaml
+
+from pgregent.api.client import Statuses
+from pgregent.cli.options import FORMATS, format_option, watch_options
+from pgregent.cli.patroni_names.output import print_documents, print_separated, print_table
+from pgregent.cli.rest import call_rest
+from pgregent.cli.target import Source, Target, poll_agents, target_from
+
+_COLUMNS = (
+    *("Cluster", "Member", "Host", "Role", "State", "TL"),
+    *("Receive LSN", "Receive Lag", "Replay LSN", "Replay Lag"),
+)
+_OPTIONAL_COLUMNS = ("Pending restart", "Pending restart reason", "Scheduled restart", "Tags")
+_RIGHT = ("TL", "Receive LSN", "Replay LSN", "Lag")
+_PORT = 5432
+
+
+@click.command("list")
+@click.argument("clusters", nargs=-1, metavar="[CLUSTER]...")
+@click.option("-e", "--extended", is_flag=True, help="Also show columns that are empty.")
+@click.option("-t", "--timestamp", is_flag=True, help="Print the time first.")
+@format_option(*FORMATS)
+@watch_options
+@click.pass_obj
+def command(
+    source: Source,
+    clusters: tuple[str, ...],
+    *,
+    extended: bool,
+    timestamp: bool,
+    form: str,
+    every: float | None,
+) -> None:
+    """List the members. Exit code 1 if the DCS has members, but no agent answers."""
+    while True:
+        if timestamp:
+            click.echo(time.strftime("%Y-%m-%d %H:%M:%S"))
+        failed = False
+        for cluster in clusters or (None,):
+            target = target_from(source, cluster)
+            statuses = poll_agents(target)
+            print_members(target, statuses, form, extended)
+            if target.agents and statuses.best is None:
+                click.echo(f"{target.scope}: {target.no_answer_message}", err=True)
+                failed = True
+        if every is None:
+            raise SystemExit(int(failed))
+        time.sleep(every)
+        click.clear()
+
+
+def print_members(target: Target, statuses: Statuses, form: str, extended: bool = False) -> None:
+    """Print the members as the best informed agent sees them; none if no agent answers."""
+    agent = statuses.best_name
+    cluster = call_rest(target, agent, "GET", "/cluster").document if agent else {}
+    members: Sequence[Mapping[str, Any]] = cluster.get("members", ())
+    hosts = {member["host"] for member in members}
+    with_port = len(hosts) < len(members) or any(member["port"] != _PORT for member in members)
+    rows = [_row(target.scope, member, with_port) for member in members]
+    columns = [*_COLUMNS, *(c for c in _OPTIONAL_COLUMNS if extended or any(r[c] for r in rows))]
+    if form not in ("pretty", "tsv"):
+        print_documents(form, [{c: row[c] for c in columns if row[c] != ""} for row in rows])
+        return
+    for row in rows:
+        tags = row["Tags"]
+        row["Tags"] = tags and yaml.safe_dump(tags, default_flow_style=True, width=1000).strip()
+    if form == "tsv":
+        print_separated(columns, [[row[c] for c in columns] for row in rows])
+        return
+    register: Mapping[str, Any] = (statuses.best or {}).get("register") or {}
+    state = register.get("system_id") or ("uninitialized" if agent or not target.agents else "?")
+    headers = ["Lag" if column.endswith(" Lag") else column for column in columns[1:]]
+    cells = [[row[c] for c in columns[1:]] for row in rows]
+    print_table(headers, cells, f" Cluster: {target.scope} ({state}) ", _RIGHT)
+    if cluster.get("pause"):
+        click.echo(" Maintenance mode: on")
+    if switchover := cluster.get("scheduled_switchover"):
+        click.echo(f" Switchover scheduled at: {switchover.pop('at')}")
+        for key, name in switchover.items():
+            click.echo(f"{key:>24}: {name}")
+
+
+def _row(scope: str, member: Mapping[str, Any], with_port: bool) -> dict[str, Any]:
+    reasons = member.get("pending_restart_reason", {}).items()
+    restart = member.get("scheduled_restart", {})
+    below = f" if version < {restart['postgres_version']}" if "postgres_version" in restart else ""
+    return {
+        "Cluster": scope,
+        "Member": member["name"],
+        "Host": f"{member['host']}:{member['port']}" if with_port else member["host"],
+        "Role": member["role"].replace("_", " ").title(),
+        "State": member["state"],
+        "TL": member.get("timeline", ""),
+        "Receive LSN": member.get("receive_lsn", ""),
+        "Receive Lag": _megabytes(member.get("receive_lag")),
+        "Replay LSN": member.get("replay_lsn", ""),
+        "Replay Lag": _megabytes(member.get("replay_lag")),
+        "Pending restart": "*" if member.get("pending_restart") else "",
+        "Pending restart reason": "\n".join(
+            f"{name}: {values['old_value']}->{values['new_value']}" for name, values in reasons
+        ),
+        "Scheduled restart": restart.get("schedule", "") + below,
+        "Tags": member.get("tags", ""),
+    }
+
+
+def _megabytes(lag: object) -> int | str:
+    return round(lag / 1024 / 1024) if isinstance(lag, int) else ""

@@ -1,0 +1,136 @@
+"""The command `patroni`, for playbooks and images that were written for Patroni."""
+
+import os
+import socket
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, cast
+
+import click
+
+from pgregent.cli.main import main as pgregent
+from pgregent.core.errors import Refused
+
+if TYPE_CHECKING:
+    from pgregent.config.schema import AgentConfig
+
+_CONNECT_S = 2.0
+_LOOPBACK = {"*": "localhost", "0.0.0.0": "127.0.0.1", "::": "::1"}
+
+
+@click.command(context_settings={"help_option_names": ["-h", "--help"]})
+@click.argument("configfile", required=False)
+@click.option("--version", is_flag=True, help="Show the Patroni version that pgregent emulates.")
+@click.option("--validate-config", is_flag=True, help="Check the file; exit code 1 for errors.")
+@click.option(
+    "-i", "--ignore-listen-port", is_flag=True, help="With --validate-config: allow ports in use."
+)
+@click.option(
+    "-p",
+    "--print",
+    "show",
+    is_flag=True,
+    help="With --validate-config: print the configuration, with its secrets hidden.",
+)
+def command(
+    configfile: str | None,
+    *,
+    version: bool,
+    validate_config: bool,
+    ignore_listen_port: bool,
+    show: bool,
+) -> None:
+    """Run pgregent's agent under Patroni's name, exactly as `pgregent agent` does.
+
+    CONFIGFILE is a YAML file or a directory. Without it, the configuration is the text in
+    PATRONI_CONFIGURATION, or else consists of the variables PATRONI_….
+    """
+    if version:
+        from pgregent.cli.patroni_names.version import print_version
+
+        print_version("patroni")
+    elif validate_config:
+        try:
+            _validate(configfile or None, ignore_listen_port, show)
+        except Refused as refused:
+            click.echo(refused, err=True)
+            raise SystemExit(1) from None
+    elif ignore_listen_port or show:
+        raise click.UsageError("--ignore-listen-port and --print need --validate-config")
+    else:
+        pgregent(["agent", "--", configfile or ""], prog_name="pgregent")
+
+
+def _validate(file: str | None, ignore_listen_port: bool, show: bool) -> None:
+    from pgregent.cli.config.check import check_file
+    from pgregent.cli.options import as_yaml
+    from pgregent.config.load import format_errors
+
+    result = check_file(file, os.environ)
+    where, config = result.parsed.where, result.parsed.config
+    for warning in result.warnings:
+        click.echo(f"warning: {warning.format(where)}", err=True)
+    errors = list(result.errors)
+    if config is not None and not ignore_listen_port:
+        locate = result.parsed.document.finding
+        errors += (locate((section, "listen"), why) for section, why in _ports_in_use(config))
+    if errors or config is None:
+        raise Refused(format_errors(where, errors))
+    if show:
+        click.echo(as_yaml(_without_secrets(_as_given(file))), nl=False)
+
+
+def _ports_in_use(config: "AgentConfig") -> Iterator[tuple[str, str]]:
+    """Yield each section whose `listen` address accepts connections, with a message."""
+    listening = {"restapi": config.restapi.listen, "postgresql": config.postgresql.listen}
+    for section, listen in listening.items():
+        hosts = (_LOOPBACK.get(host, host) for host in listen.host.split(","))
+        if any(_accepts(host, listen.port) for host in hosts):
+            yield section, f"Port {listen.port} is already in use; if by this member, add -i"
+
+
+def _accepts(host: str, port: int) -> bool:
+    try:
+        socket.create_connection((host, port), _CONNECT_S).close()
+    except OSError:
+        return False
+    return True
+
+
+def _as_given(file: str | None) -> object:
+    """Return the file's keys with those of the environment, before any is moved or dropped."""
+    from pgregent.config.environment import apply_environment, full_config_text
+    from pgregent.config.files import read_document
+    from pgregent.config.yaml_document import Document, parse_yaml
+
+    if file is None and (text := full_config_text(os.environ)[1]):
+        return parse_yaml(text).value
+    document = Document({}) if file is None else read_document(Path(file))
+    apply_environment(document, os.environ)
+    return document.value
+
+
+def _without_secrets(value: object, name: str = "") -> object:
+    from pgregent.config.redact import HIDDEN, is_secret_name, mask_secrets
+
+    is_secret = name in ("auth", "auth_data", "key") or (is_secret_name(name) and name != "pgpass")
+    match value:
+        case _ if is_secret and value is not None:
+            return HIDDEN
+        case dict():
+            items = cast(Mapping[Any, object], value).items()
+            return {key: _without_secrets(inner, str(key)) for key, inner in items}
+        case list():
+            return [_without_secrets(item) for item in cast(list[object], value)]
+        case str():
+            return mask_secrets(value, ())
+        case _:
+            return value
+
+
+def main() -> None:
+    command(prog_name="patroni")
+
+
+if __name__ == "__main__":
+    main()

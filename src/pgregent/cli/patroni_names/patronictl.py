@@ -1,0 +1,122 @@
+"""The command `patronictl`, for scripts that were written for Patroni.
+
+Most commands are pgregent's own. They get patronictl's defaults, and its prompts where the answers
+that a script pipes in would otherwise be misread.
+"""
+
+import copy
+import os
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any
+
+import click
+
+from pgregent.cli.main import COMMANDS, Commands
+from pgregent.cli.options import confirm
+from pgregent.cli.target import PATRONICTL_VARIABLE, Source
+
+_SHARED = (
+    *("topology", "dsn", "history", "switchover", "failover", "restart", "reinit", "reload"),
+    *("flush", "pause", "resume", "show-config", "edit-config"),
+    *("promote-cluster", "demote-cluster"),
+)
+_OWN = {
+    "list": "patroni_names.members",
+    "query": "patroni_names.query",
+    "remove": "patroni_names.remove_cluster",
+    "version": "patroni_names.version",
+}
+Options = dict[str, Any]
+
+
+def _default_to_leader(options: Options) -> None:
+    if not options["member"]:
+        options["role"] = options["role"] or "leader"
+
+
+def _ask(options: Options, name: str, question: str, default: str = "") -> None:
+    if not options[name] and not options["force"]:
+        options[name] = click.prompt(question, default=default) or options[name]
+
+
+def _ask_for_switchover(options: Options) -> None:
+    _ask(options, "leader", "Primary")
+    _ask(options, "candidate", "Candidate")
+    _ask(options, "scheduled", "When should the switchover take place", "now")
+
+
+def _ask_for_restart(options: Options) -> None:
+    _ask(options, "scheduled", "When should the restart take place", "now")
+    members = ", ".join(options["names"][1:]) or f"of {options['names'][0]}"
+    confirm(f"Are you sure you want to restart members {members}?", options["force"])
+    _ask(options, "pg_version", "Restart if the PostgreSQL version is less than provided")
+    options["force"] = True
+
+
+_COMPLETE: Mapping[str, Callable[[Options], None]] = {
+    "dsn": _default_to_leader,
+    "switchover": _ask_for_switchover,
+    "restart": _ask_for_restart,
+}
+
+
+class PatronictlCommands(Commands):
+    """The commands of patronictl, with its format and exit code for errors."""
+
+    modules = _OWN | {name: COMMANDS[name] for name in _SHARED}
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        command = copy.copy(super().get_command(ctx, cmd_name))
+        if command is None or (run := command.callback) is None:
+            return command
+
+        def complete_and_run(**options: Any) -> None:
+            if options.get("names") == ():
+                raise click.UsageError("Missing argument 'CLUSTER'.")
+            if cmd_name in _COMPLETE:
+                _COMPLETE[cmd_name](options)
+            run(**options)
+
+        command.callback = complete_and_run
+        return command
+
+    def fail(self, text: str, code: int) -> None:
+        raise click.ClickException(text)
+
+
+@click.group(cls=PatronictlCommands, context_settings={"max_content_width": 100})
+@click.option(
+    "-c",
+    "--config-file",
+    metavar="FILE",
+    envvar=PATRONICTL_VARIABLE,
+    help=f"A member's file, or one with only the DCS [default: ${PATRONICTL_VARIABLE}, else "
+    "~/.config/patroni/patronictl.yaml].",
+)
+@click.option(
+    "-d",
+    "--dcs-url",
+    "--dcs",
+    metavar="URL",
+    envvar="DCS_URL",
+    help="The DCS, such as etcd3://HOST:2379/NAMESPACE, in place of the file's.",
+)
+@click.option("-k", "--insecure", is_flag=True, help="Do not verify the agents' certificates.")
+@click.pass_context
+def command(
+    ctx: click.Context, config_file: str | None, dcs_url: str | None, insecure: bool
+) -> None:
+    """Show or change a pgregent cluster with Patroni's commands. `pgregent --help` has more."""
+    default = Path(click.get_app_dir("patroni"), "patronictl.yaml")
+    path = Path(config_file).absolute() if config_file else default
+    is_absent = path == default and not os.access(path, os.R_OK)
+    ctx.obj = Source(None if is_absent else path, dcs_url or None, insecure)
+
+
+def main() -> None:
+    command(prog_name="patronictl")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,37 @@
+"""`patronictl version`, and the line of `patroni --version`."""
+
+import click
+
+from pgregent import __version__
+from pgregent.api.patroni_documents import COMPATIBLE_VERSION
+from pgregent.cli.rest import call_rest
+from pgregent.cli.target import Source, target_from
+from pgregent.core.errors import Refused, Unavailable
+
+
+def print_version(label: str) -> None:
+    """Print the version that scripts compare, and tell people on standard error what this is."""
+    click.echo(f"{label} {COMPATIBLE_VERSION}")
+    click.echo(f"provided by pgregent {__version__}", err=True)
+
+
+@click.command("version")
+@click.argument("cluster", required=False)
+@click.argument("members", nargs=-1, metavar="[MEMBER]...")
+@click.pass_obj
+def command(source: Source, cluster: str | None, members: tuple[str, ...]) -> None:
+    """Show the Patroni version that pgregent emulates, and with CLUSTER the members' versions."""
+    print_version("patronictl version")
+    if not cluster:
+        return
+    click.echo()
+    target = target_from(source, cluster)
+    for name in sorted(n for n in target.agents if not members or n in members):
+        try:
+            member = call_rest(target, name, "GET", "/patroni", limit=5.0).document
+        except (Refused, Unavailable) as error:
+            click.echo(f"{name}: failed to get version: {error}")
+            continue
+        number = member.get("server_version")
+        server = f" PostgreSQL {number // 10000}.{number % 100}" if number else ""
+        click.echo(f"{name}: Patroni {member.get('patroni', {}).get('version')}{server}")
