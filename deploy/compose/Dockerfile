@@ -10,15 +10,30 @@ RUN apt-get update -y && \
         apt-get install -y --no-install-recommends postgresql-15; \
     fi && \
     apt-get install -y --no-install-recommends \
-        netcat-openbsd python3-pip curl python3-venv iputils-ping pgbouncer && \
+        netcat-openbsd curl python3-venv iputils-ping pgbouncer pgbackrest && \
     rm -rf /var/lib/apt/lists/* && \
     install -d -o postgres -g postgres -m 700 /var/lib/postgresql/data && \
     install -d -o postgres -g postgres -m 700 /var/lib/postgresql/archive
 
 ENV LANG=C.UTF-8 PATH="/opt/pgregent-venv/bin:$PATH"
-COPY pyproject.toml README.md LICENSE /opt/pgregent/
-COPY src /opt/pgregent/src
+
+# The dependencies have their own layer, so that a change of the source does not install them again.
+COPY pyproject.toml /opt/pgregent/
 RUN python3 -m venv /opt/pgregent-venv && \
-    /opt/pgregent-venv/bin/pip install --no-cache-dir '/opt/pgregent[zookeeper]'
+    python3 -c "import sys, tomllib; p = tomllib.load(sys.stdin.buffer)['project']; \
+print(*p['dependencies'], *p['optional-dependencies']['zookeeper'], sep='\n')" \
+        < /opt/pgregent/pyproject.toml > /opt/pgregent/requirements.txt && \
+    pip install --no-cache-dir -r /opt/pgregent/requirements.txt
+
+COPY README.md LICENSE /opt/pgregent/
+COPY src /opt/pgregent/src
+# Patroni's command names must not hide an installed Patroni.
+RUN pip install --no-cache-dir --no-deps /opt/pgregent && \
+    for name in patroni patronictl; do \
+        if command -v $name; then echo "BASE has $name: remove Patroni first" >&2; exit 1; fi; \
+        printf '#!/bin/sh\nexec %s -P -m pgregent.cli.patroni_names.%s "$@"\n' \
+            /opt/pgregent-venv/bin/python $name > /opt/pgregent-venv/bin/$name && \
+        chmod 755 /opt/pgregent-venv/bin/$name; \
+    done
 
 USER postgres

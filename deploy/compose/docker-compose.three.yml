@@ -1,14 +1,14 @@
 # Adds a third member: docker-compose -f docker-compose.yml -f docker-compose.three.yml up -d --build
 services:
   pg-third:
-    build:
-      context: ../..
-      dockerfile: deploy/compose/Dockerfile
     image: localhost/postgres:pgregent
     container_name: pg-third
     restart: always
     stop_grace_period: 60s
     hostname: pg-third
+    # It uses the image that pg-master builds.
+    depends_on:
+      - pg-master
     environment:
       PGDATA: /var/lib/postgresql/data/pgdata
     ports:

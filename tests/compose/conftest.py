@@ -8,9 +8,8 @@ from tests.compose import engine, figures
 @pytest.fixture(scope="session", autouse=True)
 def images() -> None:
     """The engine with the images that the Compose files name."""
-    if not all(engine.has_image(name) for name in (engine.BASE, *engine.STAND_INS)):
-        assert engine.has_image(engine.BASE), f"no image {engine.BASE}: run .ci/container-engine"
-        engine.make_images()
+    assert engine.has_image(engine.BASE), f"no image {engine.BASE}: run .ci/container-engine"
+    engine.make_images()
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -4,6 +4,7 @@ import json
 import subprocess
 import time
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import TracebackType
 
@@ -11,11 +12,11 @@ ROOT = Path(__file__).resolve().parents[2]
 DEPLOY = ROOT / "deploy" / "compose"
 SEED = ROOT / "tests" / "seed"
 BASE = "debian:bookworm-slim"
-# What stands in for an image that cannot be had: (Dockerfile, its folder).
+IMAGE = "localhost/postgres:pgregent"
+# Debian's programs stand in for the images that the report pulls.
 STAND_INS = {
-    "postgres:15": ("postgres.Dockerfile", Path(__file__).parent / "standin"),
-    "haproxy:3.0": ("haproxy.Dockerfile", Path(__file__).parent / "standin"),
-    "confluentinc/cp-zookeeper:7.7.1": ("Dockerfile.zookeeper", DEPLOY),
+    "haproxy:3.0": "Dockerfile.haproxy",
+    "confluentinc/cp-zookeeper:7.7.1": "Dockerfile.zookeeper",
 }
 NODES = ("pg-master", "pg-slave")
 _BUILD_S = 600
@@ -45,11 +46,17 @@ def has_image(name: str) -> bool:
 
 
 def make_images() -> None:
-    """Have every image of docker-compose.yml here, real or a stand-in under its name."""
-    for name, (file, folder) in STAND_INS.items():
-        if not has_image(name):
-            context = (str(folder / file), "--build-arg", f"BASE={BASE}", str(folder))
-            run("docker", "build", "-t", name, "-f", *context, timeout=_BUILD_S)
+    """Build our image and the missing stand-ins at once. The projects reuse their layers."""
+    builds = [(IMAGE, "Dockerfile", ROOT)]
+    builds += [(name, file, DEPLOY) for name, file in STAND_INS.items() if not has_image(name)]
+
+    def build(name: str, file: str, context: Path) -> None:
+        options = ("-t", name, "-f", str(DEPLOY / file), "--build-arg", f"BASE={BASE}")
+        run("docker", "build", *options, str(context), timeout=_BUILD_S)
+
+    with ThreadPoolExecutor() as pool:
+        for started in [pool.submit(build, *one) for one in builds]:
+            started.result()
 
 
 class Project:

@@ -1,13 +1,11 @@
 """The lab report, from its first command to its last, with pgregent in Patroni's place.
 
-Its files are unchanged but for the pip line of the Dockerfile and the two `command:` lines; its
-SQL is corrected where it has commas too many, and where it fixes the number of a serial column.
+Its files are unchanged but for the Dockerfile, which starts from our image; its SQL is corrected
+where it has commas too many, and where it fixes the number of a serial column.
 """
 
 import re
 import shutil
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -16,7 +14,6 @@ import pytest
 
 from tests.compose import figures
 from tests.compose.engine import (
-    ROOT,
     SEED,
     Project,
     curl_status,
@@ -32,24 +29,11 @@ pytestmark = [pytest.mark.needs("containers", "curl"), pytest.mark.timeout(1200)
 
 HERE = Path(__file__).parent / "report"
 MASTER, SLAVE = 5433, 5434
-PIP_LINE = "/opt/patroni-venv/bin/pip install patroni[zookeeper] psycopg2-binary"
 
 
 def write_report(directory: Path) -> None:
-    """The report's files in a directory, and a wheel of pgregent for its pip line."""
-    wheels = directory / "wheels"
-    build = [sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "-w", str(wheels)]
-    subprocess.run([*build, str(ROOT)], check=True, timeout=300)
-    dockerfile = (HERE / "Dockerfile").read_text()
-    assert PIP_LINE in dockerfile
-    ours = "/opt/patroni-venv/bin/pip install --find-links /wheels pgregent[zookeeper]"
-    dockerfile = dockerfile.replace(PIP_LINE, ours)
-    dockerfile = re.sub(r"(?m)^(FROM .*)$", r"\1\nCOPY wheels /wheels", dockerfile, count=1)
-    (directory / "Dockerfile").write_text(dockerfile)
-    compose = (HERE / "docker-compose.yml").read_text()
-    assert compose.count("command: patroni ") == 2
-    compose = compose.replace("command: patroni ", "command: pgregent agent ")
-    (directory / "docker-compose.yml").write_text(compose)
+    """The report's files in a directory."""
+    shutil.copytree(HERE, directory, dirs_exist_ok=True)
     for name in ("postgres0.yml", "postgres1.yml"):
         shutil.copy(SEED / name, directory / name)
     (directory / "haproxy").mkdir()
@@ -65,7 +49,7 @@ def report(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
         until("the cluster is healthy", healthy)
         if primary_of() == "pg-slave":
             # On a busy machine the report's master can start too late to create the cluster.
-            asked = "pgregent switchover -c /postgres0.yml --candidate postgresql0 --force"
+            asked = "patronictl -c /postgres0.yml switchover --candidate postgresql0 --force"
             run("docker", "exec", "pg-master", *asked.split())
             until("the cluster is healthy", healthy)
         yield project
@@ -75,6 +59,13 @@ def test_the_logs_name_leader_and_standby_in_one_line(report: Project) -> None:
     lines = report("logs", "--no-color").splitlines()
     assert any("pg-slave" in x and "postgresql1: follow" in x and "postgresql0" in x for x in lines)
     assert any("pg-master" in x and "postgresql0: primary" in x for x in lines)
+
+
+def test_the_image_has_patronis_commands_and_pgbackrest(report: Project) -> None:
+    assert (HERE / "docker-compose.yml").read_text().count("command: patroni /postgres") == 2
+    listed = run("docker", "exec", "pg-slave", "patronictl", "-c", "/postgres1.yml", "list")
+    assert re.search(r"postgresql0 +\| pg-master +\| Leader +\| running", listed)
+    assert run("docker", "exec", "pg-slave", "pgbackrest", "version").startswith("pgBackRest")
 
 
 def test_rows_are_replicated_and_the_standby_refuses_writes(report: Project) -> None:
@@ -115,6 +106,19 @@ def test_down_and_up_keeps_everything(report: Project) -> None:
     assert "restored from the members' copies" in report("logs", "--no-color")
     assert "aside" not in run("docker", "exec", "pg-master", "ls", "/var/lib/postgresql/data")
     assert "aside" not in run("docker", "exec", "pg-slave", "ls", "/var/lib/postgresql/data")
+
+
+def test_running_agents_restore_a_removed_cluster(report: Project) -> None:
+    def restorations() -> int:
+        return report("logs", "--no-color").count("restored from the members' copies")
+
+    before, rows = restorations(), members("pg-master", "/postgres0.yml")
+    (leader,) = (name for name, row in rows.items() if row["Role"] == "Leader")
+    answers = f"printf '%s\\n' my_cluster 'Yes I am aware' {leader}"
+    remove = "patronictl -c /postgres0.yml remove my_cluster"
+    run("docker", "exec", "pg-master", "sh", "-c", f"{answers} | {remove}")
+    until("the keys are restored", lambda: restorations() > before)
+    until("the cluster is healthy", healthy)
 
 
 def test_failover_when_the_master_is_stopped(report: Project) -> None:
