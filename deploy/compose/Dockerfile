@@ -36,4 +36,6 @@ RUN pip install --no-cache-dir --no-deps /opt/pgregent && \
         chmod 755 /opt/pgregent-venv/bin/$name; \
     done
 
+# postgres:15 sets SIGINT, which would stop a primary without a switchover.
+STOPSIGNAL SIGTERM
 USER postgres
