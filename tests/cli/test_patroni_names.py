@@ -43,7 +43,6 @@ def member_file(name: str, place: Path, ports: list[int], etcd: str) -> dict[str
         "name": name,
         "etcd3": {"hosts": etcd},
         "restapi": {"listen": f"{HOST}:{ports[0]}", "authentication": LOGIN},
-        "bootstrap": {"dcs": {"synchronous_mode": True}},
         "postgresql": {
             "listen": f"{HOST}:{ports[1]}",
             "data_dir": str(place / "data"),
@@ -197,6 +196,8 @@ def cluster(bin_dir: Path) -> Iterator[Cluster]:
     try:
         found.etcd.start()
         found.etcd.wait_ready()
+        # No variable sets bootstrap.dcs, and either member may be the first to store its own.
+        put(found.etcd, "/service/demo/config", b'{"synchronous_mode": true}')
         found.start_agents()
         found.healthy()
         yield found
