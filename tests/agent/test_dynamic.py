@@ -319,8 +319,9 @@ async def test_a_wrong_change_is_an_error_and_not_kept(
         )
         assert applied == []
         await put(dcs, THEIRS)
-        await until("it goes on", lambda: config.current.maximum_lag_on_failover == 222)
-    assert json.loads((tmp_path / "n1" / COPY_FILE).read_text()) == json.loads(THEIRS)
+        copy = tmp_path / "n1" / COPY_FILE
+        await until("it goes on", lambda: json.loads(copy.read_text()) == json.loads(THEIRS))
+    assert config.current.maximum_lag_on_failover == 222
 
 
 async def test_the_watch_outlives_an_outage(
