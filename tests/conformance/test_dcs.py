@@ -21,11 +21,12 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.dcs.etcd.store import EtcdDcs, EtcdOptions
+from pgregent.adapters.dcs.kubernetes.store import KubernetesDcs
 from pgregent.adapters.dcs.local import QUEUE_MAX, WAL_MAX_BYTES, LocalDcs
 from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs, ZookeeperOptions
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs, Versioned
-from tests.conformance import etcd_servers, zookeeper_servers
+from tests.conformance import etcd_servers, kubernetes_servers, zookeeper_servers
 from tests.conformance.fakes.memory_dcs import Landing, MemoryDcs, MemoryStore
 from tests.suites.stores import each_store
 
@@ -75,11 +76,23 @@ async def etcd_store(tmp_path: Path) -> AsyncGenerator[Connect]:
     yield connect
 
 
+@asynccontextmanager
+async def kubernetes_store(tmp_path: Path) -> AsyncGenerator[Connect]:
+    section = kubernetes_servers.shared().new_namespace().section
+    numbers = count()
+
+    async def connect() -> Dcs:
+        return await KubernetesDcs.open(section, "demo", f"node{next(numbers)}")
+
+    yield connect
+
+
 STORES: dict[str, Callable[[Path], AbstractAsyncContextManager[Connect]]] = {
     "memory": memory_store,
     "local": local_store,
     "zookeeper": zookeeper_store,
     "etcd": etcd_store,
+    "kubernetes": kubernetes_store,
 }
 
 

@@ -3,7 +3,8 @@
 from typing import TYPE_CHECKING
 
 from pgregent.adapters import dns
-from pgregent.config.schema import AgentConfig
+from pgregent.adapters.dcs.address import host_of
+from pgregent.config.schema import DCS_SECTIONS, AgentConfig
 from pgregent.config.sections.etcd import Etcd3
 from pgregent.config.sections.zookeeper import Zookeeper
 from pgregent.core.codec import Keys
@@ -19,7 +20,7 @@ async def open_dcs(config: AgentConfig, client: str, *, skip_dns: bool = False) 
     """Open the DCS. `client` is a name that no other process uses. With `skip_dns`, do not wait for
     a slow name service, during which the lease of a running PostgreSQL could expire.
 
-    ZooKeeper and etcd may be unreachable: calls then raise Unavailable until they respond. Raises
+    The servers may be unreachable: calls then raise Unavailable until they respond. Raises
     Refused, and Unavailable if the file of `local` is locked.
     """
     if config.zookeeper is not None:
@@ -32,8 +33,14 @@ async def open_dcs(config: AgentConfig, client: str, *, skip_dns: bool = False) 
         from pgregent.adapters.dcs.etcd.store import EtcdDcs
 
         return await EtcdDcs.open(etcd_options(config.etcd3), client)
+    if config.kubernetes is not None:
+        from pgregent.adapters.dcs.kubernetes.options import server_url
+        from pgregent.adapters.dcs.kubernetes.store import KubernetesDcs
+
+        await dns.resolve_first(() if skip_dns else (host_of(server_url(config.kubernetes)),))
+        return await KubernetesDcs.open(config.kubernetes, config.scope, client)
     if config.local is None:
-        raise Refused("no DCS is configured; expected `zookeeper`, `etcd3` or `local`")
+        raise Refused(f"no DCS is configured; expected one of {', '.join(DCS_SECTIONS)}")
     from pgregent.adapters.dcs.local import LocalDcs
 
     return await LocalDcs.open(config.local.path)

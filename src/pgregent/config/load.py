@@ -16,7 +16,7 @@ from pgregent.config.error_messages import describe_error, unknown_key_message
 from pgregent.config.files import read_document
 from pgregent.config.ignored_keys import remove_ignored_keys
 from pgregent.config.legacy_keys import normalise_parameters, rename_etcd, rewrite_legacy_keys
-from pgregent.config.schema import AgentConfig
+from pgregent.config.schema import DCS_SECTIONS, AgentConfig
 from pgregent.config.sections.base import unknown_keys
 from pgregent.config.sections.replica_methods import remove_replica_methods
 from pgregent.config.unsupported_keys import UNSUPPORTED_DCS
@@ -225,8 +225,7 @@ def _validate_schema(document: Document) -> AgentConfig | None:
 
 def _expect_one_dcs(document: Document) -> None:
     # Not a validator of the model: pydantic skips validators as soon as a single key is wrong.
-    known = ("zookeeper", "etcd3", "local")
-    ours = [name for name in known if document.at((name,)) is not None]
+    ours = [name for name in DCS_SECTIONS if document.at((name,)) is not None]
     for name in ours[1:]:
         text = f"{ours[0]} is also configured, expected one DCS: remove one of the two"
         document.errors.append(document.finding((name,), text))
@@ -235,6 +234,7 @@ def _expect_one_dcs(document: Document) -> None:
     if not ours and not others & UNSUPPORTED_DCS:
         text = (
             "missing, expected the DCS: `zookeeper: {hosts: [HOST:2181]}`, "
-            "`etcd3: {hosts: [HOST:2379]}`, or `local: {path: /…/dcs.sqlite}` on one machine"
+            "`etcd3: {hosts: [HOST:2379]}`, `consul: {host: HOST:8500}`, "
+            "`kubernetes: {namespace: NAME}`, or `local: {path: /…/dcs.sqlite}` on one machine"
         )
         document.errors.append(Finding(0, "zookeeper", text))

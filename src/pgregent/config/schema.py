@@ -37,6 +37,7 @@ from pgregent.config.sections.base import (
 from pgregent.config.sections.basebackup import Options, arguments
 from pgregent.config.sections.callbacks import Callbacks, Command
 from pgregent.config.sections.etcd import Etcd3
+from pgregent.config.sections.kubernetes import Kubernetes
 from pgregent.config.sections.log import Log
 from pgregent.config.sections.replica_methods import Methods
 from pgregent.config.sections.rest import Ctl, RestSecurity
@@ -435,9 +436,11 @@ class Pgregent(Section):
         return self
 
 
+DCS_SECTIONS = ("zookeeper", "etcd3", "kubernetes", "local")
+
+
 class AgentConfig(Section):
-    """One agent's configuration file. One of `zookeeper`, `etcd3` and `local` is given (see
-    load.py)."""
+    """One agent's configuration file. Exactly one of DCS_SECTIONS is given (see load.py)."""
 
     scope: Name = Field(description="the cluster's name")
     name: Name = Field(description="this member's name")
@@ -455,6 +458,7 @@ class AgentConfig(Section):
     postgresql: Postgresql = Field(description="a section with listen, data_dir, authentication")
     zookeeper: Zookeeper | None = None
     etcd3: Etcd3 | None = None
+    kubernetes: Kubernetes | None = None
     local: LocalDcs | None = None
     bootstrap: Annotated[Bootstrap, RELOADED] = Bootstrap()
     tags: Annotated[Tags, RELOADED] = Tags()

@@ -8,7 +8,7 @@ _MEMBERS = "list all etcd members in `hosts`"
 _NO_HOOKS = "pgregent lets no script delay a failover: remove it"
 _PARAMETERS = "PostgreSQL's configuration file is always postgresql.conf: remove it"
 
-UNSUPPORTED_DCS = frozenset({"consul", "exhibitor", "kubernetes", "raft"})
+UNSUPPORTED_DCS = frozenset({"consul", "exhibitor", "raft"})
 
 UNSUPPORTED_KEYS: Mapping[str, Mapping[str, str]] = {
     "": {**dict.fromkeys(sorted(UNSUPPORTED_DCS), _DCS), "citus": "keep Citus clusters on Patroni"},

@@ -131,7 +131,14 @@ def load_patroni_config(file: str) -> AgentConfig:
     """Load a member's configuration, whose DCS Patroni must support. Raises Refused."""
     config = load_member_config(file)
     if config.local is not None:
-        raise Refused("local: Patroni does not support this DCS; expected `zookeeper` or `etcd3`")
+        raise Refused(
+            "local: Patroni does not support this DCS; expected `zookeeper`, `etcd3` or `consul`"
+        )
+    if config.kubernetes is not None:
+        raise Refused(
+            "kubernetes: a cluster cannot be adopted from or released to Patroni on this DCS; "
+            "create a standby cluster in another scope, and promote it"
+        )
     return config
 
 

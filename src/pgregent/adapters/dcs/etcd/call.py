@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from pgregent.adapters.dcs.etcd.connection import Link, Message
-from pgregent.adapters.dcs.etcd.versions import Position
+from pgregent.adapters.dcs.versions import Position
 
 
 @dataclass(frozen=True, slots=True)

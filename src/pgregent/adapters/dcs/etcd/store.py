@@ -1,7 +1,7 @@
 """The DCS in etcd 3.4 or newer. Reads are linearizable, and a CAS is never sent twice.
 
 A CAS is a transaction that compares the key's mod_revision, which changes when the key is deleted
-and recreated, and its value (versions.py explains why).
+and recreated, and its value (../versions.py explains why).
 """
 
 from collections.abc import Mapping
@@ -13,10 +13,9 @@ from pgregent.adapters.dcs.etcd.call import Call
 from pgregent.adapters.dcs.etcd.connection import Link, Message, from_base64, to_base64
 from pgregent.adapters.dcs.etcd.options import EtcdOptions
 from pgregent.adapters.dcs.etcd.patroni_keys import EtcdKeys
-from pgregent.adapters.dcs.etcd.versions import Entry, Versions
 from pgregent.adapters.dcs.etcd.watch import Watcher, ranges
-from pgregent.adapters.dcs.network import NetworkDcs, version_number
-from pgregent.core.errors import Unavailable
+from pgregent.adapters.dcs.network import NetworkDcs
+from pgregent.adapters.dcs.versions import Entry, Versions
 from pgregent.ports.dcs import CasConflict, CasDone, CasResult, Versioned
 
 
@@ -44,10 +43,9 @@ class EtcdDcs(NetworkDcs[Link, Call]):
         with self._call() as call:
             reads = [{"request_range": range_} for range_ in ranges(prefix)]
             answer = await call.request("kv/txn", {"success": reads})
-            entries = _entries(answer)
-            if not self._versions.record_response(call.before, _revision(answer), entries):
-                raise Unavailable("dcs", "etcd was emptied or restored during the read")
-            return self._record_read(prefix, entries, _revision(answer))
+            return self._versions.record_read(
+                call.before, _revision(answer), prefix, _entries(answer)
+            )
 
     async def _cas(self, call: Call, key: str, expected_version: int, value: bytes) -> CasResult:
         compare = self._comparison(key, expected_version)
@@ -55,13 +53,10 @@ class EtcdDcs(NetworkDcs[Link, Call]):
             return CasConflict()
         put = {"request_put": {"key": to_base64(key), "value": to_base64(value)}}
         answer = await call.request("kv/txn", {"compare": compare, "success": [put]}, once=True)
-        is_comparable = self._versions.record_response(call.before, _revision(answer))
-        if not answer.get("succeeded"):
-            return CasConflict()
-        if is_comparable:
-            return CasDone(self._versions.record_key(key, _revision(answer), value))
-        # etcd may have been restored meanwhile: return a version that matches no later read.
-        return CasDone(version_number(call.before.generation, _revision(answer)))
+        if answer.get("succeeded"):
+            return CasDone(self._versions.record_write(call.before, _revision(answer), key, value))
+        self._versions.record_response(call.before, _revision(answer))
+        return CasConflict()
 
     async def put(self, key: str, value: bytes) -> None:
         with self._call() as call:
@@ -89,15 +84,6 @@ class EtcdDcs(NetworkDcs[Link, Call]):
             {"key": to_base64(key), "target": "VALUE", "value": to_base64(known.value)},
         ]
 
-    def _record_read(
-        self, prefix: str, entries: Mapping[str, Entry], revision: int
-    ) -> dict[str, Versioned]:
-        record = self._versions.record_key
-        found = {k: Versioned(e.value, record(k, e.revision, e.value)) for k, e in entries.items()}
-        path = prefix.rstrip("/")
-        self._versions.forget(lambda key: key not in found and _is_under(key, path), revision)
-        return found
-
 
 def _entries(answer: Message) -> dict[str, Entry]:
     return {
@@ -107,10 +93,6 @@ def _entries(answer: Message) -> dict[str, Entry]:
         for part in answer.get("responses", [])
         for kv in part.get("response_range", {}).get("kvs", [])
     }
-
-
-def _is_under(key: str, path: str) -> bool:
-    return key == path or key.startswith(f"{path}/")
 
 
 def _revision(answer: Message) -> int:

@@ -1,9 +1,11 @@
-"""Versions of etcd's keys that stay comparable after etcd was emptied or restored."""
+"""Versions that stay comparable after a DCS with revisions was emptied or restored."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from pgregent.adapters.dcs.network import version_number
+from pgregent.core.errors import Unavailable
+from pgregent.ports.dcs import Versioned
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,8 +36,9 @@ class Position:
 class Versions:
     """Assigns versions to keys, and remembers the version that a CAS may expect.
 
-    A key's version is its mod_revision. An emptied etcd restarts its revisions, and a restored one
-    reuses some. Either starts a new *generation*, whose versions are above all earlier ones.
+    A key's version is the revision that wrote it: etcd's mod_revision, Kubernetes' resourceVersion,
+    Consul's ModifyIndex. An emptied DCS restarts its revisions, and a restored one may reuse some.
+    Either starts a new *generation*, whose versions are above all earlier ones.
 
     A response reveals a new generation in two ways. Its revision is below one seen before the
     request was sent. Or it has a known key with an older revision, or with another value for the
@@ -68,6 +71,25 @@ class Versions:
         self._revision = max(self._revision, revision)
         return True
 
+    def record_read(
+        self, before: Position, revision: int, prefix: str, entries: Mapping[str, Entry]
+    ) -> dict[str, Versioned]:
+        """Record all keys under `prefix` as of `revision`, and return them. Raises Unavailable."""
+        if not self.record_response(before, revision, entries):
+            raise Unavailable("dcs", "the DCS was emptied or restored during the read")
+        for key, known in list(self._known.items()):
+            if key not in entries and known.revision <= revision and is_under(key, prefix):
+                del self._known[key]
+        record = self._record_key
+        return {k: Versioned(e.value, record(k, e.revision, e.value)) for k, e in entries.items()}
+
+    def record_write(self, before: Position, revision: int, key: str, value: bytes) -> int:
+        """Record a successful CAS, and return the key's version."""
+        if self.record_response(before, revision):
+            return self._record_key(key, revision, value)
+        # The DCS may have been restored meanwhile: return a version that matches no later read.
+        return version_number(before.generation, revision)
+
     def _is_new_generation(self, revision: int, entries: Mapping[str, Entry]) -> bool:
         for key, entry in entries.items():
             known = self._known.get(key)
@@ -83,7 +105,7 @@ class Versions:
         known = self._known.get(key)
         return known if known is not None and known.version == version else None
 
-    def record_key(self, key: str, revision: int, value: bytes) -> int:
+    def _record_key(self, key: str, revision: int, value: bytes) -> int:
         """Record a key of the current generation, and return its version."""
         version, known = version_number(self._generation, revision), self._known.get(key)
         # Replies can overtake each other: an older one must not replace what is known.
@@ -91,8 +113,8 @@ class Versions:
             self._known[key] = KnownKey(version, revision, value)
         return version
 
-    def forget(self, is_gone: Callable[[str], bool], revision: int) -> None:
-        """Forget the keys that do not exist at `revision`."""
-        gone = [k for k, known in self._known.items() if known.revision <= revision and is_gone(k)]
-        for key in gone:
-            del self._known[key]
+
+def is_under(key: str, prefix: str) -> bool:
+    """True if `key` is the path `prefix`, or below it."""
+    path = prefix.rstrip("/")
+    return key == path or key.startswith(f"{path}/")

@@ -1,0 +1,114 @@
+"""The DCS in Kubernetes' API server: one ConfigMap per key. Reads are linearizable, and a CAS is
+never sent twice."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Self
+
+from pgregent.adapters.dcs.kubernetes import config_maps, options
+from pgregent.adapters.dcs.kubernetes.connection import Link, Rejected
+from pgregent.adapters.dcs.kubernetes.watch import Feed, Watcher
+from pgregent.adapters.dcs.network import NetworkDcs
+from pgregent.adapters.dcs.versions import Position, Versions, is_under
+from pgregent.config.sections.kubernetes import Kubernetes
+from pgregent.core.errors import Refused
+from pgregent.ports.dcs import CasConflict, CasDone, CasResult, Versioned
+
+_JSON_PATCH = "application/json-patch+json"
+_APPLY = "application/apply-patch+yaml"
+_MANAGER = "fieldManager=pgregent"
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    """A link, a deadline in time.monotonic() seconds, and the store's position before the call."""
+
+    link: Link
+    deadline: float
+    before: Position
+
+
+class KubernetesDcs(NetworkDcs[Link, Call]):
+    """A client for the keys of one scope. A CAS conflicts until this client has read the key."""
+
+    def __init__(self, section: Kubernetes, scope: str, client: str) -> None:
+        url = options.server_url(section)
+        options.read_token(section.token_file)
+        self._tls = options.tls(section)
+        self._section = section
+        self._scope = scope
+        self._versions = Versions()
+        self._feed = Feed()
+        self._newest: Link | None = None
+        super().__init__(client, (url,), self._link_to)
+
+    @classmethod
+    async def open(cls, section: Kubernetes, scope: str, client: str) -> Self:
+        """Return a client, even if the server does not answer yet. Raises Refused for unusable
+        files, and if the scope belongs to Patroni."""
+        dcs = await cls(section, scope, client)._await_connection()
+        if dcs._newest is not None and (refusal := dcs._newest.refusal):
+            await dcs.close()
+            raise Refused(f"kubernetes: {refusal}")
+        return dcs
+
+    def _link_to(self, url: str) -> Link:
+        self._newest = Link(url, tls=self._tls, section=self._section, scope=self._scope)
+        return self._newest
+
+    def _new_call(self, link: Link, deadline: float) -> Call:
+        return Call(link, deadline, self._versions.position())
+
+    def _new_watcher(self, prefix: str) -> Watcher:
+        return Watcher(prefix, self._feed)
+
+    async def read(self, prefix: str) -> Mapping[str, Versioned]:
+        with self._call() as call:
+            revision, entries = await call.link.list(call.deadline)
+            under = {key: entry for key, entry in entries.items() if is_under(key, prefix)}
+            return self._versions.record_read(call.before, revision, prefix, under)
+
+    async def _cas(self, call: Call, key: str, expected_version: int, value: bytes) -> CasResult:
+        if expected_version == 0:
+            body = config_maps.config_map(self._section, self._scope, key, value)
+            write = call.link.request("POST", f"configmaps?{_MANAGER}", call.deadline, body)
+        elif (known := self._versions.known(key, expected_version)) is not None:
+            patch, path = config_maps.replacement(key, known, value), f"{_path(key)}?{_MANAGER}"
+            write = call.link.request("PATCH", path, call.deadline, patch, _JSON_PATCH)
+        else:
+            return CasConflict()
+        try:
+            revision = config_maps.revision_of(await write)
+        except Rejected as rejected:
+            if _is_conflict(rejected, creates=expected_version == 0):
+                return CasConflict()
+            raise
+        return CasDone(self._versions.record_write(call.before, revision, key, value))
+
+    async def put(self, key: str, value: bytes) -> None:
+        with self._call() as call:
+            body = config_maps.config_map(self._section, self._scope, key, value)
+            path = f"{_path(key)}?{_MANAGER}&force=true"
+            stored = await call.link.request("PATCH", path, call.deadline, body, _APPLY)
+            self._versions.record_response(call.before, config_maps.revision_of(stored))
+
+    async def remove(self, key: str) -> None:
+        with self._call() as call:
+            try:
+                await call.link.request("DELETE", _path(key), call.deadline)
+            except Rejected as rejected:
+                if rejected.status != 404:
+                    raise
+
+
+def _path(key: str) -> str:
+    return f"configmaps/{config_maps.name_of(key)}"
+
+
+def _is_conflict(rejected: Rejected, *, creates: bool) -> bool:
+    """False for other rejections, such as a missing namespace or an admission policy's."""
+    if creates:
+        return rejected.answer.get("reason") == "AlreadyExists"
+    # A patch whose `test` fails is invalid, but unlike an invalid object, has no causes.
+    has_causes = bool(rejected.answer.get("details", {}).get("causes"))
+    return rejected.status in (404, 409) or (rejected.status == 422 and not has_causes)

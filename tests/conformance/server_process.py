@@ -1,0 +1,76 @@
+"""A throw-away server in a folder of its own, which is stopped by process id."""
+
+import ctypes
+import os
+import signal
+import subprocess
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.conformance.zookeeper_servers import PR_SET_PDEATHSIG
+
+START_S = 90.0
+_libc = ctypes.CDLL(None)
+
+
+class ServerProcess(ABC):
+    def __init__(self, folder: Path, command: Sequence[str]) -> None:
+        self.folder = folder
+        self._command = command
+        self._process: subprocess.Popen[bytes] | None = None
+
+    @abstractmethod
+    def is_ready(self) -> bool:
+        """Whether it serves, as part of a majority."""
+
+    def start(self) -> None:
+        with (self.folder / "log").open("ab") as log:
+            self._process = subprocess.Popen(
+                self._command,
+                cwd=self.folder,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                # Not to outlive the tests, however they end; so start it in the main thread.
+                preexec_fn=lambda: _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL),  # noqa: PLW1509
+            )
+
+    def wait_ready(self) -> None:
+        self.wait_for(self.is_ready)
+
+    def wait_for(self, condition: Callable[[], object]) -> None:
+        deadline = time.monotonic() + START_S
+        while not condition():
+            has_ended = self._process is None or self._process.poll() is not None
+            if has_ended or time.monotonic() > deadline:
+                log = (self.folder / "log").read_text()
+                what = "ended" if has_ended else "is not ready"
+                raise AssertionError(f"{self._command[0]} {what}: {log[-2000:]}")
+            time.sleep(0.02)
+
+    def send(self, number: signal.Signals) -> None:
+        assert self._process is not None
+        self._process.send_signal(number)
+
+    def kill(self, number: signal.Signals = signal.SIGKILL) -> None:
+        if self._process is not None:
+            self.send(number)
+            if number == signal.SIGTERM:
+                self.send(signal.SIGCONT)
+            self._process.wait(START_S)
+            self._process = None
+
+    @contextmanager
+    def frozen(self) -> Iterator[None]:
+        self.send(signal.SIGSTOP)
+        try:
+            # Its threads run on until one of them has been scheduled to take the signal.
+            assert self._process is not None
+            os.waitid(os.P_PID, self._process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+            yield
+        finally:
+            if self._process is not None:
+                self.send(signal.SIGCONT)
