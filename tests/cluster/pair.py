@@ -26,6 +26,7 @@ from tests.cluster.processes import (
     send,
     wait_for,
 )
+from tests.conformance.server_process import ServerProcess
 from tests.conformance.zookeeper_servers import ZookeeperServer
 from tests.places import make_directory
 from tests.ports import free_ports
@@ -87,6 +88,13 @@ class Pair(Nodes):
         write_file(node / file, localised(text, changes))
         self._rest[name] = rest
         self.members[name] = Member(name, node / name, port, f"http://{HOST}:{rest}", HOST)
+
+    def use_dcs(self, server: ServerProcess, section: str) -> None:
+        """Replace ZooKeeper, before the start. `section` is the YAML that names the server."""
+        of_the_seed = f"zookeeper:\n hosts:\n   - {self.zookeeper.host}\n"
+        for file in self.files.values():
+            file.write_text(localised(file.read_text(), {of_the_seed: section}))
+        self.zookeeper = server  # pyright: ignore
 
     def _dsn(self, port: int) -> str:
         return make_conninfo(

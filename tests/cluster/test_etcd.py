@@ -25,12 +25,8 @@ class EtcdPair(Pair):
 
     def __init__(self, bin_dir: Path) -> None:
         super().__init__(bin_dir)
-        of_the_seed = f"zookeeper:\n hosts:\n   - {self.zookeeper.host}\n"
-        self.etcd = self.zookeeper = EtcdServer(self.base / "etcd")  # pyright: ignore
-        for file in self.files.values():
-            text = file.read_text()
-            assert of_the_seed in text
-            file.write_text(text.replace(of_the_seed, f"etcd3:\n  hosts: ['{self.etcd.host}']\n"))
+        self.etcd = EtcdServer(self.base / "etcd")
+        self.use_dcs(self.etcd, f"etcd3:\n  hosts: ['{self.etcd.host}']\n")
 
 
 @pytest.fixture(scope="module")

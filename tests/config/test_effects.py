@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.config.docs_table import rows
+from tests.config.test_consul_and_kubernetes import IGNORED
 
 TESTS = Path(__file__).parents[1]
 
@@ -118,6 +119,24 @@ EFFECTS = {
     "etcd3.cacert": "conformance/test_dcs_etcd.py::test_tls_checks_ca_host_and_client_certificate",
     "etcd3.cert": "conformance/test_dcs_etcd.py::test_tls_checks_ca_host_and_client_certificate",
     "etcd3.key": "conformance/test_dcs_etcd.py::test_tls_with_a_private_ca",
+    **{
+        f"{store}.{key}": f"conformance/test_dcs_{store}.py::{test}"
+        for store, test, keys in (
+            ("consul", "test_tls", "host port scheme url verify cacert cert key"),
+            ("consul", "test_a_missing_right_is_neither_an_empty_store_nor_a_conflict", "token"),
+            ("consul", "test_the_datacenter", "dc"),
+            ("consul", "test_a_failed_check_removes_patronis_keys", "checks"),
+            ("consul", "test_the_service", "register_service service_tags service_check_interval"),
+            ("consul", "test_the_service", "service_check_tls_server_name"),
+            ("kubernetes", "test_keys_are_labelled_config_maps", "namespace labels scope_label"),
+            ("kubernetes", "test_the_server_of_a_pod", "url"),
+            ("kubernetes", "test_unusable_credentials", "token_file cacert"),
+        )
+        for key in keys.split()
+    },
+    **dict.fromkeys(
+        IGNORED, "config/test_consul_and_kubernetes.py::test_keys_without_effect_are_warned_about"
+    ),
     "local.path": "cluster/test_cli.py::test_corrupt_register",
     "bootstrap.dcs.ttl": "config/test_downtime.py::test_patronis_timers_change_nothing",
     "bootstrap.dcs.loop_wait": "config/test_downtime.py::test_patronis_timers_change_nothing",

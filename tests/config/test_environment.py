@@ -158,7 +158,11 @@ def test_a_secret_is_the_content_of_a_file(file: Path, tmp_path: Path) -> None:
         ),
         ("PATRONI_ETCD3_SRV", "a", "PATRONI_ETCD3_SRV: not supported yet"),
         ("PATRONI_ETCD_SRV", "a", "PATRONI_ETCD_SRV: not supported yet"),
-        ("PATRONI_CONSUL_HOST", "a", "PATRONI_CONSUL_HOST: not supported yet: expected `etcd3`"),
+        (
+            "PATRONI_EXHIBITOR_HOSTS",
+            "a",
+            "PATRONI_EXHIBITOR_HOSTS: not supported yet: expected `etcd3`",
+        ),
         ("PATRONI_RESTAPI_USERNAME", "a", "restapi.authentication.password: missing"),
         ("PATRONI_REWIND_SSLPASSWORD", "a", "PATRONI_REWIND_SSLPASSWORD: not supported yet"),
         ("PATRONI_ZOOKEEPER_HOSTS", "a", "zookeeper is also configured, expected one DCS"),

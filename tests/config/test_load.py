@@ -261,7 +261,7 @@ def test_each_error_says_where_and_what(
     assert words in found[2]
 
 
-@pytest.mark.parametrize("name", ["consul", "kubernetes", "raft", "exhibitor"])
+@pytest.mark.parametrize("name", ["raft", "exhibitor"])
 def test_an_unsupported_dcs_is_one_error(name: str) -> None:
     text = MINIMAL.replace("local: {path: /srv/demo/dcs.sqlite}", f"{name}: {{hosts: [a:2379]}}")
     assert one_error(text)[1] == name

@@ -35,23 +35,25 @@ TABLE = """
     postgresql.log_destination postgresql.authentication.superuser.username
     postgresql.authentication.replication postgresql.parameters.synchronous_commit
     postgresql.parameters.synchronous_standby_names
-012 refused: consul
+012 accepted: postgresql.parameters.unix_socket_directories bootstrap.postgresql bootstrap.pg_hba
 015 accepted: bootstrap.users bootstrap.admin postgresql.parameters.unix_socket_directories
-018 refused: consul
+018 accepted: shared.remove_data_directory_on_rewind_failure
+    shared.remove_data_directory_on_diverged_timelines shared.parameters.listen_addresses
+    bootstrap.dcs.pg_hba bootstrap.users
 021 accepted
 024 accepted: etcd bootstrap.pg_hba bootstrap.users postgresql.connect_address
     postgresql.parameters.max_connections
 027 accepted: log.loggers.patroni.postmaster bootstrap.dcs.check_timeline shared.parameters.port
     shared.pg_hba bootstrap.users watchdog.safety_margin
 030 accepted: etcd shared.callbacks bootstrap.pg_hba bootstrap.users
-033 refused: consul
+033 accepted: consul.host bootstrap.users postgresql.pg_hba
 036 accepted: shared.parameters.wal_keep_segments bootstrap.pg_hba bootstrap.users
     postgresql.use_slots postgresql.parameters.unix_socket_directories
     postgresql.parameters.max_wal_senders
 039 accepted: shared.pg_hba
 042 refused: raft
 045 accepted: etcd initdb pg_hba postgresql.pg_rewind postgresql.pg_hba postgresql.admin
-048 refused: consul
+048 accepted: postgresql.authentication.superuser.username bootstrap.users bootstrap.pg_hba
 051 accepted: etcd bootstrap.users postgresql.pg_hba
 054 accepted: bootstrap.pg_hba bootstrap.users postgresql.pg_hba
 057 accepted: restapi.metrics postgresql.pg_hba etcd
@@ -72,7 +74,8 @@ TABLE = """
     bootstrap.dcs.pg_shard bootstrap.dcs.pg_group shared.remove_data_directory_on_rewind_failure
     postgresql.use_pg_rewind postgresql.remove_data_directory_on_rewind_failure
     postgresql.remove_data_directory_on_diverged_timelines postgresql.pgbackrest
-090 refused: PATRONI_KUBERNETES_BYPASS_API_SERVICE
+090 accepted: kubernetes.bypass_api_service kubernetes.use_endpoints kubernetes.pod_ip
+    bootstrap.pg_hba
 093 accepted: etcd shared.parameters.hot_standby shared.parameters.wal_keep_segments
     shared.parameters.archive_timeout shared.parameters.archive_command bootstrap.pg_hba
     bootstrap.users postgresql.parameters.port postgresql.parameters.synchronous_commit
@@ -89,7 +92,7 @@ TABLE = """
     postgresql.parameters.unix_socket_directories
 108 accepted: bootstrap.method bootstrap.pg_hba postgresql.remove_data_directory_on_rewind_failure
     postgresql.remove_data_directory_on_diverged_timelines watchdog.safety_margin
-111 refused: consul
+111 accepted: bootstrap.pg_hba postgresql.parameters.unix_socket_directories
 async-absent accepted
 env-hosts-beside-host accepted: etcd3.host
 etcd-section accepted: etcd

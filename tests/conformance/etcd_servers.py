@@ -2,31 +2,24 @@
 
 import asyncio
 import base64
-import ctypes
 import json
-import os
 import shutil
-import signal
 import ssl
-import subprocess
 import tempfile
-import time
 import urllib.request
 from collections.abc import AsyncGenerator, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from tests.conformance.zookeeper_servers import PR_SET_PDEATHSIG, Proxy
+from tests.conformance.server_process import ServerProcess
+from tests.conformance.zookeeper_servers import Proxy
 from tests.places import fast_parent
 from tests.ports import free_port
 from tests.suites import per_file
 
-START_S = 30.0
-_libc = ctypes.CDLL(None)
 
-
-class EtcdServer:
+class EtcdServer(ServerProcess):
     """One member and its folder; `options` are further ones of its command line."""
 
     def __init__(
@@ -37,16 +30,14 @@ class EtcdServer:
         context: ssl.SSLContext | None = None,
         peer_port: int = 0,
     ) -> None:
-        self.folder = folder
         self.name = folder.name
         self.port = free_port()
         self.host = f"127.0.0.1:{self.port}"
         self._context = context
-        self._process: subprocess.Popen[bytes] | None = None
         folder.mkdir()
         self.url = f"{'https' if context else 'http'}://{self.host}"
         peer = f"http://127.0.0.1:{peer_port or free_port()}"
-        self._options = {
+        given = {
             "name": self.name,
             "data-dir": "data",
             "listen-client-urls": self.url,
@@ -57,18 +48,7 @@ class EtcdServer:
             "logger": "zap",
             **(options or {}),
         }
-
-    def start(self) -> None:
-        with (self.folder / "log").open("ab") as log:
-            self._process = subprocess.Popen(
-                ["etcd", *(f"--{k}={v}" for k, v in self._options.items())],
-                cwd=self.folder,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                # Not to outlive the tests, however they end; so start it in the main thread.
-                preexec_fn=lambda: _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL),  # noqa: PLW1509
-            )
+        super().__init__(folder, ["etcd", *(f"--{k}={v}" for k, v in given.items())])
 
     def ask(self, path: str, message: Mapping[str, Any], timeout_s: float = 5.0) -> dict[str, Any]:
         """Ask as an operator without a password would. Raises OSError."""
@@ -85,46 +65,12 @@ class EtcdServer:
             return True
         return False
 
-    def wait_ready(self) -> None:
-        deadline = time.monotonic() + START_S
-        while not self.is_ready():
-            if self._process is None or self._process.poll() is not None:
-                log = (self.folder / "log").read_text()
-                raise AssertionError(f"etcd ended: {log[-2000:]}")
-            if time.monotonic() > deadline:
-                raise AssertionError("etcd does not start")
-            time.sleep(0.02)
-
     def is_leader(self) -> bool:
         status = self.ask("maintenance/status", {})
         return status["header"]["member_id"] == status.get("leader")
 
     def member_id(self) -> int:
         return int(self.ask("maintenance/status", {})["header"]["member_id"])
-
-    def send(self, number: signal.Signals) -> None:
-        assert self._process is not None
-        self._process.send_signal(number)
-
-    def kill(self, number: signal.Signals = signal.SIGKILL) -> None:
-        if self._process is not None:
-            self.send(number)
-            if number == signal.SIGTERM:
-                self.send(signal.SIGCONT)
-            self._process.wait(START_S)
-            self._process = None
-
-    @contextmanager
-    def frozen(self) -> Iterator[None]:
-        self.send(signal.SIGSTOP)
-        try:
-            # Its threads run on until one of them has been scheduled to take the signal.
-            assert self._process is not None
-            os.waitid(os.P_PID, self._process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
-            yield
-        finally:
-            if self._process is not None:
-                self.send(signal.SIGCONT)
 
     def wipe(self) -> None:
         shutil.rmtree(self.folder / "data")
@@ -326,7 +272,7 @@ class LingeringProxy(Proxy):
 
 
 @asynccontextmanager
-async def proxy_to(server: EtcdServer) -> AsyncGenerator[Proxy]:
+async def proxy_to(server: ServerProcess) -> AsyncGenerator[Proxy]:
     """A proxy for clients of this member, which can hold back either direction."""
     proxy = LingeringProxy(server.port)
     listener = await asyncio.start_server(proxy.serve, "127.0.0.1", 0)

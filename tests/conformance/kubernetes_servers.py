@@ -144,6 +144,8 @@ def running(options: Mapping[str, object] | None = None) -> Iterator[ApiServer]:
         etcd_servers.running() as etcd,
         tempfile.TemporaryDirectory(prefix="pgregent-kubernetes-", dir=fast_parent()) as folder,
     ):
+        for _ in range(3):
+            etcd_servers.put(etcd, "/earlier")  # So that version 1 is too old to be watched.
         server = ApiServer(Path(folder), etcd, options)
         try:
             server.start()

@@ -17,6 +17,9 @@ _libc = ctypes.CDLL(None)
 
 
 class ServerProcess(ABC):
+    port: int
+    """Where clients connect."""
+
     def __init__(self, folder: Path, command: Sequence[str]) -> None:
         self.folder = folder
         self._command = command
@@ -27,6 +30,9 @@ class ServerProcess(ABC):
         """Whether it serves, as part of a majority."""
 
     def start(self) -> None:
+        """Start it, unless it runs."""
+        if self._process is not None and self._process.poll() is None:
+            return
         with (self.folder / "log").open("ab") as log:
             self._process = subprocess.Popen(
                 self._command,

@@ -20,13 +20,14 @@ from pathlib import Path
 
 import pytest
 
+from pgregent.adapters.dcs.consul.store import ConsulDcs
 from pgregent.adapters.dcs.etcd.store import EtcdDcs, EtcdOptions
 from pgregent.adapters.dcs.kubernetes.store import KubernetesDcs
 from pgregent.adapters.dcs.local import QUEUE_MAX, WAL_MAX_BYTES, LocalDcs
 from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs, ZookeeperOptions
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs, Versioned
-from tests.conformance import etcd_servers, kubernetes_servers, zookeeper_servers
+from tests.conformance import consul_servers, etcd_servers, kubernetes_servers, zookeeper_servers
 from tests.conformance.fakes.memory_dcs import Landing, MemoryDcs, MemoryStore
 from tests.suites.stores import each_store
 
@@ -77,6 +78,20 @@ async def etcd_store(tmp_path: Path) -> AsyncGenerator[Connect]:
 
 
 @asynccontextmanager
+async def consul_store(tmp_path: Path) -> AsyncGenerator[Connect]:
+    servers = consul_servers.shared()
+    numbers = count()
+
+    async def connect() -> Dcs:
+        """Each client has another server, so most of them talk to a follower."""
+        number = next(numbers)
+        section = servers[number % len(servers)].section()
+        return await ConsulDcs.open(section, "/service/demo", f"node{number}")
+
+    yield connect
+
+
+@asynccontextmanager
 async def kubernetes_store(tmp_path: Path) -> AsyncGenerator[Connect]:
     section = kubernetes_servers.shared().new_namespace().section
     numbers = count()
@@ -92,6 +107,7 @@ STORES: dict[str, Callable[[Path], AbstractAsyncContextManager[Connect]]] = {
     "local": local_store,
     "zookeeper": zookeeper_store,
     "etcd": etcd_store,
+    "consul": consul_store,
     "kubernetes": kubernetes_store,
 }
 
@@ -139,6 +155,26 @@ async def test_cas_creates_once_then_needs_the_version(connect: Connect) -> None
     assert await dcs.read(KEY) == {KEY: Versioned(b"two", second)}
 
 
+async def test_cas_of_the_same_value_moves_the_version(connect: Connect) -> None:
+    """Or else it would not rule out an earlier CAS that is still on its way."""
+    dcs, other = await connect(), await connect()
+    first = await cas_must_succeed(dcs, KEY, 0, b"same")
+    seen = (await other.read(KEY))[KEY].version
+    second = await cas_must_succeed(dcs, KEY, first, b"same")
+    assert second > first
+    assert await other.cas(KEY, seen, b"late") == CasConflict()
+    assert await dcs.read(KEY) == {KEY: Versioned(b"same", second)}
+
+
+async def test_cas_of_a_removed_key_conflicts(connect: Connect) -> None:
+    dcs, other = await connect(), await connect()
+    await dcs.put(KEY, b"one")
+    version = (await dcs.read(KEY))[KEY].version
+    await other.remove(KEY)
+    assert await dcs.cas(KEY, version, b"two") == CasConflict()
+    assert await other.read(KEY) == {}
+
+
 async def test_cas_of_an_absent_key_with_a_version_conflicts(connect: Connect) -> None:
     dcs = await connect()
     assert await dcs.cas(KEY, 7, b"x") == CasConflict()
@@ -160,6 +196,7 @@ async def test_values_are_any_bytes(connect: Connect, value: bytes) -> None:
     dcs = await connect()
     version = await cas_must_succeed(dcs, KEY, 0, value)
     assert await dcs.read(KEY) == {KEY: Versioned(value, version)}
+    await cas_must_succeed(dcs, KEY, version, b"next")
 
 
 async def test_put_is_unconditional_and_moves_the_version(connect: Connect) -> None:

@@ -1,4 +1,4 @@
-"""Patroni's keys on real ZooKeeper and etcd: ownership, replacement and expiry."""
+"""Patroni's keys on real ZooKeeper, etcd and Consul: ownership, replacement and expiry."""
 
 import asyncio
 import time
@@ -8,16 +8,17 @@ from typing import Any
 
 import pytest
 
+from pgregent.adapters.dcs.consul.store import ConsulDcs
 from pgregent.adapters.dcs.etcd.store import EtcdDcs
 from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs
 from pgregent.core.errors import Unavailable
 from pgregent.ports.dcs import CasDone
 from pgregent.ports.patroni_keys import PatroniKeys, Precondition, StoredKey
-from tests.conformance import etcd_servers
+from tests.conformance import consul_servers, etcd_servers
 from tests.conformance.test_dcs import STORES
 from tests.suites.stores import each_store
 
-Store = EtcdDcs | ZookeeperDcs
+Store = ConsulDcs | EtcdDcs | ZookeeperDcs
 Connect = Callable[[], Awaitable[Store]]
 LEADER = "/service/demo/leader"
 REGISTER = "/service/demo/pgregent/register"
@@ -25,8 +26,11 @@ TTL_S = 2
 GONE_S = 15.0
 
 
-@pytest.fixture(params=each_store(["etcd", "zookeeper"]))
-async def connect(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Connect]:
+@pytest.fixture(params=each_store(["consul", "etcd", "zookeeper"]))
+async def connect(
+    request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[Connect]:
+    monkeypatch.setattr("pgregent.adapters.dcs.consul.patroni_keys.MIN_TTL_S", TTL_S)
     clients: list[Any] = []
     async with STORES[request.param](tmp_path) as connect_one:
 
@@ -137,6 +141,9 @@ async def test_held_again_after_the_session_was_lost(connect: Connect) -> None:
         for lease in server.ask("lease/leases", {})["leases"]:
             server.ask("lease/revoke", {"ID": lease["ID"]})
         # It learns of that only by trying.
+        assert not await keys.put(LEADER, b"n1", None, ephemeral=True)
+    elif isinstance(dcs, ConsulDcs):
+        consul_servers.shared()[0].destroy_sessions()
         assert not await keys.put(LEADER, b"n1", None, ephemeral=True)
     else:
         link = dcs._link  # pyright: ignore

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from pgregent.adapters.certificates import expiry_times
+from pgregent.adapters.dcs.address import host_of
 from pgregent.adapters.postgres.monitor.disk_space import disk_space
 from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.queries.doctor import server_facts
@@ -104,29 +105,46 @@ async def _ask_dcs(config: AgentConfig) -> DcsFacts:
         from pgregent.adapters.dcs.etcd import health as etcd
 
         return await etcd.health(etcd_options(config.etcd3))
+    if config.consul is not None:
+        from pgregent.adapters.dcs.consul import health as consul
+
+        return await consul.health(config.consul, f"{config.namespace}/{config.scope}")
+    if config.kubernetes is not None:
+        from pgregent.adapters.dcs.kubernetes import health as kubernetes
+
+        return await kubernetes.health(config.kubernetes, config.scope)
     return DcsFacts("local")
 
 
 def access_facts(config: AgentConfig, access: Access) -> AccessFacts:
-    rest, zookeeper, etcd = access.rest, config.zookeeper, config.etcd3
+    rest, zookeeper, consul = access.rest, config.zookeeper, config.consul
     unverified = {
         "ctl.insecure": config.ctl.insecure and rest.certfile is not None,
         "zookeeper.verify: false": zookeeper and zookeeper.use_ssl and not zookeeper.verify,
+        "consul.verify: false": consul and consul.uses_tls and not consul.verify,
     }
-    servers = zookeeper.hosts if zookeeper else etcd.members if etcd else ()
-    proof = (
-        (zookeeper.set_acls or zookeeper.cert) if zookeeper else etcd and (etcd.login or etcd.cert)
-    )
+    dcs_hosts, dcs_authenticates = _dcs_access(config)
     return AccessFacts(
         rest_host=config.restapi.listen.host,
         rest_authenticates=rest.authentication is not None or rest.verify_client != "none",
         rest_has_allowlist=bool(rest.allowlist or rest.allowlist_include_members),
         rest_has_tls=rest.certfile is not None,
         key_is_public=bool(access.unprotected()),
-        dcs_hosts=tuple(server.host for server in servers),
-        dcs_authenticates=bool(proof),
+        dcs_hosts=dcs_hosts,
+        dcs_authenticates=dcs_authenticates,
         unverified=tuple(setting for setting, is_set in unverified.items() if is_set),
     )
+
+
+def _dcs_access(config: AgentConfig) -> tuple[tuple[str, ...], bool]:
+    """Return the hosts of a DCS that may be open to anyone, and whether the agent authenticates."""
+    if zookeeper := config.zookeeper:
+        return tuple(s.host for s in zookeeper.hosts), bool(zookeeper.set_acls or zookeeper.cert)
+    if etcd := config.etcd3:
+        return tuple(member.host for member in etcd.members), bool(etcd.login or etcd.cert)
+    if consul := config.consul:
+        return (host_of(consul.connect_string),), bool(consul.token or consul.cert)
+    return (), config.kubernetes is not None
 
 
 async def _in_own_thread(work: Callable[[], T]) -> T:
@@ -190,8 +208,10 @@ def _certificate_files(
         "restapi.cafile": config.restapi.cafile,
         "ctl.certfile": config.ctl.certfile,
         "ctl.cacert": config.ctl.cacert,
+        "kubernetes.cacert": config.kubernetes.cacert if config.kubernetes else None,
     }
-    for name, dcs in (("zookeeper", config.zookeeper), ("etcd3", config.etcd3)):
+    stores = {"zookeeper": config.zookeeper, "etcd3": config.etcd3, "consul": config.consul}
+    for name, dcs in stores.items():
         if dcs is not None:
             files |= {f"{name}.cert": dcs.cert, f"{name}.cacert": dcs.cacert}
     roles = {

@@ -33,6 +33,11 @@ async def open_dcs(config: AgentConfig, client: str, *, skip_dns: bool = False) 
         from pgregent.adapters.dcs.etcd.store import EtcdDcs
 
         return await EtcdDcs.open(etcd_options(config.etcd3), client)
+    if config.consul is not None:
+        await dns.resolve_first(() if skip_dns else (host_of(config.consul.connect_string),))
+        from pgregent.adapters.dcs.consul.store import ConsulDcs
+
+        return await ConsulDcs.open(config.consul, f"{config.namespace}/{config.scope}", client)
     if config.kubernetes is not None:
         from pgregent.adapters.dcs.kubernetes.options import server_url
         from pgregent.adapters.dcs.kubernetes.store import KubernetesDcs

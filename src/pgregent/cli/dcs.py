@@ -13,7 +13,7 @@ from pgregent.core.errors import Refused
 
 @click.group("dcs")
 def command() -> None:
-    """Repair the cluster's state in etcd or ZooKeeper."""
+    """Repair the cluster's state in the DCS."""
 
 
 @command.command("restore")

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from pydantic import BaseModel
 
 from pgregent.config.misspelt_keys import suggest_key
-from pgregent.config.schema import AgentConfig
+from pgregent.config.schema import DCS_SECTIONS, AgentConfig
 from pgregent.config.sections.base import NO_EFFECT, all_keys, unknown_keys
 from pgregent.config.unsupported_keys import UNSUPPORTED_KEYS
 from pgregent.config.yaml_document import Document, Keys, dotted
@@ -50,6 +50,8 @@ _DANGEROUS = frozenset(
         "postgresql": "callbacks",
         "postgresql.callbacks": "on_role_change",
         "etcd3": "protocol cacert",
+        "consul": "host url scheme token cacert dc register_service",
+        "kubernetes": "namespace",
         "zookeeper": "use_ssl cacert set_acls auth_data",
     }.items()
     for key in keys.split()
@@ -87,6 +89,8 @@ def remove_ignored_keys(
 
 def _is_missing(document: Document, known: Keys, section: Keys) -> bool:
     """True if `known` is a key that the configuration needs but does not have."""
+    if known[0] in DCS_SECTIONS and not document.has(known[:1]):
+        return False
     is_here = known[: len(section)] == section
     if is_here and document.has(known[len(section) :]):
         return False

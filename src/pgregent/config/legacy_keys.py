@@ -61,7 +61,8 @@ def rewrite_legacy_keys(document: Document) -> None:
     if used and not any(remark.key == "etcd" for remark in document.warnings):
         document.warnings.append(Finding(0, "", _ETCD, used[0]))
     _apply_etcd_port(document)
-    _drop_redundant_etcd_hosts(document)
+    _drop_redundant_hosts(document, "etcd3", ("url", "hosts", "host"))
+    _drop_redundant_hosts(document, "consul", ("url", "host"))
     _resolve_paths(document)
     _move_credentials(document)
     _move_per_member_keys(document)
@@ -97,12 +98,12 @@ def _resolve_paths(document: Document) -> None:
             document.put(key, absolute, like=key)
 
 
-def _drop_redundant_etcd_hosts(document: Document) -> None:
-    given = [key for key in ("url", "hosts", "host") if document.at(("etcd3", key))]
+def _drop_redundant_hosts(document: Document, section: str, keys: tuple[str, ...]) -> None:
+    given = [key for key in keys if document.at((section, key))]
     for key in given[1:]:
-        text = f"{NO_EFFECT}: etcd3.{given[0]} is also set and takes precedence, as in Patroni"
-        document.warn(("etcd3", key), text)
-        document.pop(("etcd3", key))
+        text = f"{NO_EFFECT}: {section}.{given[0]} is also set and takes precedence, as in Patroni"
+        document.warn((section, key), text)
+        document.pop((section, key))
 
 
 def _move_credentials(document: Document) -> None:

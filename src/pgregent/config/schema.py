@@ -36,6 +36,7 @@ from pgregent.config.sections.base import (
 )
 from pgregent.config.sections.basebackup import Options, arguments
 from pgregent.config.sections.callbacks import Callbacks, Command
+from pgregent.config.sections.consul import Consul
 from pgregent.config.sections.etcd import Etcd3
 from pgregent.config.sections.kubernetes import Kubernetes
 from pgregent.config.sections.log import Log
@@ -436,7 +437,7 @@ class Pgregent(Section):
         return self
 
 
-DCS_SECTIONS = ("zookeeper", "etcd3", "kubernetes", "local")
+DCS_SECTIONS = ("zookeeper", "etcd3", "consul", "kubernetes", "local")
 
 
 class AgentConfig(Section):
@@ -458,6 +459,7 @@ class AgentConfig(Section):
     postgresql: Postgresql = Field(description="a section with listen, data_dir, authentication")
     zookeeper: Zookeeper | None = None
     etcd3: Etcd3 | None = None
+    consul: Consul | None = None
     kubernetes: Kubernetes | None = None
     local: LocalDcs | None = None
     bootstrap: Annotated[Bootstrap, RELOADED] = Bootstrap()

@@ -19,6 +19,7 @@ _SECONDS = {"": 1.0, "ms": 0.001, "s": 1.0, "min": 60.0, "h": 3600.0, "d": 86400
 _ITEMS_MAX = 1000
 _ZOOKEEPER_PORT = 2181
 ETCD_PORT = 2379
+CONSUL_PORT = 8500
 _PERMISSIONS = ("READ", "WRITE", "CREATE", "DELETE", "ADMIN", "ALL")
 
 _INITDB_AUTH = ("auth", "auth-local", "auth-host")
@@ -139,6 +140,17 @@ def choice(*allowed: str, **aliases: str) -> DescribedValidator:
         return word
 
     return DescribedValidator(check, expects=", ".join(allowed))
+
+
+def matching(pattern: str, expected: str) -> BeforeValidator:
+    """Return a validator for a text, or a number as text, that matches a regular expression."""
+
+    def check(value: object) -> str:
+        if type(value) not in (str, int) or not re.fullmatch(pattern, str(value)):
+            raise ValueError(expected)
+        return str(value)
+
+    return BeforeValidator(check)
 
 
 def _flag(value: object) -> bool:
@@ -306,6 +318,7 @@ HOST_PORT = PlainValidator(parse_host_port)
 HOSTS = _hosts("zoo", _ZOOKEEPER_PORT)
 ETCD_HOSTS = _hosts("etcd", ETCD_PORT)
 ETCD_HOST = PlainValidator(lambda value: _host(value, ETCD_PORT, "a host, as in `etcd1:2379`"))
+CONSUL_HOST = PlainValidator(lambda value: _host(value, CONSUL_PORT, "a host, as in `db1:8500`"))
 FLAG = DescribedValidator(_flag, expects="true, false")
 DURATION = DescribedValidator(duration, expects="seconds, or with ms, s, min, h, d")
 TEXT = BeforeValidator(_text)

@@ -3,12 +3,12 @@ Setting one of these keys is an error."""
 
 from collections.abc import Mapping
 
-_DCS = "expected `etcd3` or `zookeeper`: move the Patroni cluster to one of them first"
+_DCS = "expected `etcd3`, `zookeeper` or `consul`: move the Patroni cluster to one of them first"
 _MEMBERS = "list all etcd members in `hosts`"
 _NO_HOOKS = "pgregent lets no script delay a failover: remove it"
 _PARAMETERS = "PostgreSQL's configuration file is always postgresql.conf: remove it"
 
-UNSUPPORTED_DCS = frozenset({"consul", "exhibitor", "raft"})
+UNSUPPORTED_DCS = frozenset({"exhibitor", "raft"})
 
 UNSUPPORTED_KEYS: Mapping[str, Mapping[str, str]] = {
     "": {**dict.fromkeys(sorted(UNSUPPORTED_DCS), _DCS), "citus": "keep Citus clusters on Patroni"},

@@ -55,6 +55,11 @@ class Versions:
         """Return the position; take it before a request, and pass it to `record_response`."""
         return Position(self._generation, self._revision)
 
+    def position_under(self, prefix: str) -> Position:
+        """The same, for a DCS whose responses have only the revision of the requested keys."""
+        revisions = (known.revision for key, known in self._known.items() if is_under(key, prefix))
+        return Position(self._generation, max(revisions, default=0))
+
     def record_response(
         self, before: Position, revision: int, entries: Mapping[str, Entry] | None = None
     ) -> bool:

@@ -15,6 +15,7 @@ from typing import Any
 
 from pgregent.agent.patroni_keys import documents
 from pgregent.agent.patroni_keys.reader import Entries, running_patronis
+from pgregent.agent.patroni_keys.service import Announcer
 from pgregent.api import patroni_documents
 from pgregent.api.node import Node
 from pgregent.core.codec import Keys, decode
@@ -23,6 +24,7 @@ from pgregent.core.migration.adoption import is_untouched
 from pgregent.core.types import Register
 from pgregent.ports.dcs import Dcs
 from pgregent.ports.patroni_keys import HasPatroniKeys, PatroniKeys, Precondition, StoredKey
+from pgregent.ports.service import HasService
 
 ROUND_S = 1.0
 """Seconds between checks that the keys still exist."""
@@ -52,7 +54,7 @@ class _Written:
 
 
 class PatroniKeyWriter:
-    """Keeps the keys up to date."""
+    """Keeps the keys up to date, and the member's service if the DCS has one."""
 
     def __init__(self, keys: PatroniKeys, dcs: Dcs, dcs_keys: Keys, node: Node) -> None:
         self._keys = keys
@@ -60,6 +62,9 @@ class PatroniKeyWriter:
         self._register = dcs_keys.register
         self._node = node
         self._base = base = _base(dcs_keys)
+        scope, name = base.rpartition("/")[2], node.state.me.name
+        service = dcs.service(scope, name) if isinstance(dcs, HasService) else None
+        self._announcer = Announcer(service, node) if service is not None else None
         self._checked_at = float("-inf")
         self._patronis: tuple[str, ...] = ()
         self._member = f"{base}/members/{node.state.me.name}"
@@ -83,6 +88,7 @@ class PatroniKeyWriter:
             seen = self._snapshot()
             up_to_date = False
             try:
+                await self._announce()
                 up_to_date = await self._update_keys()
                 await self._check_for_patroni()
                 self._is_failing = False
@@ -112,6 +118,11 @@ class PatroniKeyWriter:
                 await self._drop_leader(found)
                 if (own := found.get(self._member)) is not None:
                     await self._keys.remove(self._member, own)
+                await self._announce()
+
+    async def _announce(self) -> None:
+        if self._announcer is not None:
+            await self._announcer.update()
 
     def _snapshot(self) -> tuple[object, ...]:
         """Return the values that are written to the DCS as soon as they change."""

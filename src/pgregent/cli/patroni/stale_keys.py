@@ -1,4 +1,4 @@
-"""Finds stopped Patroni processes whose keys are still in the DCS, which happens with etcd."""
+"""Finds stopped Patroni processes whose keys are still in etcd or Consul."""
 
 import asyncio
 import ipaddress

@@ -1,6 +1,5 @@
 """The section `kubernetes`."""
 
-import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated, Any
@@ -9,6 +8,7 @@ from urllib.parse import urlsplit
 from pydantic import BeforeValidator, Field
 
 from pgregent.config.sections.base import NO_EFFECT, AbsolutePath, Flag, Section, Text
+from pgregent.config.types import matching
 
 _SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _DNS_LABEL = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
@@ -16,15 +16,6 @@ _WORD = r"[A-Za-z0-9](?:[A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?"
 _WORD_TEXT = "at most 63 letters, digits, '_', '-' and '.', with a letter or digit at both ends"
 _POD_LABELS = f"{NO_EFFECT}: agents do not label pods, so a Service cannot select a role by label"
 _ENDPOINTS = f"{NO_EFFECT}: the keys are always ConfigMaps, and agents write no Endpoints"
-
-
-def _matching(pattern: str, expected: str) -> BeforeValidator:
-    def check(value: object) -> str:
-        if type(value) not in (str, int) or not re.fullmatch(pattern, str(value)):
-            raise ValueError(expected)
-        return str(value)
-
-    return BeforeValidator(check)
 
 
 def _url(value: object) -> str:
@@ -38,11 +29,11 @@ def _url(value: object) -> str:
     raise ValueError("a URL with https, as in `https://192.0.2.1:6443`")
 
 
-_Namespace = Annotated[str, _matching(_DNS_LABEL, "at most 63 lower-case letters, digits and '-'")]
+_Namespace = Annotated[str, matching(_DNS_LABEL, "at most 63 lower-case letters, digits and '-'")]
 _LabelName = Annotated[
-    str, _matching(rf"(?:{_DNS_LABEL}(?:\.{_DNS_LABEL})*/)?{_WORD}", f"a label: {_WORD_TEXT}")
+    str, matching(rf"(?:{_DNS_LABEL}(?:\.{_DNS_LABEL})*/)?{_WORD}", f"a label: {_WORD_TEXT}")
 ]
-_LabelValue = Annotated[str, _matching(f"(?:{_WORD})?", f"a label's value: {_WORD_TEXT}")]
+_LabelValue = Annotated[str, matching(f"(?:{_WORD})?", f"a label's value: {_WORD_TEXT}")]
 
 
 class Kubernetes(Section):

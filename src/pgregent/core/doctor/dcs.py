@@ -49,3 +49,6 @@ def _check(dcs: DcsFacts) -> Iterator[Finding]:
     if dcs.product == "zookeeper":
         text = "ZooKeeper does not report its free space, or servers that zookeeper.hosts omits"
         yield finding("not_checked", None, text, NOTE, "monitor the disks of its hosts")
+    if dcs.product == "kubernetes":
+        text = "Kubernetes does not report the redundancy or the free space of its control plane"
+        yield finding("not_checked", None, text, NOTE, "monitor its API servers and its etcd")

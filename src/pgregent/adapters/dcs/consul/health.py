@@ -1,0 +1,43 @@
+"""Asks Consul about the health of its servers, on a connection of its own."""
+
+import time
+from typing import Any
+
+from pgregent.adapters.dcs.consul.connection import Link, tls_context
+from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
+from pgregent.config.sections.consul import Consul
+from pgregent.core.doctor.facts import DcsFacts, DcsServer, Unchecked
+from pgregent.core.errors import Unavailable
+
+
+async def health(section: Consul, base: str) -> DcsFacts:
+    """Return what Consul reports. Raises Refused for unusable files."""
+    link = Link(section.connect_string, tls=tls_context(section), section=section, base=base)
+    try:
+        await link.connect()
+        return await _ask_about_servers(link)
+    except Unavailable as error:
+        why = error.reason.removeprefix(f"{link.name}: ")
+        return DcsFacts("consul", (DcsServer(link.name, why),))
+    finally:
+        await link.close()
+
+
+async def _ask_about_servers(link: Link) -> DcsFacts:
+    deadline = time.monotonic() + CALL_TIMEOUT_S
+    try:
+        report: Any = (await link.request("GET", "operator/autopilot/health", deadline)).json()
+        servers = tuple(
+            DcsServer(
+                f"Consul {one['Name']}", "" if one["Healthy"] else "Consul finds it unhealthy"
+            )
+            for one in report["Servers"]
+        )
+        return DcsFacts("consul", servers, sum(one["Voter"] for one in report["Servers"]))
+    except (Unavailable, OutcomeUnknown) as error:
+        why = str(error)
+    except (KeyError, TypeError):
+        why = "Consul has no report on them"
+    return DcsFacts(
+        "consul", (DcsServer(link.name),), unchecked=(Unchecked("Consul's servers", why),)
+    )

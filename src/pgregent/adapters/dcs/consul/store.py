@@ -1,0 +1,86 @@
+"""The DCS in Consul's key-value store. Reads are linearizable, and a CAS is never sent twice."""
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Self
+
+from pgregent.adapters.dcs.consul.connection import Conflict, Link, operation, tls_context
+from pgregent.adapters.dcs.consul.patroni_keys import ConsulKeys
+from pgregent.adapters.dcs.consul.service import ConsulService
+from pgregent.adapters.dcs.consul.watch import Watcher
+from pgregent.adapters.dcs.network import NetworkDcs, OutcomeUnknown
+from pgregent.adapters.dcs.versions import Versions
+from pgregent.config.sections.consul import Consul
+from pgregent.core.errors import Unavailable
+from pgregent.ports.dcs import CasConflict, CasDone, CasResult, Versioned
+
+
+class ConsulDcs(NetworkDcs[Link, tuple[Link, float]]):
+    """A client of one Consul agent. A CAS conflicts until this client has read the key.
+
+    A call is a link and a deadline. `base` is the path of the cluster's keys.
+    """
+
+    def __init__(self, section: Consul, base: str, client: str) -> None:
+        link_to = partial(Link, tls=tls_context(section), section=section, base=base)
+        self._section = section
+        self._versions = Versions()
+        super().__init__(client, (section.connect_string,), link_to)
+
+    @classmethod
+    async def open(cls, section: Consul, base: str, client: str) -> Self:
+        """Return a client, even if Consul does not answer yet. Ra Raises Refused."""
+        return await cls(section, base, client)._await_connection()
+
+    def _new_call(self, link: Link, deadline: float) -> tuple[Link, float]:
+        return link, deadline
+
+    def _new_watcher(self, prefix: str) -> Watcher:
+        return Watcher(prefix)
+
+    async def read(self, prefix: str) -> Mapping[str, Versioned]:
+        with self._call() as (link, deadline):
+            return await self._read(link, prefix, deadline)
+
+    async def _read(self, link: Link, prefix: str, deadline: float) -> Mapping[str, Versioned]:
+        before = self._versions.position_under(prefix)
+        index, entries = await link.read(prefix, deadline)
+        return self._versions.record_read(before, index, prefix, entries)
+
+    async def _cas(
+        self, call: tuple[Link, float], key: str, expected_version: int, value: bytes
+    ) -> CasResult:
+        (link, deadline), index = call, 0
+        if expected_version != 0:
+            if self._versions.known(key, expected_version) is None:
+                return CasConflict()
+            # An emptied Consul reuses indexes, and a transaction cannot compare values.
+            try:
+                found = (await self._read(link, key, deadline)).get(key)
+            except OutcomeUnknown as error:
+                raise Unavailable("dcs", str(error)) from None
+            if found is None or (known := self._versions.known(key, expected_version)) is None:
+                return CasConflict()
+            index = known.revision
+        before = self._versions.position_under(key)
+        try:
+            (stored,) = await link.transact([operation("cas", key, value, Index=index)], deadline)
+        except Conflict:
+            return CasConflict()
+        return CasDone(self._versions.record_write(before, stored["ModifyIndex"], key, value))
+
+    async def put(self, key: str, value: bytes) -> None:
+        with self._call() as (link, deadline):
+            await link.transact([operation("set", key, value)], deadline)
+
+    async def remove(self, key: str) -> None:
+        with self._call() as (link, deadline):
+            await link.transact([operation("delete", key)], deadline)
+
+    def patroni_keys(self, ttl: int) -> ConsulKeys:
+        return ConsulKeys(self._call, self._versions, self._client, self._section.checks, ttl)
+
+    def service(self, scope: str, member: str) -> ConsulService | None:
+        if not self._section.register_service:
+            return None
+        return ConsulService(self._call, self._section, scope, member)
