@@ -25,6 +25,7 @@ from pgregent.adapters.dcs.etcd.store import EtcdDcs, EtcdOptions
 from pgregent.adapters.dcs.kubernetes.store import KubernetesDcs
 from pgregent.adapters.dcs.local import QUEUE_MAX, WAL_MAX_BYTES, LocalDcs
 from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs, ZookeeperOptions
+from pgregent.agent.open_dcs import consul_options, kubernetes_options
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs, Versioned
 from tests.conformance import consul_servers, etcd_servers, kubernetes_servers, zookeeper_servers
@@ -86,7 +87,7 @@ async def consul_store(tmp_path: Path) -> AsyncGenerator[Connect]:
         """Each client has another server, so most of them talk to a follower."""
         number = next(numbers)
         section = servers[number % len(servers)].section()
-        return await ConsulDcs.open(section, "/service/demo", f"node{number}")
+        return await ConsulDcs.open(consul_options(section), "/service/demo", f"node{number}")
 
     yield connect
 
@@ -97,7 +98,7 @@ async def kubernetes_store(tmp_path: Path) -> AsyncGenerator[Connect]:
     numbers = count()
 
     async def connect() -> Dcs:
-        return await KubernetesDcs.open(section, "demo", f"node{next(numbers)}")
+        return await KubernetesDcs.open(kubernetes_options(section), "demo", f"node{next(numbers)}")
 
     yield connect
 

@@ -11,6 +11,7 @@ import pytest
 
 from pgregent.adapters.dcs.consul import service, watch
 from pgregent.adapters.dcs.consul.store import ConsulDcs
+from pgregent.agent.open_dcs import consul_options
 from pgregent.config.sections.consul import Consul
 from pgregent.core.errors import Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs
@@ -40,7 +41,7 @@ async def connect() -> AsyncIterator[Connect]:
 
     async def connect_to(host: str, **settings: object) -> ConsulDcs:
         section = Consul.model_validate({"host": host, **settings})
-        clients.append(await ConsulDcs.open(section, "/service/demo", "n1"))
+        clients.append(await ConsulDcs.open(consul_options(section), "/service/demo", "n1"))
         return clients[-1]
 
     yield connect_to

@@ -16,6 +16,7 @@ import pytest
 from pgregent.adapters.dcs.kubernetes import connection, watch
 from pgregent.adapters.dcs.kubernetes.config_maps import name_of
 from pgregent.adapters.dcs.kubernetes.store import KubernetesDcs
+from pgregent.agent.open_dcs import kubernetes_options
 from pgregent.config.sections.kubernetes import Kubernetes
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasConflict, CasUnknown
@@ -54,7 +55,7 @@ async def connect(namespace: Namespace) -> AsyncIterator[Connect]:
 
     async def connect_with(scope: str = "demo", **settings: object) -> KubernetesDcs:
         section = Kubernetes.model_validate({**namespace.settings, **settings})
-        clients.append(await KubernetesDcs.open(section, scope, "n1"))
+        clients.append(await KubernetesDcs.open(kubernetes_options(section), scope, "n1"))
         return clients[-1]
 
     yield connect_with

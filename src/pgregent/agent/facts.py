@@ -15,7 +15,12 @@ from pgregent.adapters.postgres.monitor.disk_space import disk_space
 from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.queries.doctor import server_facts
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.agent.open_dcs import etcd_options, zookeeper_options
+from pgregent.agent.open_dcs import (
+    consul_options,
+    etcd_options,
+    kubernetes_options,
+    zookeeper_options,
+)
 from pgregent.api.access import Access
 from pgregent.config.load import Loaded
 from pgregent.config.parameters import parameter_warnings
@@ -108,11 +113,13 @@ async def _ask_dcs(config: AgentConfig) -> DcsFacts:
     if config.consul is not None:
         from pgregent.adapters.dcs.consul import health as consul
 
-        return await consul.health(config.consul, f"{config.namespace}/{config.scope}")
+        return await consul.health(
+            consul_options(config.consul), f"{config.namespace}/{config.scope}"
+        )
     if config.kubernetes is not None:
         from pgregent.adapters.dcs.kubernetes import health as kubernetes
 
-        return await kubernetes.health(config.kubernetes, config.scope)
+        return await kubernetes.health(kubernetes_options(config.kubernetes), config.scope)
     return DcsFacts("local")
 
 

@@ -5,14 +5,18 @@ from typing import TYPE_CHECKING
 from pgregent.adapters import dns
 from pgregent.adapters.dcs.address import host_of
 from pgregent.config.schema import DCS_SECTIONS, AgentConfig
+from pgregent.config.sections.consul import Consul
 from pgregent.config.sections.etcd import Etcd3
+from pgregent.config.sections.kubernetes import Kubernetes
 from pgregent.config.sections.zookeeper import Zookeeper
 from pgregent.core.codec import Keys
 from pgregent.core.errors import Refused
 from pgregent.ports.dcs import Dcs
 
 if TYPE_CHECKING:
+    from pgregent.adapters.dcs.consul.options import ConsulOptions
     from pgregent.adapters.dcs.etcd.options import EtcdOptions
+    from pgregent.adapters.dcs.kubernetes.options import KubernetesOptions
     from pgregent.adapters.dcs.zookeeper.options import ZookeeperOptions
 
 
@@ -37,13 +41,15 @@ async def open_dcs(config: AgentConfig, client: str, *, skip_dns: bool = False) 
         await dns.resolve_first(() if skip_dns else (host_of(config.consul.connect_string),))
         from pgregent.adapters.dcs.consul.store import ConsulDcs
 
-        return await ConsulDcs.open(config.consul, f"{config.namespace}/{config.scope}", client)
+        base = f"{config.namespace}/{config.scope}"
+        return await ConsulDcs.open(consul_options(config.consul), base, client)
     if config.kubernetes is not None:
         from pgregent.adapters.dcs.kubernetes.options import server_url
         from pgregent.adapters.dcs.kubernetes.store import KubernetesDcs
 
-        await dns.resolve_first(() if skip_dns else (host_of(server_url(config.kubernetes)),))
-        return await KubernetesDcs.open(config.kubernetes, config.scope, client)
+        options = kubernetes_options(config.kubernetes)
+        await dns.resolve_first(() if skip_dns else (host_of(server_url(options)),))
+        return await KubernetesDcs.open(options, config.scope, client)
     if config.local is None:
         raise Refused(f"no DCS is configured; expected one of {', '.join(DCS_SECTIONS)}")
     from pgregent.adapters.dcs.local import LocalDcs
@@ -88,4 +94,36 @@ def etcd_options(etcd: Etcd3) -> "EtcdOptions":
         cacert=etcd.cacert,
         cert=etcd.cert,
         key=etcd.key,
+    )
+
+
+def consul_options(consul: Consul) -> "ConsulOptions":
+    from pgregent.adapters.dcs.consul.options import ConsulOptions
+
+    return ConsulOptions(
+        url=consul.connect_string,
+        token=consul.token.get_secret_value() if consul.token is not None else None,
+        verify=consul.verify,
+        cacert=consul.cacert,
+        cert=consul.cert,
+        key=consul.key,
+        dc=consul.dc,
+        checks=consul.checks,
+        register_service=consul.register_service,
+        service_tags=consul.service_tags,
+        service_check_interval=consul.service_check_interval,
+        service_check_tls_server_name=consul.service_check_tls_server_name,
+    )
+
+
+def kubernetes_options(kubernetes: Kubernetes) -> "KubernetesOptions":
+    from pgregent.adapters.dcs.kubernetes.options import KubernetesOptions
+
+    return KubernetesOptions(
+        namespace=kubernetes.namespace,
+        labels=kubernetes.labels,
+        scope_label=kubernetes.scope_label,
+        url=kubernetes.url,
+        token_file=kubernetes.token_file,
+        cacert=kubernetes.cacert,
     )

@@ -9,11 +9,10 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 from urllib.parse import quote, urlencode
 
+from pgregent.adapters.dcs.consul.options import ConsulOptions
 from pgregent.adapters.dcs.http_link import DENIED_RETRY_S, HttpLink, Request, Response
 from pgregent.adapters.dcs.network import CONNECT_TIMEOUT_S, OutcomeUnknown
-from pgregent.adapters.dcs.tls import client_context
 from pgregent.adapters.dcs.versions import Entry, is_under
-from pgregent.config.sections.consul import Consul
 from pgregent.core.errors import Unavailable
 
 _INDEX = "X-Consul-Index"
@@ -35,9 +34,11 @@ class Conflict(Exception):
 class Link(HttpLink):
     """Implements network.Link. `base` is the path of the cluster's keys."""
 
-    def __init__(self, url: str, *, tls: ssl.SSLContext | None, section: Consul, base: str) -> None:
+    def __init__(
+        self, url: str, *, tls: ssl.SSLContext | None, options: ConsulOptions, base: str
+    ) -> None:
         super().__init__("Consul", url, tls)
-        self._section = section
+        self._options = options
         self._base = base
 
     async def connect(self) -> None:
@@ -59,13 +60,13 @@ class Link(HttpLink):
     ) -> Response:
         """Return a response with status 200, 404 or 409. Raises Unavailable if the request has no
         effect, and OutcomeUnknown if it may have one."""
-        token, dc = self._section.token, self._section.dc
+        token, dc = self._options.token, self._options.dc
         given = {**(query or {}), **({"dc": dc} if dc and not path.startswith("agent/") else {})}
         request = Request(
             method,
             f"/v1/{quote(path)}?{urlencode(given)}",
             None if body is None else json.dumps(body).encode(),
-            {"X-Consul-Token": token.get_secret_value()} if token else {},
+            {"X-Consul-Token": token} if token else {},
         )
         response = await self._exchange(request, deadline)
         # This report comes with status 429 if a server is unhealthy.
@@ -137,15 +138,6 @@ class Link(HttpLink):
 
     def _not_consul(self, response: Response) -> OutcomeUnknown:
         return OutcomeUnknown(f"{self.name}: not a Consul response ({response.summary})")
-
-
-def tls_context(section: Consul) -> ssl.SSLContext | None:
-    """Return a TLS context that reloads changed files; None for plain HTTP. Raises Refused."""
-    if not section.uses_tls:
-        return None
-    return client_context(
-        "consul", section.cacert, section.cert, section.key, verify=section.verify
-    )
 
 
 def entry_of(item: Message) -> Entry:

@@ -3,16 +3,16 @@
 import time
 from typing import Any
 
-from pgregent.adapters.dcs.consul.connection import Link, tls_context
+from pgregent.adapters.dcs.consul.connection import Link
+from pgregent.adapters.dcs.consul.options import ConsulOptions, tls_context
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
-from pgregent.config.sections.consul import Consul
 from pgregent.core.doctor.facts import DcsFacts, DcsServer, Unchecked
 from pgregent.core.errors import Unavailable
 
 
-async def health(section: Consul, base: str) -> DcsFacts:
+async def health(options: ConsulOptions, base: str) -> DcsFacts:
     """Return what Consul reports. Raises Refused for unusable files."""
-    link = Link(section.connect_string, tls=tls_context(section), section=section, base=base)
+    link = Link(options.url, tls=tls_context(options), options=options, base=base)
     try:
         await link.connect()
         return await _ask_about_servers(link)

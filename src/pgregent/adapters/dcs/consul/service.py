@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager
 from urllib.parse import urljoin
 
 from pgregent.adapters.dcs.consul.connection import Link, Message
-from pgregent.config.sections.consul import Consul
+from pgregent.adapters.dcs.consul.options import ConsulOptions
 from pgregent.core.errors import Unavailable
 from pgregent.ports.service import Offer
 
@@ -27,11 +27,11 @@ class ConsulService:
     def __init__(
         self,
         call: Callable[[], AbstractContextManager[tuple[Link, float]]],
-        section: Consul,
+        options: ConsulOptions,
         scope: str,
         member: str,
     ) -> None:
-        self._call, self._section = call, section
+        self._call, self._options = call, options
         self._name = service_name(scope)
         self._id = f"{scope}/{member}"
         self._offer: Offer | None = None
@@ -63,21 +63,21 @@ class ConsulService:
             raise Unavailable("dcs", f"{link.name}: {response.summary}")
 
     def _definition(self, offer: Offer) -> Message:
-        role, section = offer.role.replace("_", "-"), self._section
+        role, options = offer.role.replace("_", "-"), self._options
         check = {
             "HTTP": urljoin(offer.api_url, f"/{role}"),
-            "Interval": section.service_check_interval,
+            "Interval": options.service_check_interval,
             "DeregisterCriticalServiceAfter": _DEREGISTER_AFTER,
         }
         if role == "primary":
             check["Status"] = "passing"  # Clients need not wait for the first check.
-        if section.service_check_tls_server_name is not None:
-            check["TLSServerName"] = section.service_check_tls_server_name
+        if options.service_check_tls_server_name is not None:
+            check["TLSServerName"] = options.service_check_tls_server_name
         return {
             "ID": self._id,
             "Name": self._name,
             "Address": offer.host,
             "Port": offer.port,
-            "Tags": [*section.service_tags, role, *(["master"] if role == "primary" else [])],
+            "Tags": [*options.service_tags, role, *(["master"] if role == "primary" else [])],
             "Check": check,
         }

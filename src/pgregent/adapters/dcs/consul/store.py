@@ -4,13 +4,13 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Self
 
-from pgregent.adapters.dcs.consul.connection import Conflict, Link, operation, tls_context
+from pgregent.adapters.dcs.consul.connection import Conflict, Link, operation
+from pgregent.adapters.dcs.consul.options import ConsulOptions, tls_context
 from pgregent.adapters.dcs.consul.patroni_keys import ConsulKeys
 from pgregent.adapters.dcs.consul.service import ConsulService
 from pgregent.adapters.dcs.consul.watch import Watcher
 from pgregent.adapters.dcs.network import NetworkDcs, OutcomeUnknown
 from pgregent.adapters.dcs.versions import Versions
-from pgregent.config.sections.consul import Consul
 from pgregent.core.errors import Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasResult, Versioned
 
@@ -21,16 +21,16 @@ class ConsulDcs(NetworkDcs[Link, tuple[Link, float]]):
     A call is a link and a deadline. `base` is the path of the cluster's keys.
     """
 
-    def __init__(self, section: Consul, base: str, client: str) -> None:
-        link_to = partial(Link, tls=tls_context(section), section=section, base=base)
-        self._section = section
+    def __init__(self, options: ConsulOptions, base: str, client: str) -> None:
+        link_to = partial(Link, tls=tls_context(options), options=options, base=base)
+        self._options = options
         self._versions = Versions()
-        super().__init__(client, (section.connect_string,), link_to)
+        super().__init__(client, (options.url,), link_to)
 
     @classmethod
-    async def open(cls, section: Consul, base: str, client: str) -> Self:
+    async def open(cls, options: ConsulOptions, base: str, client: str) -> Self:
         """Return a client, even if Consul does not answer yet. Ra Raises Refused."""
-        return await cls(section, base, client)._await_connection()
+        return await cls(options, base, client)._await_connection()
 
     def _new_call(self, link: Link, deadline: float) -> tuple[Link, float]:
         return link, deadline
@@ -78,9 +78,9 @@ class ConsulDcs(NetworkDcs[Link, tuple[Link, float]]):
             await link.transact([operation("delete", key)], deadline)
 
     def patroni_keys(self, ttl: int) -> ConsulKeys:
-        return ConsulKeys(self._call, self._versions, self._client, self._section.checks, ttl)
+        return ConsulKeys(self._call, self._versions, self._client, self._options.checks, ttl)
 
     def service(self, scope: str, member: str) -> ConsulService | None:
-        if not self._section.register_service:
+        if not self._options.register_service:
             return None
-        return ConsulService(self._call, self._section, scope, member)
+        return ConsulService(self._call, self._options, scope, member)

@@ -7,8 +7,10 @@ import secrets
 from collections.abc import Mapping
 from typing import Any
 
+from pgregent.adapters.dcs.kubernetes.options import (
+    KubernetesOptions,
+)
 from pgregent.adapters.dcs.versions import Entry, KnownKey
-from pgregent.config.sections.kubernetes import Kubernetes
 
 LABEL = "pgregent-cluster"
 """The only label that selects. Members must find the same keys whatever labels they add."""
@@ -29,8 +31,8 @@ def name_of(key: str) -> str:
     return f"{readable or 'key'}-{hashlib.sha256(key.encode()).hexdigest()[:12]}"
 
 
-def config_map(section: Kubernetes, scope: str, key: str, value: bytes) -> Object:
-    labels = {**section.labels, section.scope_label: label_value(scope), LABEL: label_value(scope)}
+def config_map(options: KubernetesOptions, scope: str, key: str, value: bytes) -> Object:
+    labels = {**options.labels, options.scope_label: label_value(scope), LABEL: label_value(scope)}
     metadata = {"name": name_of(key), "labels": labels}
     return {
         "apiVersion": "v1",

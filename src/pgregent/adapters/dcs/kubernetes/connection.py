@@ -12,10 +12,12 @@ from urllib.parse import urlencode
 from pgregent.adapters.dcs.http_link import DENIED_RETRY_S, HttpLink, Request, Response
 from pgregent.adapters.dcs.kubernetes import config_maps
 from pgregent.adapters.dcs.kubernetes.config_maps import Object
-from pgregent.adapters.dcs.kubernetes.options import read_token
+from pgregent.adapters.dcs.kubernetes.options import (
+    KubernetesOptions,
+    read_token,
+)
 from pgregent.adapters.dcs.network import CONNECT_TIMEOUT_S, OutcomeUnknown
 from pgregent.adapters.dcs.versions import Entry
-from pgregent.config.sections.kubernetes import Kubernetes
 from pgregent.core.errors import Refused, Unavailable
 
 TOKEN_S = 60.0
@@ -41,11 +43,13 @@ class Rejected(Unavailable):
 class Link(HttpLink):
     """Implements network.Link."""
 
-    def __init__(self, url: str, *, tls: ssl.SSLContext, section: Kubernetes, scope: str) -> None:
+    def __init__(
+        self, url: str, *, tls: ssl.SSLContext, options: KubernetesOptions, scope: str
+    ) -> None:
         super().__init__("Kubernetes", url, tls)
         self.refusal = ""
         """Why the scope must not be used, if `connect` found that it belongs to Patroni."""
-        self._section = section
+        self._options = options
         self._scope = scope
         self._selector = {"labelSelector": f"{config_maps.LABEL}={config_maps.label_value(scope)}"}
         self._token = ""
@@ -105,13 +109,13 @@ class Link(HttpLink):
         headers = {"Authorization": f"Bearer {self._current_token()}", "Content-Type": kind}
         data = None if body is None else json.dumps(body).encode()
         return Request(
-            method, f"/api/v1/namespaces/{self._section.namespace}/{path}", data, headers
+            method, f"/api/v1/namespaces/{self._options.namespace}/{path}", data, headers
         )
 
     def _current_token(self) -> str:
         if time.monotonic() - self._token_read_at >= TOKEN_S:
             try:
-                self._token = read_token(self._section.token_file)
+                self._token = read_token(self._options.token_file)
             except Refused as error:
                 if not self._token:
                     raise Unavailable("dcs", str(error)) from None
@@ -137,7 +141,7 @@ class Link(HttpLink):
 
     def _advice(self, status: int, message: str) -> str:
         if status == 401:
-            return f"the token in {self._section.token_file} is invalid or has expired"
+            return f"the token in {self._options.token_file} is invalid or has expired"
         if status == 403 and " cannot " in message:
             return f"{message}; its Role needs {VERBS} on configmaps"
         if status == 429:
@@ -154,8 +158,8 @@ class Link(HttpLink):
                 continue
             text = (
                 f"the scope {self._scope} belongs to a Patroni cluster, which cannot be adopted on "
-                "Kubernetes; choose another scope, or stop Patroni for good and delete "
-                f"{kind}/{name} in the namespace {self._section.namespace}"
+                "Kubernetes; choose another scope, or stop Patroni permanently and delete "
+                f"{kind}/{name} in the namespace {self._options.namespace}"
             )
             if ours:
                 log.error("%s: it may promote a second primary", text)

@@ -1,15 +1,18 @@
 """Asks the API server whether it serves, on a connection of its own."""
 
-from pgregent.adapters.dcs.kubernetes import options
 from pgregent.adapters.dcs.kubernetes.connection import Link
-from pgregent.config.sections.kubernetes import Kubernetes
+from pgregent.adapters.dcs.kubernetes.options import (
+    KubernetesOptions,
+    server_url,
+    tls_context,
+)
 from pgregent.core.doctor.facts import DcsFacts, DcsServer
 from pgregent.core.errors import Unavailable
 
 
-async def health(section: Kubernetes, scope: str) -> DcsFacts:
+async def health(options: KubernetesOptions, scope: str) -> DcsFacts:
     """Return whether the cluster's ConfigMaps can be read. Raises Refused for unusable files."""
-    link = Link(options.server_url(section), tls=options.tls(section), section=section, scope=scope)
+    link = Link(server_url(options), tls=tls_context(options), options=options, scope=scope)
     why = ""
     try:
         await link.connect()

@@ -3,20 +3,32 @@
 import os
 import re
 import ssl
+from collections.abc import Mapping
+from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.adapters.dcs.tls import client_context
-from pgregent.config.sections.kubernetes import Kubernetes
-from pgregent.config.types import HostPort
 from pgregent.core.errors import Refused
 
 _TOKEN_BYTES_MAX = 1 << 16
 
 
-def server_url(section: Kubernetes) -> str:
+@dataclass(frozen=True, slots=True)
+class KubernetesOptions:
+    """The section `kubernetes`. Without `url`, the server is that of the pod."""
+
+    namespace: str
+    labels: Mapping[str, str]
+    scope_label: str
+    url: str | None
+    token_file: Path
+    cacert: Path
+
+
+def server_url(options: KubernetesOptions) -> str:
     """Return the API server's URL, without a slash at the end. Raises Refused."""
-    if section.url is not None:
-        return section.url
+    if options.url is not None:
+        return options.url
     host = os.environ.get("KUBERNETES_SERVICE_HOST")
     port = os.environ.get("KUBERNETES_SERVICE_PORT", "")
     if not host or not port.isdecimal():
@@ -24,7 +36,7 @@ def server_url(section: Kubernetes) -> str:
             "kubernetes.url: not set, and KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT name "
             "no server; run this in a pod, or set url, token_file and cacert"
         )
-    return f"https://{HostPort(host, int(port))}"
+    return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
 
 
 def read_token(file: Path) -> str:
@@ -42,6 +54,6 @@ def read_token(file: Path) -> str:
     return token.decode()
 
 
-def tls(section: Kubernetes) -> ssl.SSLContext:
+def tls_context(options: KubernetesOptions) -> ssl.SSLContext:
     """Return a TLS context that reloads a changed CA file. Raises Refused."""
-    return client_context("kubernetes", section.cacert, None, None)
+    return client_context("kubernetes", options.cacert, None, None)

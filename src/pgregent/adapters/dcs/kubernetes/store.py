@@ -5,12 +5,17 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Self
 
-from pgregent.adapters.dcs.kubernetes import config_maps, options
+from pgregent.adapters.dcs.kubernetes import config_maps
 from pgregent.adapters.dcs.kubernetes.connection import Link, Rejected
+from pgregent.adapters.dcs.kubernetes.options import (
+    KubernetesOptions,
+    read_token,
+    server_url,
+    tls_context,
+)
 from pgregent.adapters.dcs.kubernetes.watch import Feed, Watcher
 from pgregent.adapters.dcs.network import NetworkDcs
 from pgregent.adapters.dcs.versions import Position, Versions, is_under
-from pgregent.config.sections.kubernetes import Kubernetes
 from pgregent.core.errors import Refused
 from pgregent.ports.dcs import CasConflict, CasDone, CasResult, Versioned
 
@@ -31,11 +36,11 @@ class Call:
 class KubernetesDcs(NetworkDcs[Link, Call]):
     """A client for the keys of one scope. A CAS conflicts until this client has read the key."""
 
-    def __init__(self, section: Kubernetes, scope: str, client: str) -> None:
-        url = options.server_url(section)
-        options.read_token(section.token_file)
-        self._tls = options.tls(section)
-        self._section = section
+    def __init__(self, options: KubernetesOptions, scope: str, client: str) -> None:
+        url = server_url(options)
+        read_token(options.token_file)
+        self._tls = tls_context(options)
+        self._options = options
         self._scope = scope
         self._versions = Versions()
         self._feed = Feed()
@@ -43,17 +48,17 @@ class KubernetesDcs(NetworkDcs[Link, Call]):
         super().__init__(client, (url,), self._link_to)
 
     @classmethod
-    async def open(cls, section: Kubernetes, scope: str, client: str) -> Self:
+    async def open(cls, options: KubernetesOptions, scope: str, client: str) -> Self:
         """Return a client, even if the server does not answer yet. Raises Refused for unusable
         files, and if the scope belongs to Patroni."""
-        dcs = await cls(section, scope, client)._await_connection()
+        dcs = await cls(options, scope, client)._await_connection()
         if dcs._newest is not None and (refusal := dcs._newest.refusal):
             await dcs.close()
             raise Refused(f"kubernetes: {refusal}")
         return dcs
 
     def _link_to(self, url: str) -> Link:
-        self._newest = Link(url, tls=self._tls, section=self._section, scope=self._scope)
+        self._newest = Link(url, tls=self._tls, options=self._options, scope=self._scope)
         return self._newest
 
     def _new_call(self, link: Link, deadline: float) -> Call:
@@ -70,7 +75,7 @@ class KubernetesDcs(NetworkDcs[Link, Call]):
 
     async def _cas(self, call: Call, key: str, expected_version: int, value: bytes) -> CasResult:
         if expected_version == 0:
-            body = config_maps.config_map(self._section, self._scope, key, value)
+            body = config_maps.config_map(self._options, self._scope, key, value)
             write = call.link.request("POST", f"configmaps?{_MANAGER}", call.deadline, body)
         elif (known := self._versions.known(key, expected_version)) is not None:
             patch, path = config_maps.replacement(key, known, value), f"{_path(key)}?{_MANAGER}"
@@ -87,7 +92,7 @@ class KubernetesDcs(NetworkDcs[Link, Call]):
 
     async def put(self, key: str, value: bytes) -> None:
         with self._call() as call:
-            body = config_maps.config_map(self._section, self._scope, key, value)
+            body = config_maps.config_map(self._options, self._scope, key, value)
             path = f"{_path(key)}?{_MANAGER}&force=true"
             stored = await call.link.request("PATCH", path, call.deadline, body, _APPLY)
             self._versions.record_response(call.before, config_maps.revision_of(stored))
