@@ -122,7 +122,7 @@ def test_all_errors_are_reported_before_warnings(tmp_path: Path) -> None:
     """Includes errors that only PostgreSQL or an agent's startup checks find."""
     file = variant(tmp_path, "   wal_level: replica", "   fsync: off\n       timezone: much")
     text = file.read_text().replace("ttl: 30", "ttl: fast")
-    text = text.replace("tags:", "consul: {host: a}\ntags:")
+    text = text.replace("tags:", "raft: {data_dir: a}\ntags:")
     text = text.replace("unix_socket_directories", "unix_sokket: 1\n   unix_socket_directories")
     file.write_text(text)
     lines = {line.split(":")[0]: n for n, line in reversed([*enumerate(text.splitlines(), 1)])}
@@ -133,7 +133,7 @@ def test_all_errors_are_reported_before_warnings(tmp_path: Path) -> None:
         ("   ttl", 'bootstrap.dcs.ttl: found "fast"'),
         ("       fsync", "postgresql.parameters.fsync: found off"),
         ("       timezone", "postgresql.parameters: PostgreSQL would not start: invalid value"),
-        ("consul", "consul: not supported yet"),
+        ("raft", "raft: not supported yet"),
     ):
         assert [one for one in messages if one.startswith(f"{lines[place]}: {words}")], (
             words,

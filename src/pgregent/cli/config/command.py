@@ -110,6 +110,10 @@ def _describe_dcs(config: "AgentConfig") -> str:
         return f"ZooKeeper {config.zookeeper.connect_string}"
     if config.etcd3 is not None:
         return f"etcd {config.etcd3.connect_string}"
+    if config.consul is not None:
+        return f"Consul {config.consul.connect_string}"
+    if config.kubernetes is not None:
+        return f"Kubernetes, ConfigMaps in the namespace {config.kubernetes.namespace}"
     return f"SQLite file {config.local.path}" if config.local is not None else ""
 
 
