@@ -336,6 +336,23 @@ async def test_the_watch_outlives_an_outage(
         await stored_again(away, OURS)
 
 
+async def test_a_change_is_applied_although_the_read_after_it_fails(
+    dcs: LocalDcs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    config, read, failures = member(dcs, tmp_path, "n1"), dcs.read, [Unavailable("dcs", "busy")]
+    await load(config)
+    await put(dcs, THEIRS)
+
+    async def fail_once(prefix: str) -> object:
+        if failures:
+            raise failures.pop()
+        return await read(prefix)
+
+    monkeypatch.setattr(dcs, "read", fail_once)
+    async with watched(config) as applied:
+        await until("it is applied", lambda: bool(applied))
+
+
 async def test_a_change_that_cannot_be_used_is_not_kept(
     dcs: LocalDcs, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -28,6 +28,7 @@ log = logging.getLogger("pgregent")
 
 COPY_FILE = "dynamic.json"
 STANDBY_CLUSTER = "standby_cluster"
+READ_AGAIN_S = 0.5
 CAS_ATTEMPTS = 3
 """More than one, because in ZooKeeper the first write to a key that Patroni created conflicts."""
 
@@ -175,7 +176,7 @@ class DynamicConfig:
         last_seen = self._text
         async for _ in self._dcs.watch(self._key):
             try:
-                text = await self._read_or_create(self._text, str(self._copy))
+                text = await self._read_with_retry()
                 if text == last_seen:
                     continue
                 last_seen = text
@@ -186,11 +187,20 @@ class DynamicConfig:
                 self.current = loaded.dcs
                 await self._save_copy(text)
             except Unavailable as error:
-                log.debug("could not read the dynamic configuration: %s", error)
+                log.error("could not apply the changed dynamic configuration: %s", error)
             except Refused as error:
                 log.error("ignoring an invalid change to the dynamic configuration: %s", error)
             except Exception:
                 log.exception("could not apply the changed dynamic configuration")
+
+    async def _read_with_retry(self) -> str:
+        """A watch reports a change only once, even if the read after it is throttled or fails."""
+        while True:
+            try:
+                return await self._read_or_create(self._text, str(self._copy))
+            except Unavailable as error:
+                log.debug("could not read the dynamic configuration: %s", error)
+                await asyncio.sleep(READ_AGAIN_S)
 
     async def _read_or_create(self, ours: str, where: str) -> str:
         """Return the text in the DCS. If there is none, first store `ours`, read from `where`."""
