@@ -101,8 +101,13 @@ def test_postgresql_outlives_its_agents_and_a_change_of_modes(pod: Pod) -> None:
     with pod.connect() as conn:
         assert conn.execute("SELECT count(*) FROM kept").fetchall() == [(2,)]
     assert "from 0770 to 0700" in pod.log()
-    os.kill(children(container.pid)[0], signal.SIGINT)
+
+    (first,) = children(container.pid)
+    os.kill(first, signal.SIGUSR1)
+    pod.wait_for_log("starting the next one")
+    os.kill(first, signal.SIGINT)
     assert container.wait(60) == 0, pod.log()
+    assert "PostgreSQL is stopped" in pod.log()
 
 
 def test_a_state_directory_outside_the_volume_is_refused(pod: Pod) -> None:
