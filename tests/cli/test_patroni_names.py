@@ -271,11 +271,14 @@ def test_a_cluster_is_selected_only_once() -> None:
 
 @pytest.mark.parametrize(
     "status",
-    [{"switchover": True}, {"register": {"electing": True}}, {"upgrade": {"pending": True}}],
+    [
+        *({"switchover": True}, {"register": {"electing": True}}),
+        *({"upgrade": {"pending": True}}, {"primary": "n1"}),
+    ],
 )
 def test_no_removal_that_agents_could_not_undo(status: dict[str, Any]) -> None:
     check_restorable(Statuses({"n1": None, "n2": {"register": None, "switchover": False}}))
-    with pytest.raises(Refused, match="nothing was removed: n2"):
+    with pytest.raises(Refused, match="nothing was removed: "):
         check_restorable(Statuses({"n1": None, "n2": status}))
 
 

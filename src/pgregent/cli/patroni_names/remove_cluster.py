@@ -65,6 +65,11 @@ def command(source: Source, cluster: str, form: str) -> None:
 
 def check_restorable(statuses: Statuses) -> None:
     """Raise Refused if running agents could not restore the register without an operator."""
+    if statuses.primary in statuses.unreachable:
+        raise Refused(
+            f"nothing was removed: the agent of primary {statuses.primary} does not respond, and "
+            "the others could not replace it afterwards; start it, or stop all agents"
+        )
     for name, status in statuses.by_node.items():
         match status:
             case (
