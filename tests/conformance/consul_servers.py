@@ -25,6 +25,7 @@ ACL = {
     "acl": {
         "enabled": True,
         "default_policy": "deny",
+        "enable_key_list_policy": True,
         "tokens": {"master": _ADMIN, "agent": _ADMIN},
     },
 }

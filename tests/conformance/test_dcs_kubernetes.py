@@ -134,8 +134,11 @@ async def test_a_rejected_or_damaged_object_is_reported(
     dcs, path = await connect(), f"{namespace.path}/configmaps/{name_of(KEY)}"
     await dcs.put(KEY, b"x")
     server.ask("PATCH", path, {"data": {"base64": "edited by hand"}})
-    with pytest.raises(Unavailable, match=f"{name_of(KEY)} has no valid data"):
-        await dcs.read(KEY)
+    assert (await dcs.read(KEY))[KEY].value == b""
+    server.ask("PATCH", path, {"metadata": {"labels": None}})
+    with pytest.raises(Unavailable, match=f"{name_of(KEY)} was edited: restore its label"):
+        await dcs.cas(KEY, 0, b"y")
+    await dcs.put(KEY, b"x")
     server.ask("PATCH", path, {"data": {"base64": ""}, "immutable": True})
     with pytest.raises(Unavailable, match="immutable"):
         await dcs.cas(KEY, (await dcs.read(KEY))[KEY].version, b"y")

@@ -92,7 +92,9 @@ class Link(HttpLink):
     ) -> tuple[int, dict[str, Entry]]:
         """Return the keys under `prefix` that the token may read, and an index that is at least
         that of their last change. Raises like `request`."""
-        index, found = await self._get(prefix.strip("/"), deadline, {"recurse": "", **query})
+        # Without the slash, the list would reach beyond the keys that the token is meant for.
+        path = prefix.strip("/") + ("/" if prefix == self._base else "")
+        index, found = await self._get(path, deadline, {"recurse": "", **query})
         return index, {key: entry for key, entry in found.items() if is_under(key, prefix)}
 
     async def transact(self, operations: Sequence[Message], deadline: float) -> Sequence[Message]:

@@ -66,16 +66,14 @@ def revision_of(item: Object) -> int:
 
 
 def entries_of(listed: Object) -> dict[str, Entry]:
-    """Return the keys in a list of ConfigMaps. Raises ValueError."""
+    """Return the keys in a list of ConfigMaps."""
     found: dict[str, Entry] = {}
     for item in listed["items"] or ():
         if (key := key_of(item)) is not None:
             try:
                 value = base64.b64decode(item["data"]["base64"], validate=True)
             except (KeyError, ValueError):
-                raise ValueError(
-                    f"the ConfigMap {name_of(key)} has no valid data.base64; delete it"
-                ) from None
+                value = b""  # Its reader rejects that, and the other keys stay usable.
             found[key] = Entry(revision_of(item), value)
     return found
 

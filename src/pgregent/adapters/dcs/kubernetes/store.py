@@ -14,9 +14,9 @@ from pgregent.adapters.dcs.kubernetes.options import (
     tls_context,
 )
 from pgregent.adapters.dcs.kubernetes.watch import Feed, Watcher
-from pgregent.adapters.dcs.network import NetworkDcs
+from pgregent.adapters.dcs.network import NetworkDcs, OutcomeUnknown
 from pgregent.adapters.dcs.versions import Position, Versions, is_under
-from pgregent.core.errors import Refused
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasResult, Versioned
 
 _JSON_PATCH = "application/json-patch+json"
@@ -85,10 +85,26 @@ class KubernetesDcs(NetworkDcs[Link, Call]):
         try:
             revision = config_maps.revision_of(await write)
         except Rejected as rejected:
-            if _is_conflict(rejected, creates=expected_version == 0):
-                return CasConflict()
-            raise
+            if not _is_conflict(rejected, creates=expected_version == 0):
+                raise
+            if expected_version == 0:
+                await self._check_is_listed(call, key)
+            return CasConflict()
         return CasDone(self._versions.record_write(call.before, revision, key, value))
+
+    async def _check_is_listed(self, call: Call, key: str) -> None:
+        """Raise Unavailable if the key's ConfigMap exists, but no read would show it."""
+        try:
+            found = await call.link.request("GET", _path(key), call.deadline)
+        except (Unavailable, OutcomeUnknown):
+            return
+        label, value = config_maps.LABEL, config_maps.label_value(self._scope)
+        labels = found["metadata"].get("labels", {})
+        if labels.get(label) != value or config_maps.key_of(found) != key:
+            raise Unavailable(
+                "dcs",
+                f"{_path(key)} was edited: restore its label {label}={value} and data.key {key}",
+            )
 
     async def put(self, key: str, value: bytes) -> None:
         with self._call() as call:
