@@ -11,6 +11,7 @@ from tests import places, releases
 from tests.cluster import servers
 from tests.scenario.operations import OPERATIONS
 from tests.scenario.run import Plan, draw, run
+from tests.scenario.stores import STORES
 from tests.suites.needs import why_unmet
 
 
@@ -31,6 +32,7 @@ def main() -> int:
     add("--postgresql", type=_versions, default="15,16,18", metavar="VERSION,…",
         help="the first version, and those to upgrade to: 15, 16, 18 or directories")  # fmt: skip
     add("--mode", choices=("sync", "async"), default="sync")
+    add("--dcs", choices=STORES, default="etcd")
     add("--seed", type=int, default=1)
     add("--operations", type=int, default=100)
     add("--only", type=_names, default=list(OPERATIONS), help="draw from these operations: a,b")
@@ -40,15 +42,17 @@ def main() -> int:
     add("--unchecked-slots", default="", metavar="REGEX", help="these slots may stand still")
     add("--logs", type=Path, help="where to keep the logs of a failure")
     given = parser.parse_args()
-    needs = ["namespaces", "etcd", "haproxy", "pgbouncer"]
+    store = STORES[given.dcs]
+    needs = ["namespaces", "haproxy", "pgbouncer", *store.needs]
     needs += ["postgresql-15", "pgbackrest"] * (servers.bin_dir_of(15) in given.postgresql)
     if unmet := [reason for reason in map(why_unmet, needs) if reason]:
         parser.error("; ".join(unmet))
 
     names = [n for n in given.only if not (given.release and n.startswith(("upgrade", "minor")))]
+    names = [name for name in names if store.has_patroni or name != "patroni"]
     operations = given.sequence or draw(given.seed, given.operations, names)
     logs = given.logs or Path(tempfile.gettempdir()) / f"pgregent-scenario-logs-{os.getpid()}"
-    options = given.inline_environment, given.unchecked_slots, not given.release
+    options = given.inline_environment, given.unchecked_slots, not given.release, store
     plan = Plan(given.postgresql, given.mode == "sync", given.seed, operations, logs, *options)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="pgregent-scenario-", dir=places.memory()) as scratch:

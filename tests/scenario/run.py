@@ -14,7 +14,6 @@ from pgregent.drill.writers import Client, Pace, Writers, create_table
 from tests.cluster import servers
 from tests.cluster.plain import reap
 from tests.cluster.processes import kill_all_of
-from tests.conformance import etcd_servers
 from tests.places import make_directory
 from tests.scenario.backups import BaseBackup, PgBackRest
 from tests.scenario.checks import Checks
@@ -22,6 +21,7 @@ from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.hosts import Machine
 from tests.scenario.operations import MAJOR_UPGRADES, OPERATIONS, PLANNED, Operations
 from tests.scenario.pooled import PooledEntry
+from tests.scenario.stores import STORES, Store
 from tests.scenario.system import SITE_SLOT, Cluster, System, eventually, say
 from tests.scenario.upgrades import Upgrades
 
@@ -42,6 +42,7 @@ class Plan:
     inline_environment: bool = False
     unchecked_slots: str = ""
     pooler: bool = True
+    store: Store = STORES["etcd"]
 
 
 def draw(seed: int, count: int, names: Sequence[str]) -> list[str]:
@@ -67,9 +68,9 @@ def run(plan: Plan) -> None:
         machine, version = Machine(base, oldest, location), installation.postgres_version(oldest)
         tool = PgBackRest if version.major <= servers.DEBIAN else BaseBackup
         backups = tool(machine, plan.inline_environment)
-        etcd = stack.enter_context(etcd_servers.running()).host
+        store = stack.enter_context(plan.store.running())
         first, second = (
-            Cluster(names, machine, backups, etcd)
+            Cluster(names, machine, backups, store)
             for names in (("a1", "a2", "a3", "a4"), ("b1", "b2"))
         )
         stack.enter_context(first)
@@ -98,9 +99,11 @@ def run(plan: Plan) -> None:
 
 
 def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -> None:
-    """Two members begin under Patroni; the others join after the adoption."""
+    """Two members begin under Patroni, if the DCS allows; the others join after the adoption."""
     first, second = system.sites
-    creators = {c: _CREATORS[(plan.seed + n) % 3] for n, c in enumerate(consumers.all)}
+    start = first.start_patroni if plan.store.has_patroni else first.start
+    kinds = [kind for kind in _CREATORS if plan.store.has_patroni or kind != "Patroni"]
+    creators = {c: kinds[(plan.seed + n) % len(kinds)] for n, c in enumerate(consumers.all)}
     say("slots: " + ", ".join(f"{c.slot} by {creator}" for c, creator in creators.items()))
     slots = {c.slot: c.definition for c in consumers.all}
     patronis = {c.slot: c.definition for c in consumers.all if creators[c] == "Patroni"}
@@ -113,7 +116,7 @@ def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -
         eventually(f"the slot {name}", lambda: first.sql(member or system.primary(), query))
 
     first.dcs = {**common, "slots": patronis}
-    first.start_patroni("a1")
+    start("a1")
     for statement in (
         f"CREATE TABLESPACE space LOCATION '{machine.tablespace}'",
         create_table(TABLE),
@@ -126,11 +129,12 @@ def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -
     for name in patronis:
         wait_for_slot(name)
     system.backups.take(first.base / "a1", first.ports["a1"])
-    first.start_patroni("a2")
+    start("a2")
     for name in patronis:
         wait_for_slot(name, "a2")  # Patroni restarts a standby to copy a logical slot.
-    say("Patroni runs the cluster, and it is backed up")
-    system.adopt(["a1", "a2"])
+    say("the first members run, and are backed up")
+    if plan.store.has_patroni:
+        system.adopt(["a1", "a2"])
     system.primary()
 
     for consumer in consumers.all:
@@ -142,7 +146,7 @@ def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -
         if creators[consumer] != "the consumer":
             wait_for_slot(consumer.slot)
             consumer.start(create_slot=False)
-    say("the cluster is adopted, and the consumers run")
+    say("pgregent runs the cluster, and the consumers run")
 
     source = first.address | ({} if system.by_archive else {"primary_slot_name": SITE_SLOT})
     second.dcs = {**common, **mode, "slots": slots, "standby_cluster": source}

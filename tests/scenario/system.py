@@ -63,12 +63,14 @@ def eventually(what: str, condition: Callable[[], T | None], timeout: float = WI
 class Cluster(Site):
     """A site whose members have hosts of their own, and archive with the backup tool."""
 
-    def __init__(self, names: Sequence[str], machine: Machine, backups: Backups, etcd: str) -> None:
+    def __init__(
+        self, names: Sequence[str], machine: Machine, backups: Backups, store: Mapping[str, Any]
+    ) -> None:
         # The waits are Patroni's, for the times when it runs the cluster.
         dcs = {"ttl": 20, "loop_wait": 1, "retry_timeout": 9}
         postgresql = {"parameters": _PARAMETERS, "use_pg_rewind": True}
         super().__init__(machine.bin_dir, names, {**dcs, "postgresql": postgresql}, TAGS)
-        self.store = {"etcd3": {"host": etcd}}
+        self.store = store
         self._machine, self._backups = machine, backups
         self.scope = f"site-{names[0][0]}"
         self._in_why: dict[str, set[str]] = {}

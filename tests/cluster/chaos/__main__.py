@@ -1,7 +1,7 @@
 """Real faults by the hundred, on clusters in network namespaces.
 
 python -m tests.cluster.chaos --rounds 20 [--seed S] [--nemesis NAME[,NAME]] [--nodes 3|5]
-    [--dcs zookeeper|etcd]
+    [--dcs zookeeper|etcd|consul|kubernetes]
 """
 
 import argparse
@@ -34,7 +34,7 @@ def options() -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=None, help="default: a new one")
     parser.add_argument("--nemesis", default="", help="only these, by their names")
     parser.add_argument("--nodes", type=int, choices=(3, 5), help="default: either")
-    parser.add_argument("--dcs", choices=DCS, help="default: either")
+    parser.add_argument("--dcs", choices=DCS, help="default: zookeeper or etcd")
     parser.add_argument("--alone", action="store_true", help="never two nemeses at once")
     parser.add_argument("--workload", choices=(*WORKLOADS, NONE), help="none: inserts only")
     parser.add_argument("--asynchronous", action="store_true", help="inserts only, and no tally")

@@ -118,6 +118,7 @@ class ChaosCluster(Nodes):
             name=name,
             nodes={n: m.host for n, m in self.members.items()},
             dcs_servers=[self.net.hosts[server].address for server in self.dcs_servers],
+            base=self.base,
             place=self.disks[name].place,
             bin_dir=self.bin_dir,
         )

@@ -106,6 +106,7 @@ class DcsRefusesWrites(_Dcs):
 
     def strike(self) -> None:
         refuses = DCS[self.cluster.settings.dcs].refuses
+        assert refuses is not None
         where = self.cluster.net.hosts[self.leader()].address, f"/service/{SCOPE}/pgregent"
         self.undo.callback(refuses, *where, False)
         refuses(*where, True)

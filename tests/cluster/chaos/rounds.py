@@ -13,9 +13,10 @@ from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import ENTRY, Pace
 from tests.cluster.chaos.clients import Clients, connect
 from tests.cluster.chaos.cluster import ChaosCluster
+from tests.cluster.chaos.dcs import DCS
 from tests.cluster.chaos.links import Partition
 from tests.cluster.chaos.machines import AgentKilledAt, Operator
-from tests.cluster.chaos.nemesis import AGENT_START_S, Nemesis
+from tests.cluster.chaos.nemesis import AGENT_START_S, DCS_START_S, Nemesis
 from tests.cluster.checkers import late_acknowledgements, shared_terms
 from tests.cluster.checkers.asynchronous import lawfully_lost
 from tests.cluster.writers import CREATE, TABLE, Writers
@@ -134,6 +135,8 @@ class Player:
         healed = time.monotonic()
         healthy = asyncio.create_task(self._wait_healthy())
         allowed = HEALED_WITHIN_S + _allowance(kinds)
+        if any(kind.allowance_s == DCS_START_S for kind in kinds):
+            allowed += DCS[self.cluster.settings.dcs].start_s
         allowed += 0.0 if self.cluster.settings.synchronous else _LEASE_S
         await self._written(writers, healed, 1, _GIVE_UP_S)
         found.resumed_s = time.monotonic() - healed

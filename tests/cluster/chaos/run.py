@@ -11,8 +11,9 @@ from pathlib import Path
 import psycopg
 
 from tests.cluster.chaos.cluster import ChaosCluster
+from tests.cluster.chaos.dcs import DCS
 from tests.cluster.chaos.links import LINKS
-from tests.cluster.chaos.machines import MACHINES, DiskFrozen
+from tests.cluster.chaos.machines import MACHINES, DcsRefusesWrites, DiskFrozen
 from tests.cluster.chaos.nemesis import SIGNALS, Nemesis
 from tests.cluster.chaos.rounds import Player, Round
 from tests.cluster.chaos.settings import drawn
@@ -59,6 +60,8 @@ class Run:
         """Every nemesis once, in some order; then again."""
         while True:
             kinds = [NEMESES[name] for name in self.only or NEMESES]
+            if self.dcs is not None and DCS[self.dcs].refuses is None:
+                kinds = [kind for kind in kinds if kind is not DcsRefusesWrites] or kinds
             self._rng.shuffle(kinds)
             yield from kinds
 

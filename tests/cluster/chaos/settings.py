@@ -39,11 +39,13 @@ class Settings:
 def drawn(rng: random.Random, nodes: int | None = None, dcs: str | None = None) -> Settings:
     """Return settings drawn at random, but for the number of nodes and the DCS that are given."""
     nodes = nodes or rng.choice((3, 3, 5))
+    count = rng.choice((2, 2, 2, 1)) if nodes == 5 else 1
+    dcs = dcs or rng.choice(("zookeeper", "zookeeper", "etcd"))
     return Settings(
         nodes=nodes,
-        count=rng.choice((2, 2, 2, 1)) if nodes == 5 else 1,
-        dcs=dcs or rng.choice(("zookeeper", "zookeeper", "etcd")),
-        dcs_servers=rng.choice((1, 3)),
+        count=count,
+        dcs=dcs,
+        dcs_servers=rng.choice(DCS[dcs].sizes),
         strict=rng.random() < 0.3,
         suspect_after=rng.choice((0.5, 1.0, 1.0, 2.0)),
         standby_grace=rng.choice((1.0, 5.0, 60.0)),
@@ -57,6 +59,7 @@ def agent_yaml(
     name: str,
     nodes: Mapping[str, str],
     dcs_servers: Sequence[str],
+    base: Path,
     place: Path,
     bin_dir: Path,
 ) -> str:
@@ -70,7 +73,7 @@ def agent_yaml(
         "scope": SCOPE,
         "name": name,
         "restapi": listening(REST_PORT),
-        dcs.section: {"hosts": [f"{server}:{dcs.port}" for server in dcs_servers]},
+        **dcs.section(dcs_servers, [*nodes].index(name), base),
         "bootstrap": {"dcs": _dynamic(settings)},
         "postgresql": {
             **listening(PORT),

@@ -1,6 +1,7 @@
 """Stores all rounds in docs/proof/chaos.json, and writes their totals into docs/benchmarks.md."""
 
 import json
+from collections import Counter
 from dataclasses import asdict
 from pathlib import Path
 from statistics import median
@@ -11,6 +12,7 @@ from tests.page import PAGE, fill
 from tests.sim.tally import core_hash, version_note
 
 TALLY = PAGE.parent / "proof" / "chaos.json"
+_STORES = {"zookeeper": "ZooKeeper", "etcd": "etcd", "consul": "Consul", "kubernetes": "Kubernetes"}
 
 
 def read(core: str, path: Path = TALLY) -> dict[str, Any]:
@@ -49,12 +51,13 @@ def _summary(tally: dict[str, Any]) -> str:
     kinds = len({name for r in rounds for name in r["nemeses"]})
     pairs = sum(len(r["nemeses"]) > 1 for r in rounds)
     # Old rounds have no "dcs": they all ran on ZooKeeper.
-    etcd = sum(r.get("dcs") == "etcd" for r in rounds)
+    counts = Counter(r.get("dcs", "zookeeper") for r in rounds)
+    stores = ", ".join(f"{counts[key]} on {name}" for key, name in _STORES.items() if counts[key])
     downtimes = [max(r["outages"].values(), default=0.0) for r in rounds]
     commits, violations = (sum(r[key] for r in rounds) for key in ("acknowledged", "violations"))
     return (
         f"{len(rounds)} rounds covered {kinds} kinds of fault. {pairs} rounds had two faults at "
-        f"once; {len(rounds) - etcd} ran on ZooKeeper, {etcd} on etcd.\n"
+        f"once; {stores.replace(' on ', ' ran on ', 1)}.\n"
         f"Acknowledged commits: {commits:,}. Violations: {violations}. "
         f"Write downtime: median {median(downtimes):.2f} s, worst {max(downtimes):.2f} s.\n"
         "The cluster was fully redundant again at most "
