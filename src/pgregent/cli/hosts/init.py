@@ -1,0 +1,75 @@
+"""`pgregent init`: write the files of a cluster's hosts, one folder for each."""
+
+from pathlib import Path
+
+import click
+
+
+@click.command("init")
+@click.argument("hosts", metavar="[NAME=ADDRESS]...", nargs=-1)
+@click.option(
+    "-o",
+    "--output",
+    metavar="DIR",
+    default="pgregent-hosts",
+    show_default=True,
+    help="Directory for the folders, the passwords and the CA.",
+)
+@click.option("--scope", metavar="NAME", help="The cluster's name [default: main].")
+@click.option("--dcs", type=click.Choice(["etcd", "zookeeper"]), help="The DCS [default: etcd].")
+@click.option("--witness", metavar="NAME", help="This host runs only a DCS server.")
+@click.option("--pgbouncer", is_flag=True, help="Run PgBouncer in front of each HAProxy.")
+@click.option(
+    "--alias",
+    "aliases",
+    metavar="NAME",
+    multiple=True,
+    help="Another DNS name or IP address that clients use, for the certificates. Repeatable.",
+)
+@click.option("--remove", metavar="NAME", multiple=True, help="Leave this host out. Repeatable.")
+@click.option("--renew", is_flag=True, help="Issue new certificates for all hosts.")
+@click.option(
+    "--keep",
+    metavar="FILE",
+    multiple=True,
+    help="Leave this file as it is, if your changes conflict with the new ones. Repeatable.",
+)
+def command(
+    *,
+    hosts: tuple[str, ...],
+    output: str,
+    scope: str | None,
+    dcs: str | None,
+    witness: str | None,
+    pgbouncer: bool,
+    aliases: tuple[str, ...],
+    remove: tuple[str, ...],
+    renew: bool,
+    keep: tuple[str, ...],
+) -> None:
+    """Write a folder for each host of a new cluster, for `pgregent install`.
+
+    Name at least three hosts with their IP addresses: db1=192.0.2.11 db2=192.0.2.12 db3=192.0.2.13.
+    Each runs PostgreSQL with its agent, and HAProxy; the first three also run the DCS. Passwords
+    and certificates are generated, and all connections use TLS. No host is contacted.
+
+    Run it again to add a host, or after you have edited DIR/cluster.yml. It keeps the passwords,
+    the CA, and your changes in the folders.
+    """
+    from pgregent.cli.hosts import cluster_file, folders
+
+    directory = Path(output)
+    request = cluster_file.Request(hosts, scope, dcs, witness, pgbouncer, aliases, remove)
+    before = cluster_file.read(directory)
+    cluster = cluster_file.apply(request, before, directory / cluster_file.NAME)
+    changes = folders.write(directory, cluster, before, renew, [Path(file) for file in keep])
+    for name, address in cluster.hosts.items():
+        services = ", ".join(cluster.services(name))
+        changed = "new" if before is None or name not in before.hosts else ", ".join(changes[name])
+        click.echo(f"{directory / name}: {address} runs {services} ({changed or 'unchanged'})")
+    for name in remove:
+        click.echo(f"{directory / name} is no longer used: delete it")
+    if any(changes.values()):
+        click.echo("Copy each folder to its host, and run `pgregent install FOLDER` there.")
+    if before is None:
+        click.echo(f"Keep {directory} safe: it has the passwords and the CA's key.")

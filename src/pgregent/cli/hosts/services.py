@@ -1,0 +1,116 @@
+"""The services of a host, and the file in a host's folder that lists them."""
+
+import json
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+from typing import Self
+
+from pydantic import TypeAdapter, ValidationError
+
+from pgregent.cli.hosts.cluster_file import HostName
+from pgregent.core.errors import Refused
+
+ETC = Path("/etc/pgregent")
+MANIFEST = "host.json"
+CA, HOST_PEM, SHELL = "ca.crt", "host.pem", "env"
+MEMBERS = "members"
+"""A directory with what the watchers need of each member's file."""
+POSTGRESQL_PORT, REST_PORT, POOLER_PORT = 5432, 8008, 6432
+READ_WRITE_PORT, READ_ONLY_PORT = 5435, 5436
+RELOAD, RESTART = "reload", "restart"
+
+
+@dataclass(frozen=True, slots=True)
+class Service:
+    """A systemd unit of the package."""
+
+    unit: str
+    user: str
+    files: tuple[str, ...] = ()
+    """Its files in ETC, which only `user` can read."""
+    after_change: Mapping[str, str] = field(default_factory=dict[str, str])
+    """What it needs after a change of each file or directory."""
+    ports: tuple[int, ...] = ()
+    program: tuple[str, str] | None = None
+    """A file that it runs, and Debian's package of that file."""
+
+
+SERVICES = {
+    # etcd reads its certificate for each connection.
+    "etcd": Service(
+        "pgregent-etcd",
+        "etcd",
+        ("etcd.env", "etcd.pem"),
+        dict.fromkeys(("etcd.env", CA), RESTART),
+        (2379, 2380),
+        ("/usr/bin/etcd", "etcd-server"),
+    ),
+    "zookeeper": Service(
+        "pgregent-zookeeper",
+        "zookeeper",
+        ("zoo.cfg", "myid", "zookeeper.pem"),
+        dict.fromkeys(("zoo.cfg", "myid", "zookeeper.pem", CA), RESTART),
+        (2181, 2888, 3888),
+        ("/usr/share/zookeeper/bin/zkServer.sh", "zookeeper"),
+    ),
+    "agent": Service(
+        "pgregent",
+        "postgres",
+        ("agent.yml",),
+        dict.fromkeys(("agent.yml", HOST_PEM), RELOAD),
+        (POSTGRESQL_PORT, REST_PORT),
+    ),
+    "haproxy": Service(
+        "pgregent-haproxy",
+        "haproxy",
+        ("haproxy.cfg",),
+        dict.fromkeys(("haproxy.cfg", CA), RELOAD),
+        (READ_WRITE_PORT, READ_ONLY_PORT, 7000, 7001),
+        ("/usr/sbin/haproxy", "haproxy"),
+    ),
+    "haproxy-watch": Service("pgregent-haproxy-watch", "postgres", (), {MEMBERS: RESTART}),
+    "pgbouncer": Service(
+        "pgregent-pgbouncer",
+        "postgres",
+        ("pgbouncer.ini", "userlist.txt"),
+        dict.fromkeys(("pgbouncer.ini", "userlist.txt", HOST_PEM, CA), RELOAD),
+        (POOLER_PORT,),
+        ("/usr/sbin/pgbouncer", "pgbouncer"),
+    ),
+    "pgbouncer-watch": Service("pgregent-pgbouncer-watch", "postgres", (), {MEMBERS: RESTART}),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Manifest:
+    """Whose folder this is. A folder that was copied over an older one can have further files."""
+
+    scope: str
+    cluster_id: str
+    name: str
+    address: str
+    services: list[str]
+    members: list[HostName]
+
+    @classmethod
+    def parse(cls, text: str, file: Path) -> Self:
+        """Raises Refused."""
+        try:
+            found = TypeAdapter(cls).validate_json(text)
+        except ValidationError:
+            raise Refused(f"{file} is damaged: copy it again from the folder of `init`") from None
+        if unknown := set(found.services) - SERVICES.keys():
+            raise Refused(f"{file}: unknown service {min(unknown)!r}: upgrade pgregent here")
+        return found
+
+    def text(self) -> str:
+        return json.dumps(asdict(self), indent=2) + "\n"
+
+    def files(self) -> dict[str, str | None]:
+        """Return the folder's files, each with the user who may read it; None for everybody."""
+        found: dict[str, str | None] = {MANIFEST: None, CA: None}
+        found |= dict.fromkeys((HOST_PEM, SHELL), "postgres")
+        for service in (SERVICES[name] for name in self.services):
+            found |= dict.fromkeys(service.files, service.user)
+        return found | {f"{MEMBERS}/{name}.yml": "postgres" for name in self.members}

@@ -1,0 +1,222 @@
+"""Checks a folder against this host, and plans the steps of `install`."""
+
+import errno
+import os
+import pwd
+import socket
+import tempfile
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from pgregent.adapters.postgres.atomic_files import Owner, file_errors
+from pgregent.adapters.postgres.process.installation import find_bin_dir
+from pgregent.cli.hosts import certificates, systemd
+from pgregent.cli.hosts.debian_defaults import unused_services
+from pgregent.cli.hosts.merge import Update, plan_update, read_text
+from pgregent.cli.hosts.services import (
+    CA,
+    ETC,
+    HOST_PEM,
+    MANIFEST,
+    MEMBERS,
+    SERVICES,
+    Manifest,
+    Service,
+)
+from pgregent.config.load import load_config
+from pgregent.core.errors import Refused, Unavailable
+
+_BASES = Path("/var/lib/pgregent/installed")
+_SETTLE_S = 2.0
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """`text` is "" for one that the operator need not know of."""
+
+    text: str
+    run: Callable[[], object]
+
+
+def plan(folder: Path, keep: Collection[Path]) -> tuple[Manifest, list[Step]]:
+    """Return whose folder it is, and the steps that install it. Changes nothing. Raises Refused."""
+    host = Manifest.parse(_read(folder, MANIFEST), folder / MANIFEST)
+    services = [SERVICES[name] for name in host.services]
+    _check_host(host, folder)
+    _check_programs(services)
+    files = host.files()
+    updates = {f: plan_update(ETC / f, _BASES / f, _read(folder, f), keep) for f in files}
+    if updates[HOST_PEM].verb:
+        certificates.verify(folder / CA, folder / HOST_PEM)
+    stopped = [service for service in services if not systemd.is_running(service.unit)]
+    steps = [*_free_ports(host, stopped), Step("", _make_directories)]
+    if "agent" in host.services:
+        steps += _prepare_data_dir(updates["agent.yml"], folder)
+
+    changed = {file: update for file, update in updates.items() if update.verb}
+    for file, update in changed.items():
+        user = files[file]
+        write = partial(update.write, *((_owner(user), 0o600) if user else (None, 0o644)))
+        steps.append(Step(f"{update.verb} {update.path}", write))
+    gone = [f"{MEMBERS}/{path.name}" for path in (_BASES / MEMBERS).glob("*.yml")]
+    gone = [file for file in gone if file not in files]
+    steps += [Step(f"disable {ETC / file}", partial(_disable, ETC / file)) for file in gone]
+    touched = {Path(file).parts[0] for file in (*changed, *gone)}
+    for service in services:
+        steps += _run_service(service, service in stopped, touched)
+    # Last, so that a repeated command also repeats a reload that has failed.
+    steps += [Step("", update.record) for update in changed.values()]
+    steps += [Step("", (_BASES / file).unlink) for file in gone]
+    if stopped:
+        steps.append(Step("", partial(_check_started, stopped)))
+    return host, steps
+
+
+def _read(folder: Path, file: str) -> str:
+    text = read_text(folder / file)
+    if text is None:
+        raise Refused(
+            f"{folder / file} does not exist: expected one host's complete folder from "
+            "`pgregent init`, such as pgregent-hosts/db1"
+        )
+    return text
+
+
+def _owner(user: str) -> Owner:
+    try:
+        found = pwd.getpwnam(user)
+    except KeyError:
+        raise Refused(f"the user {user} does not exist: reinstall its Debian package") from None
+    return Owner(found.pw_uid, found.pw_gid)
+
+
+def _bind_error(address: str, port: int) -> int | None:
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            probe.bind((address, port))
+    except OSError as error:
+        return error.errno or errno.EINVAL
+    return None
+
+
+def _check_host(host: Manifest, folder: Path) -> None:
+    if _bind_error(host.address, 0):
+        raise Refused(
+            f"{folder} is for {host.name}, but this host does not have the address "
+            f"{host.address}: use this host's own folder"
+        )
+    if os.geteuid() != 0:
+        raise Refused("only root can install a host: use sudo")
+    if not Path("/run/systemd/system").is_dir():
+        raise Refused("systemd is not running on this host; for containers, see docs/compose.md")
+    if ETC.exists() and not ETC.stat().st_mode & 0o001:
+        raise Refused(
+            f"{ETC} is closed to other users, as in an installation by hand, which `install` does "
+            "not take over. If it is not in use, move it away"
+        )
+    if (text := read_text(ETC / MANIFEST)) is not None:
+        installed = Manifest.parse(text, ETC / MANIFEST)
+        if (installed.cluster_id, installed.name) != (host.cluster_id, host.name):
+            raise Refused(
+                f"this host is {installed.name} of the cluster {installed.scope}, and {folder} is "
+                "for another host or cluster: use the folder from the directory in which "
+                "`pgregent init` created this cluster"
+            )
+
+
+def _check_programs(services: Collection[Service]) -> None:
+    programs = [service.program for service in services if service.program]
+    if missing := [package for file, package in programs if not Path(file).exists()]:
+        raise Refused(f"programs are missing: apt-get install {' '.join(missing)}")
+    for service in services:
+        if (state := systemd.show(service.unit, "LoadState")) != "loaded":
+            remedy = "unmask it" if state == "masked" else "install the Debian package pgregent"
+            raise Refused(f"the unit {service.unit}.service is {state}: {remedy}")
+
+
+def _free_ports(host: Manifest, stopped: Collection[Service]) -> Iterator[Step]:
+    ports = {port: service.unit for service in stopped for port in service.ports}
+    for unused in list(unused_services(ports)):
+        ports.pop(unused.port, None)
+        text = f"stop and mask {unused.unit}: {unused.what} uses port {unused.port}"
+        # Debian's scripts would start a unit that is only disabled.
+        yield Step(text, partial(_stop_and_mask, unused.unit))
+    for port, unit in ports.items():
+        if _bind_error(host.address, port):
+            raise Refused(
+                f"{unit} needs port {port}, which is in use: stop the program that "
+                f"`ss -ltnp sport {port}` shows"
+            )
+
+
+def _stop_and_mask(unit: str) -> None:
+    systemd.change(unit, "stop")
+    systemd.change(unit, "mask")
+
+
+def _make_directories() -> None:
+    for directory, mode in ((ETC, 0o755), (ETC / MEMBERS, 0o755), (_BASES, 0o700)):
+        if not directory.exists():
+            with file_errors(f"could not create {directory}"):
+                directory.mkdir(mode, parents=True)
+                directory.chmod(mode)
+
+
+def _prepare_data_dir(agent: Update, folder: Path) -> Iterator[Step]:
+    """Also checks the agent's file, as it will be, and PostgreSQL."""
+    with tempfile.NamedTemporaryFile("w", encoding="utf-8") as file:
+        file.write(agent.text)
+        file.flush()
+        try:
+            postgresql = load_config(Path(file.name)).postgresql
+        except Refused as refused:
+            source = folder / agent.path.name if agent.text == agent.generated else agent.path
+            raise Refused(str(refused).replace(file.name, str(source))) from None
+    find_bin_dir(postgresql.bin_dir, data_dir=postgresql.data_dir)
+    parent, owner = postgresql.data_dir.parent, _owner("postgres")
+
+    def create() -> None:
+        with file_errors(f"could not create {parent}"):
+            parent.mkdir(0o700)
+            os.chown(parent, owner.uid, owner.gid, follow_symlinks=False)
+
+    if not parent.parent.is_dir():
+        raise Refused(f"{parent.parent} does not exist: mount the disk for postgresql.data_dir")
+    if not parent.exists():
+        yield Step(f"create {parent}", create)
+
+
+def _disable(file: Path) -> None:
+    """Hide a former member's file from the watchers."""
+    if file.exists():
+        file.rename(file.with_suffix(".removed"))
+
+
+def _run_service(service: Service, is_stopped: bool, touched: Collection[str]) -> Iterator[Step]:
+    unit = service.unit
+    if is_stopped:
+        yield Step(
+            f"start {unit}, now and at boot", partial(systemd.change, unit, "enable", "--now")
+        )
+        return
+    if not systemd.is_enabled(unit):
+        yield Step(f"start {unit} at boot", partial(systemd.change, unit, "enable"))
+    for action in {action for file, action in service.after_change.items() if file in touched}:
+        yield Step(f"{action} {unit}", partial(systemd.change, unit, action))
+
+
+def _check_started(services: Collection[Service]) -> None:
+    """Raise Unavailable for a service that exits at once: systemd would only keep restarting it."""
+
+    def processes() -> Mapping[str, str]:
+        return {service.unit: systemd.show(service.unit, "MainPID") for service in services}
+
+    before = processes()
+    time.sleep(_SETTLE_S)
+    for unit, pid in processes().items():
+        if pid == "0" or pid != before[unit]:
+            raise Unavailable(unit, f"it is installed, but exits; see `journalctl -u {unit}`")
