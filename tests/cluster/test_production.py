@@ -1,12 +1,11 @@
 """docs/install.md and docs/operations.md as written: runs their commands on three hosts and checks
 the output, while applications write.
 
-The pages mark the blocks that are not run, mainly package installation. The hosts use the programs
-installed on this machine instead. A simulated power cut does not stop the kernel, so data that was
+The hosts install the real package of `make deb`; Debian's packages are those installed on this
+machine. A simulated power cut does not stop the kernel, so data that was
 written but not synced survives it.
 """
 
-import re
 import socket
 import time
 from collections.abc import Iterator
@@ -19,16 +18,17 @@ import pytest
 from pgregent.drill.history import acknowledged
 from tests.cluster.faults import HeldSession
 from tests.cluster.processes import command_line, wait_for
-from tests.cluster.production import backup
-from tests.cluster.production.demo import DATA_DIR, Applications, Demo, agent
-from tests.cluster.production.hosts import NEEDS, Host, Hosts, what_is_missing
-from tests.cluster.production.page import DOCS, Block, blocks, output_differences
+from tests.cluster.production import backup, packages, refusals
+from tests.cluster.production.demo import Applications, Demo, agent, postmaster, retry, type_lines
+from tests.cluster.production.hosts import NEEDS, Admin, Host, Hosts, what_is_missing
+from tests.cluster.production.page import DOCS, Block, blocks, output_differences, unmarked_blocks
 
 INSTALL, OPERATIONS = DOCS / "install.md", DOCS / "operations.md"
 MEMBERS = {"db1": 11, "db2": 12, "db3": 13}
 FOURTH = {"db4": 14}
 CLIENT = 100
 LEASE_S = 5.0
+CHANGE = "Change the hosts' files"
 ELSEWHERE = {
     "test_cli.py": (
         *("pgregent edit-config --pg max_connections=250 --force", "pgregent reload --force"),
@@ -47,13 +47,18 @@ def manual() -> list[Block]:
 def test_every_code_block_has_a_marker() -> None:
     assert {block.kind for block in manual()} == {"file", "on", "application", "not run"}
     left_out = [block for block in manual() if block.kind == "not run"]
-    others = [b.where for b in left_out if not re.search("pip|apt-get install", b.text)]
+    others = [b.where for b in left_out if "apt-get install" not in b.text]
     assert others == [
-        "operations.md changes the files",
+        "it builds the package",
+        "it copies files",
         "it needs an additional member",
-        "it copies a file",
         "it needs a second site",
     ]
+
+
+def test_a_host_needs_three_commands() -> None:
+    [block] = (b for b in blocks(INSTALL) if b.section[:1].isdigit() and "each host" in b.where)
+    assert len(block.text.splitlines()) == 3 and not {";", "&", "|"} & set(block.text)
 
 
 @pytest.mark.parametrize("above", ["", "<!-- at db1 -->", "<!-- shows -->"])
@@ -75,43 +80,56 @@ def test_what_a_page_shows_is_compared() -> None:
 
 
 @pytest.fixture
-def demo() -> Iterator[Demo]:
+def built(tmp_path: Path) -> packages.Packages:
+    return packages.build(tmp_path)
+
+
+@pytest.fixture
+def demo(built: packages.Packages, tmp_path: Path) -> Iterator[Demo]:
     """The cluster of install.md, and a host for a fourth member."""
     assert what_is_missing() == ""
     with Hosts(MEMBERS | FOURTH, CLIENT) as hosts:
-        found = Demo(hosts, manual(), MEMBERS)
+        found = Demo(hosts, Admin(tmp_path), manual(), MEMBERS)
+        for host in found.known.values():
+            host.receive(built.program)
+            host.receive(built.patroni_names)
         try:
-            for step in steps():
-                found.follow(step)
+            # What Debian's packages start by themselves.
+            refusals.start_debian_cluster(found.hosts["db1"])
+            found.hosts["db1"].sh("systemctl enable --now etcd haproxy")
+            for section in ("1. Prepare", "2. Install", "3. Connect", "Firewall"):
+                found.follow(section)
         except AssertionError as error:
             raise AssertionError(f"{error}\n{found.logs()}") from None
         yield found
 
 
-def steps() -> list[str]:
-    """Return the numbered sections, each of which is a step of the installation."""
-    return [*dict.fromkeys(b.section for b in blocks(INSTALL) if b.section[:1].isdigit())]
-
-
-@pytest.mark.needs(*NEEDS)
+@pytest.mark.needs(*NEEDS, "pgbackrest", "pgbouncer", "zookeeper")
 @pytest.mark.timeout(900)
 def test_the_pages(demo: Demo) -> None:
     demo.wait_healthy()
     check_hosts(demo)
+    check_security(demo)
+    refusals.check_after_installation(demo, demo.primary())
+    packages.check_completion(demo.primary())
     applications = Applications(demo)
     with applications.writing():
         for drill in (
             planned_switchover,
-            power_of_the_primary_fails,
             power_of_a_standby_fails,
             agent_is_killed,
             primary_is_stopped_cleanly,
             file_has_an_error,
             password_is_changed,
             postgresql_is_patched,
-            release_is_changed_and_changed_back,
+            packages.release_is_changed_and_changed_back,
+            packages.package_is_removed,
+            packages.installation_by_hand_is_upgraded,
             member_comes_and_goes,
+            host_is_replaced,
             disk_is_lost,
+            pgbouncer_is_added,
+            backup_outlives_a_power_cut,
             dcs_is_changed,
             postgres_is_killed,
         ):
@@ -126,18 +144,48 @@ def test_the_pages(demo: Demo) -> None:
     assert {block.text.strip() for block in demo.not_run} == {*chain(*ELSEWHERE.values())}
 
 
-@pytest.mark.needs(*NEEDS, "pgbackrest")
-@pytest.mark.timeout(600)
-def test_a_backup_from_before_a_failover_is_restored(demo: Demo) -> None:
-    demo.wait_healthy()
+def backup_outlives_a_power_cut(demo: Demo, applications: Applications) -> None:
     backup.back_up(demo)
     backup.insert(demo, 500)
-    old = demo.primary()
-    old.off()
-    demo.wait_another_primary(old)
-    boot_and_rejoin(demo, old)
+    applications.wait_served(time.monotonic())
+    power_of_the_primary_fails(demo, applications)
     backup.insert(demo, 500)
     assert backup.restored_rows(demo) == backup.rows(demo) >= 1000
+
+
+def pgbouncer_is_added(demo: Demo, _: Applications) -> None:
+    init, install = unmarked_blocks(DOCS / "pgbouncer.md", "Set it up")
+    demo.admin.sh(init)
+    demo.copy_folders()
+    host = demo.hosts["db1"]
+    host.sh("systemctl enable --now pgbouncer")
+    demo.on_each(lambda one: type_lines(one, install, "y"))
+    psql = ". /etc/pgregent/env; psql -X"
+    host.sh(f"{psql} -c \"CREATE ROLE app LOGIN PASSWORD 'secret'\"")
+    assert "app" in host.sh(
+        f"{psql} 'port=6432 user=app password=secret dbname=postgres' -c 'SELECT user'"
+    )
+    assert "SSL required" in host.sh(f"! ({psql} 'port=6432 sslmode=disable' -c SELECT)")
+    for name in demo.hosts:
+        known = f"grep 'pooler {name}:6432 will be paused' /var/log/pgregent.log"
+        retry("the primary knows the pooler", lambda known=known: demo.primary().sh(known))
+
+
+def check_security(demo: Demo) -> None:
+    """Nothing works without TLS, and nothing changes without a secret."""
+    host = demo.primary()
+    doctor = host.sh("pgregent doctor")
+    assert doctor.startswith("OK: main: 1 note") and "[no_archive]" in doctor, doctor
+    plain = host.sh(". /etc/pgregent/env; ! PGSSLMODE=disable psql -c SELECT")
+    assert "no encryption" in plain
+    curl = "curl -s --http1.1 -o /dev/null -w '%{http_code}' --cacert /etc/pgregent/ca.crt"
+    assert host.sh(f"{curl} -X POST https://{host.address}:8008/reload") == "401"
+    for port in (2379, 2380):
+        url = f"https://{host.address}:{port}/version"
+        assert host.sh(f"! {curl} {url}") == "000"
+        assert host.sh(f"{curl} --cert /etc/pgregent/host.pem {url}") == "200"
+    secrets = "\n".join(map(demo.password, ("superuser", "replication", "restapi", "key")))
+    host.sh("! grep -rqFf - /var/log /proc/[0-9]*/cmdline", secrets)
 
 
 def check_hosts(demo: Demo) -> None:
@@ -145,8 +193,9 @@ def check_hosts(demo: Demo) -> None:
     user = "ps -o user= -p $(systemctl show -P MainPID %s)"
     for host in demo.hosts.values():
         assert host.sh("systemctl --failed --no-legend") == ""
-        assert host.sh("find /etc/pgregent -type f ! -perm 600") == ""
-        assert host.sh(user % "haproxy").strip() == "haproxy"
+        public = host.sh("find /etc/pgregent -type f ! -perm 600 -printf '%f\\n' | sort")
+        assert public.split() == ["ca.crt", "host.json"]
+        assert host.sh(user % "pgregent-haproxy").strip() == "haproxy"
         assert host.sh(user % "pgregent").strip() == "postgres"
         check_firewall(host)
     primary = demo.primary()
@@ -158,7 +207,7 @@ def check_firewall(host: Host) -> None:
     """Check that a host outside the cluster reaches only HAProxy and the agents."""
     for port in (5435, 5436, 7000, 8008):
         assert reaches(host, port), f"{host.name}:{port}"
-    for port in (2181, 3888, 5432):
+    for port in (2379, 2380, 5432):
         assert not reaches(host, port), f"{host.name}:{port}"
 
 
@@ -237,7 +286,7 @@ def primary_is_stopped_cleanly(demo: Demo, _: Applications) -> None:
 
 def file_has_an_error(demo: Demo, _: Applications) -> None:
     host = demo.primary()
-    old, file = agent(host), "/etc/pgregent/$(hostname).yml"
+    old, file = agent(host), "/etc/pgregent/agent.yml"
     host.sh(f"sed -i s/^scope:/scoop:/ {file}")
     assert "Job for pgregent" in host.sh("! systemctl reload pgregent 2>&1")
     host.sh(f"sed -i s/^scoop:/scope:/ {file}")
@@ -246,10 +295,13 @@ def file_has_an_error(demo: Demo, _: Applications) -> None:
 
 
 def password_is_changed(demo: Demo, _: Applications) -> None:
-    log_in = f"psql 'host={demo.primary().address} user=replicator replication=true' -c 'SHOW port'"
+    primary, old = demo.primary(), demo.password("replication")
+    log_in = f"psql 'host={primary.address} user=replicator replication=true' -c 'SHOW port'"
+    demo.admin.sh(f"sed -i s/{old}/of-this-quarter/ pgregent-hosts/cluster.yml")
+    demo.follow(CHANGE)
     demo.follow("Change passwords")
-    assert "5432" in demo.primary().sh(f"PGPASSWORD=of-this-quarter {log_in}")
-    assert "failed" in demo.primary().sh(f"! PGPASSWORD=choose-another {log_in} 2>&1")
+    assert "5432" in primary.sh(f"PGPASSWORD=of-this-quarter {log_in}")
+    assert "failed" in primary.sh(f"! PGPASSWORD={old} {log_in} 2>&1")
 
 
 def postgresql_is_patched(demo: Demo, _: Applications) -> None:
@@ -259,53 +311,62 @@ def postgresql_is_patched(demo: Demo, _: Applications) -> None:
     assert demo.timeline() == timeline
 
 
-def release_is_changed_and_changed_back(demo: Demo, _: Applications) -> None:
-    """Downgrade the installed release, and upgrade it again. test_releases.py checks that sessions
-    survive and that the releases work together."""
-    primary = demo.primary()
-    assert release(primary) == "0.2.0"
-    demo.run("Upgrade pgregent", "pgregent-0.1.0 /opt/pgregent", primary)
-    assert release(primary) == "0.1.0"
-    demo.run("Upgrade pgregent", "pgregent-0.2.0 /opt/pgregent", primary)
-    assert release(primary) == "0.2.0"
-    demo.run("Upgrade pgregent", "restart pgregent-haproxy-watch")
+def member_comes_and_goes(demo: Demo, applications: Applications) -> None:
+    new, primary = demo.known["db4"], demo.primary()
+    primary.sh("sed -i 's/^tags: {}/tags: {rack: mine}/' /etc/pgregent/agent.yml")
+    with HeldSession(applications.dsn) as session:
+        demo.follow("Add a member")
+        demo.run(CHANGE, "pgregent install")
+        assert session.intact()
+    primary.sh("grep 'rack: mine' /etc/pgregent/agent.yml")
+    # Every server presents its new certificate, which is the first to name the new host.
+    connect = "openssl s_client -CAfile /etc/pgregent/ca.crt -cert /etc/pgregent/host.pem"
+    for server in ("2379", "2380", "8008", "5432 -starttls postgres"):
+        verify = f"-verify_return_error -verify_ip {new.address}"
+        primary.sh(f"{connect} {verify} -connect {primary.address}:{server}")
 
-
-def release(host: Host) -> str:
-    """Return the installed release that the agent runs."""
-    program = host.sh(f"tr '\\0' ' ' < /proc/{agent(host)}/cmdline").split()[0]
-    return program.removeprefix("/opt/pgregent-").partition("/")[0]
-
-
-def member_comes_and_goes(demo: Demo, _: Applications) -> None:
-    new = demo.known["db4"]
-    for step in steps()[:3]:
-        demo.follow(step, new)
-    template = "/etc/pgregent/agent.yml.in"
-    new.write(template, demo.primary().sh(f"cat {template}"))
-    demo.follow("Add a member")
-    demo.follow("Tell HAProxy of changed members")
+    refusals.check_before_installation(demo, new)
+    demo.follow("2. Install", new)
     demo.hosts["db4"] = new
     demo.wait_healthy()
+    packages.check_patroni_names(new)
     del demo.hosts["db4"]
     demo.follow("Remove a member")
+    demo.run(CHANGE, "pgregent install")
+    primary.sh("! grep db4 /etc/pgregent/{haproxy.cfg,agent.yml,members/*.yml}")
+    packages.check_purge(new)
+
+
+def host_is_replaced(demo: Demo, _: Applications) -> None:
+    host = demo.hosts["db3"]
+    host.sh("""
+        systemctl disable --now pgregent pgregent-{etcd,haproxy,haproxy-watch}
+        rm -r /etc/pgregent /var/lib/pgregent{,-etcd} /var/lib/postgresql/pgregent""")
+    demo.run("Replace a host", "etcdctl")
+    demo.run("Replace a host", "existing", host)
+    host.sh("pgregent install --force db3")
+    retry("etcd is healthy", lambda: host.sh(". /etc/pgregent/env; etcdctl endpoint health"))
 
 
 def disk_is_lost(demo: Demo, _: Applications) -> None:
     timeline = demo.timeline()
-    demo.follow("Replace a host")
+    demo.run("Replace a host", "rm -rf")
     demo.wait_healthy()
     assert demo.timeline() == timeline
 
 
 def dcs_is_changed(demo: Demo, _: Applications) -> None:
-    primary, timeline = demo.primary(), demo.timeline()
-    demo.follow("etcd instead of ZooKeeper")
-    demo.follow("Move to another DCS")
-    for host in demo.hosts.values():
-        host.sh("systemctl disable --now zookeeper")
+    primary, timeline, section = demo.primary(), demo.timeline(), "Move to another DCS"
+    demo.run(section, "pause")
+    demo.admin.sh("sed -i 's/^dcs: etcd/dcs: zookeeper/' pgregent-hosts/cluster.yml")
+    demo.follow(CHANGE)
+    demo.run(section, "srvr")
+    demo.run(section, "USR1")
+    wait_for(
+        "no line mentions the DCS", lambda: "DCS" not in primary.sh("pgregent list"), timeout=60
+    )
+    demo.run(section, "resume")
+    demo.run(section, "disable")
     assert (demo.primary(), demo.timeline()) == (primary, timeline)
-
-
-def postmaster(host: Host) -> int:
-    return int(host.sh(f"head -1 {DATA_DIR}/postmaster.pid"))
+    anonymous = f"printf srvr | openssl s_client -quiet {primary.address}:2181 || true"
+    assert "Mode" not in primary.sh(anonymous)

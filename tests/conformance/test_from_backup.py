@@ -146,7 +146,7 @@ async def test_bootstrap_with_point_in_time_recovery(agents: Agents, backup: Bac
     places = {
         "/backup/monday": backup.base,
         "--archive /archive": f"--archive {backup.archive}",
-        "/opt/pgregent/bin/pgregent": backup.program,
+        "/usr/bin/pgregent": backup.program,
         "2026-12-18 16:52:00+00": backup.at,
     }
     said = documented_bootstraps("A new cluster from a backup", places)[0]

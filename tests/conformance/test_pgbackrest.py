@@ -12,7 +12,8 @@ import pytest
 import yaml
 
 from pgregent.adapters.postgres.process import tools
-from tests.cluster.production import page
+from pgregent.cli.hosts import cluster_file
+from pgregent.cli.hosts.templates import host_files
 from tests.conformance import pg
 from tests.conformance.test_from_backup import documented_bootstraps
 from tests.conformance.test_restore_command import NO_SLOTS, recycle_wal, rows, run
@@ -34,10 +35,11 @@ def blocks() -> list[str]:
 
 
 def installed_postgresql() -> dict[str, Any]:
-    """The section `postgresql` of the members' files in docs/install.md."""
-    found = page.blocks(page.DOCS / "install.md")
-    (template,) = (block for block in found if block.where.endswith("agent.yml.in"))
-    return yaml.safe_load(template.text)["postgresql"]
+    """The section `postgresql` of the members' files that `pgregent init` writes."""
+    hosts = tuple(f"db{n}=192.0.2.1{n}" for n in (1, 2, 3))
+    request = cluster_file.Request(hosts, None, None, None, False, (), ())
+    files = host_files(cluster_file.apply(request, None, Path()), "db1", "", "")
+    return yaml.safe_load(files["agent.yml"])["postgresql"]
 
 
 async def test_a_replica_and_a_new_cluster_come_from_its_backup(
@@ -63,7 +65,9 @@ async def test_a_replica_and_a_new_cluster_come_from_its_backup(
     # The user who runs PostgreSQL here takes the place of `postgres`.
     user = pwd.getpwuid(members.owner.uid if members.owner else os.geteuid()).pw_name
     login = [
-        line.replace("192.0.2.0/24", "127.0.0.0/8").replace(" postgres ", f' "{user}" ')
+        line.replace("192.0.2.11/32", "127.0.0.0/8")
+        .replace("hostssl", "host")
+        .replace(" postgres ", f' "{user}" ')
         for line in installed["pg_hba"]
     ]
     said = yaml.safe_load(sections)["postgresql"]

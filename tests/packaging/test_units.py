@@ -1,6 +1,6 @@
 """systemd's own judgement of deploy/systemd."""
 
-import shutil
+import re
 import subprocess
 from pathlib import Path
 
@@ -9,7 +9,6 @@ import pytest
 pytestmark = pytest.mark.needs("systemd")
 
 UNITS = Path(__file__).resolve().parents[2] / "deploy" / "systemd"
-COMMAND = "/opt/pgregent/bin/pgregent"
 
 
 def verify(unit: Path) -> str:
@@ -29,11 +28,9 @@ def verify(unit: Path) -> str:
 
 
 def installed(unit: Path, folder: Path) -> Path:
-    """Return a copy of the unit whose command exists."""
-    text = unit.read_text()
-    assert f"ExecStart={COMMAND} " in text
+    """Return a copy of the unit whose programs exist."""
     copy = folder / unit.name
-    copy.write_text(text.replace(COMMAND, "/bin/true"))
+    copy.write_text(re.sub(r"(?m)^(Exec\w+=)/usr/\S+", r"\1/bin/true", unit.read_text()))
     return copy
 
 
@@ -46,12 +43,3 @@ def test_an_error_in_a_unit_is_found(tmp_path: Path) -> None:
     unit = installed(UNITS / "pgregent.service", tmp_path)
     unit.write_text(unit.read_text().replace("KillMode=process", "KillModus=process"))
     assert "KillModus" in verify(unit)
-
-
-def test_an_override_is_verified(tmp_path: Path) -> None:
-    [override] = UNITS.glob("haproxy.service.d/*.conf")
-    unit = tmp_path / "stand-in.service"
-    unit.write_text("[Service]\nExecStart=/bin/true\n")
-    (tmp_path / "stand-in.service.d").mkdir()
-    shutil.copy(override, tmp_path / "stand-in.service.d")
-    assert verify(unit) == ""

@@ -5,7 +5,7 @@ import shlex
 
 from tests.cluster.production.demo import Demo
 from tests.cluster.production.hosts import Host
-from tests.cluster.production.page import DOCS, blocks, unmarked_blocks
+from tests.cluster.production.page import DOCS, unmarked_blocks
 
 _PAGE = DOCS / "backup.md"
 
@@ -21,8 +21,8 @@ def back_up(demo: Demo) -> None:
         host.sh("chown postgres: /backup; install -d -o postgres /var/log/pgbackrest")
         host.write("/etc/pgbackrest.conf", conf)
         host.write("/tmp/keys", keys.removeprefix("postgresql:\n"))
-        host.sh("sed -i '/^postgresql:/r /tmp/keys' /etc/pgregent/{agent.yml.in,db?.yml}")
-    demo.standby().sh(blocks(DOCS / "install.md")[-1].shell + turn_on)
+        host.sh("sed -i '/^postgresql:/r /tmp/keys' /etc/pgregent/agent.yml")
+    demo.standby().sh(turn_on)
     demo.wait_healthy()
     _as_postgres(demo.primary(), backup)
 

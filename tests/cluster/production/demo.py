@@ -1,24 +1,27 @@
 """The cluster of docs/install.md, built and operated as the manual says.
 
 The page marks commands as `on WHERE` or `on WHERE, HOW`. WHERE is a host's name, `the primary`,
-`a standby`, or `each host`, to which ` and NAME` adds one. HOW is one of these:
+`a standby`, `each host`, or `admin`, whose folders are then copied to the hosts. HOW is one of:
 
 until it says so          retry until the command succeeds with the expected output
 agent after agent         one host at a time, the primary's last; wait for each new agent
-typing WORD               type WORD twice, as at a password prompt
+typing WORD               each line is a command; type WORD at its prompts
 """
 
 import http.client
 import json
+import ssl
 import time
 import urllib.request
 from collections.abc import Callable, Generator, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from functools import partial
+from dataclasses import replace
+from functools import cached_property, partial
 from typing import Any
 
 import psycopg
+import yaml
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from pgregent.drill.downtime import measure_downtime
@@ -27,15 +30,14 @@ from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import ENTRY, Pace
 from tests.cluster.checkers import late_acknowledgements
 from tests.cluster.processes import wait_for
-from tests.cluster.production.hosts import Host, Hosts
+from tests.cluster.production.hosts import Admin, Host, Hosts
 from tests.cluster.production.page import RUN, Block, output_differences
 from tests.cluster.writers import CREATE, TABLE, Writers
 
-PASSWORD = "choose-one"
-DATA_DIR = "/var/lib/postgresql/15/main"
+DATA_DIR = "/var/lib/postgresql/pgregent/main"
 HEALTHY_TIMEOUT_S = 60.0
 AGAIN, AGENTS, TYPING = "until it says so", "agent after agent", "typing "
-ENTRY_POINT = "7. HAProxy"
+ENTRY_POINT = "3. Connect"
 _ASK_S = 2.0
 _ENOUGH = 5
 # The connection string's timeouts must end a hanging query, not the writers' own timeouts.
@@ -47,10 +49,13 @@ class Demo:
     """The hosts of the manual, and which of its blocks were not run yet. `hosts`: the members'.
     `known`: those that may become members, too."""
 
-    def __init__(self, hosts: Hosts, pages: Iterable[Block], members: Iterable[str]) -> None:
+    def __init__(
+        self, hosts: Hosts, admin: Admin, pages: Iterable[Block], members: Iterable[str]
+    ) -> None:
+        self.admin = admin
+        self.folders = admin.directory / "pgregent-hosts"
         self.known = hosts.by_name
         self.hosts = {name: hosts.by_name[name] for name in members}
-        self._each = [*self.hosts.values()]
         self._pages = [block for block in pages if block.kind in RUN]
         self.not_run = list(self._pages)
 
@@ -84,35 +89,45 @@ class Demo:
         place, _, how = block.where.partition(", ")
         script = block.shell + block.text
         if block.kind == "file":
-            self._on_each("", on, lambda host: host.write(block.where, block.text))
-        elif place.startswith("each host") and how == AGENTS:
+            self.on_each(lambda host: host.write(block.where, block.text), on)
+        elif place == "each host" and how == AGENTS:
             self._restart_agents(script, on)
-        elif place.startswith("each host"):
-            self._on_each(place, on, lambda host: host.sh(script))
+        elif place == "each host":
+            self.on_each(lambda host: self._run_and_compare(host, how, block), on)
+        elif place == "the new host" and on:
+            on.sh(block.text)
+        elif place == "admin":
+            self._run_and_compare(self.admin, how, replace(block, shell=""))
+            self.copy_folders()
         else:
             return self._run_and_compare(on or self._host(place), how, block)
         return ""
 
-    def _run_and_compare(self, host: Host, how: str, block: Block) -> str:
-        def said(typed: str = "") -> str:
-            said = host.sh(block.shell + block.text, typed)
+    def _run_and_compare(self, host: Host | Admin, how: str, block: Block) -> str:
+        def said() -> str:
+            said = host.sh(block.shell + block.text)
             wrong = output_differences(block.shown, said) if block.shown else []
             assert not wrong, f"{block.place}: {wrong}\n{said}"
             return said
 
-        if how == AGAIN:
-            return retry("the output matches the page", said)
-        assert not how or how.startswith(TYPING), f"{block.place}: {how!r} is not known here"
-        return said(f"{how.removeprefix(TYPING)}\n" * 2 if how else "")
+        if how.startswith(TYPING):
+            return type_lines(host, block.text, how.removeprefix(TYPING), block.shell)
+        assert how in ("", AGAIN), f"{block.place}: {how!r} is not known here"
+        return retry("the output matches the page", said) if how else said()
 
     def _host(self, place: str) -> Host:
         roles = {"the primary": self.primary, "a standby": self.standby}
         return roles[place]() if place in roles else self.known[place]
 
-    def _on_each(self, place: str, on: Host | None, work: Callable[[Host], object]) -> None:
-        """Run `work` in parallel on the installed hosts and those in `place`, or only on `on`."""
-        also = [self.known[name] for name in place.split(" and ")[1:]]
-        hosts = [*self._each, *also] if on is None else [on]
+    def copy_folders(self) -> None:
+        """Copy each folder of `init` to its host."""
+        for name, host in self.known.items():
+            if (self.folders / name).exists():
+                host.receive(self.folders / name)
+
+    def on_each(self, work: Callable[[Host], object], on: Host | None = None) -> None:
+        """Run `work` in parallel on the members' hosts, or only on `on`."""
+        hosts = [*self.hosts.values()] if on is None else [on]
         with ThreadPoolExecutor(len(hosts)) as pool:
             list(pool.map(work, hosts))
 
@@ -128,11 +143,19 @@ class Demo:
 
     # --- the cluster ---------------------------------------------------------------------------
 
+    @cached_property
+    def _tls(self) -> ssl.SSLContext:
+        return ssl.create_default_context(cafile=self.folders / "ca.crt")
+
+    def password(self, of: str) -> str:
+        """Return a password of cluster.yml."""
+        return yaml.safe_load((self.folders / "cluster.yml").read_text())["passwords"][of]
+
     def members(self, host: Host) -> list[dict[str, Any]]:
         """Return the members that a host's agent reports, or [] if it does not answer."""
         try:
-            url = f"http://{host.address}:8008/cluster"
-            with urllib.request.urlopen(url, timeout=_ASK_S) as answer:
+            url = f"https://{host.address}:8008/cluster"
+            with urllib.request.urlopen(url, timeout=_ASK_S, context=self._tls) as answer:
                 return list(json.load(answer)["members"])
         except (OSError, http.client.HTTPException):
             return []
@@ -211,7 +234,8 @@ class Applications:
     def __init__(self, demo: Demo) -> None:
         self._demo = demo
         dsn = demo.block(ENTRY_POINT, "host=").text
-        parts: dict[str, Any] = {**conninfo_to_dict(dsn), "password": PASSWORD}
+        parts: dict[str, Any] = {**conninfo_to_dict(dsn), "password": demo.password("superuser")}
+        parts["sslrootcert"] = str(demo.folders / parts["sslrootcert"])
         hosts = str(parts["host"]).split(",")
         turned = {n: ",".join(hosts[n:] + hosts[:n]) for n in range(len(hosts))}
         self.dsn, *others = [make_conninfo(**{**parts, "host": h}) for h in turned.values()]
@@ -265,6 +289,11 @@ class Applications:
         return rows
 
 
+def type_lines(host: Host | Admin, commands: str, word: str, shell: str = "") -> str:
+    """Run each line with its own input, because apt reads all of it. Return their output."""
+    return "".join(host.sh(shell + line, f"{word}\n" * 2) for line in commands.splitlines())
+
+
 def retry(what: str, attempt: Callable[[], str]) -> str:
     """Retry `attempt` until it succeeds, and return its result."""
     last: list[AssertionError] = []
@@ -293,5 +322,9 @@ def _has_replayed(host: Host, lsn: str) -> bool:
 
 
 def _sql(host: Host, query: str) -> str:
-    psql = f"PGPASSWORD={PASSWORD} psql -qAtX -h {host.address} -U postgres"
+    psql = f". /etc/pgregent/env; psql -qAtX -h {host.address} -p 5432"
     return host.sh(f'{psql} -c "{query}"').strip()
+
+
+def postmaster(host: Host) -> int:
+    return int(host.sh(f"head -1 {DATA_DIR}/postmaster.pid"))

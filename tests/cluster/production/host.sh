@@ -1,24 +1,17 @@
 #!/bin/bash
 # Becomes the init of a host, inside new namespaces: systemd, on a root of the host's own. Of this
-# machine only programs, the checkout and the tests' packages are there, and none can be changed.
-# $1: the host's disk, $2: the checkout, $3: the packages.
+# machine only /usr is there, and what the host changes in it stays on the host's disk.
+# $1: the host's disk.
 set -eu
-disk=$1 checkout=$2 packages=$3
-
-show() { # $1 appears as $2, read-only.
-    mount --bind "$1" "$2"
-    mount -o remount,bind,ro "$2"
-}
+disk=$1
 
 mount --make-rprivate /
 mount --bind "$disk" "$disk"
 cd "$disk"
-show /usr usr
+mount -t overlay -o "lowerdir=/usr,upperdir=$disk/usr.upper,workdir=$disk/usr.work" overlay usr
 mount --bind units usr/lib/systemd/system
 mount -t tmpfs tmpfs usr/lib/systemd/system-generators
 mount --bind local usr/local
-show "$checkout" root/pgregent
-show "$packages" opt/packages
 # A file system that all hosts share.
 mkdir -p ../backup backup
 mount --bind ../backup backup

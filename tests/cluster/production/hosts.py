@@ -4,6 +4,7 @@ See host.sh.
 """
 
 import os
+import shutil
 import subprocess
 import sysconfig
 from collections.abc import Mapping
@@ -13,18 +14,12 @@ from pathlib import Path
 from tests.cluster.chaos import leftovers, net
 from tests.cluster.chaos.disks import make_base, remove_base
 from tests.cluster.processes import alive, wait_for
-from tests.cluster.production.disk import (
-    CHECKOUT,
-    ROOT,
-    install,
-    make_disk,
-    why_not_installable,
-)
+from tests.cluster.production.disk import make_disk
 
 CLIENT = "client"
 _SCRIPT = Path(__file__).with_name("host.sh")
 _SYSTEMD = Path("/lib/systemd/systemd")
-NEEDS = ("curl", "etcd", "haproxy", "namespaces", "postgresql-15", "systemd", "zookeeper")
+NEEDS = ("curl", "etcd", "haproxy", "namespaces", "openssl", "postgresql-15", "systemd")
 """The packages that the page installs, and the features needed to simulate a host."""
 _NAMESPACES = ("unshare", "-C", "-m", "-p", "-u", "-i", "-f", "--mount-proc")
 _ENVIRONMENT = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C.UTF-8"}
@@ -34,7 +29,7 @@ def what_is_missing() -> str:
     """Return why no such host is possible on a machine that meets NEEDS, or ""."""
     if _cgroups() is None:
         return "no cgroup v2 hierarchy is mounted"
-    return why_not_installable() or _not_allowed()
+    return _not_allowed()
 
 
 def _not_allowed() -> str:
@@ -84,13 +79,12 @@ class Host:
         self._link("up")
         self._cgroup.mkdir(exist_ok=True)
         enter = f'echo $$ > {self._cgroup}/cgroup.procs && exec "$@"'
-        packages = sysconfig.get_paths()["purelib"]
         with self._console.open("ab") as log:
             self._unshare = subprocess.Popen(
                 [
                     *(*self._place.prefix, "sh", "-c", enter, "sh"),
                     *("setpriv", "--pdeathsig=KILL", *_NAMESPACES, "--kill-child"),
-                    *("bash", str(_SCRIPT), str(self._disk), str(ROOT), packages),
+                    *("bash", str(_SCRIPT), str(self._disk)),
                 ],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
@@ -147,10 +141,18 @@ class Host:
         return done.returncode, done.stdout
 
     def sh(self, script: str, typed: str = "") -> str:
-        """Run a script as root in the checkout; return its output. AssertionError on failure."""
-        code, said = self._run(f"cd /{CHECKOUT}\n{script}", typed)
+        """Run a script as root in /root; return its output. AssertionError on failure."""
+        code, said = self._run(f"cd /root\n{script}", typed)
         assert code == 0, f"{self.name}: exit code {code} of\n{script}\n{said}"
         return said
+
+    def receive(self, source: Path) -> None:
+        """Copy a file or a folder to /root, as `scp -r` would."""
+        target = self._disk / "root" / source.name
+        if source.is_dir():
+            shutil.copytree(source, target, dirs_exist_ok=True)
+        else:
+            shutil.copy(source, target)
 
     def write(self, path: str, text: str) -> None:
         """Write a file, as an editor would."""
@@ -160,6 +162,29 @@ class Host:
         """Return the tails of its service logs."""
         files = [self._console, *sorted((self._disk / "var/log").glob("*.log"))]
         return "".join(f"--- {f.name} of {self.name}\n{f.read_text()[-3000:]}\n" for f in files)
+
+
+class Admin:
+    """The administrator's machine: a directory of this one, with the checkout's `pgregent`."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+
+    def sh(self, script: str, typed: str = "") -> str:
+        """Run a script in the directory; return its output. AssertionError on failure."""
+        done = subprocess.run(
+            ["bash", "-euo", "pipefail", "-c", script],
+            cwd=self.directory,
+            env=os.environ | {"PATH": f"{sysconfig.get_path('scripts')}:{_ENVIRONMENT['PATH']}"},
+            input=typed,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            timeout=200,
+            check=False,
+        )
+        assert done.returncode == 0, f"exit code {done.returncode} of\n{script}\n{done.stdout}"
+        return done.stdout
 
 
 class Hosts:
@@ -182,13 +207,12 @@ class Hosts:
             stack.callback(remove_base, base)
             # It contains copies of /etc, which other users must not read.
             base.chmod(0o700)
-            install(base / "pgregent")
             network = stack.enter_context(net.Net())
             places = {name: network.add(name, number) for name, number in self._numbers.items()}
             addresses = {name: place.address for name, place in places.items()}
             for name, place in places.items():
                 (base / name).mkdir()
-                make_disk(base / name, name, addresses, base / "pgregent")
+                make_disk(base / name, name, addresses)
                 self.by_name[name] = Host(place, base / name)
                 stack.callback(self.by_name[name].off)
                 self.by_name[name].on()

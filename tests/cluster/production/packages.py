@@ -1,0 +1,134 @@
+"""The Debian packages under real apt and dpkg, on the hosts of a cluster that takes writes."""
+
+import shlex
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.cluster.faults import HeldSession
+from tests.cluster.processes import wait_for
+from tests.cluster.production.demo import DATA_DIR, Applications, Demo, agent, postmaster
+from tests.cluster.production.hosts import Admin, Host
+from tests.cluster.production.page import DOCS
+
+ROOT = DOCS.parent
+_UPGRADE = "Upgrade pgregent"
+# Another release: the same program in another directory, with a higher version.
+_REPACK = r"""
+dpkg-deb --raw-extract pgregent_*.deb tree
+command=tree/usr/lib/pgregent/package/bin/pgregent
+sed -i "s/$(head -1 $command | cut -d/ -f5)/99-later/" tree/DEBIAN/postinst $command
+sed -i 's/^Version: .*/Version: 99/' tree/DEBIAN/control
+mkdir later
+dpkg-deb -Znone --build tree later
+rm -r tree
+"""
+_STAND_IN = """
+mkdir -p patroni/DEBIAN patroni/usr/bin
+touch patroni/usr/bin/patroni
+printf 'Package: patroni\\nVersion: 4\\nArchitecture: all\\nMaintainer: -\\nDescription: -\\n' \\
+    > patroni/DEBIAN/control
+dpkg-deb --build patroni
+dpkg --install patroni.deb
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Packages:
+    program: Path
+    patroni_names: Path
+
+
+def build(directory: Path) -> Packages:
+    """Build them as `make deb` does."""
+    Admin(directory).sh(shlex.join((sys.executable, str(ROOT / "deploy/debian/build.py"), ".")))
+    [program], [names] = directory.glob("pgregent_*.deb"), directory.glob("pgregent-patroni_*.deb")
+    return Packages(program, names)
+
+
+def _release(host: Host) -> str:
+    """Return the directory of the release that the agent runs."""
+    return host.sh(f"tr '\\0' ' ' < /proc/{agent(host)}/cmdline").partition("/bin/python")[0]
+
+
+def _restart_agent(demo: Demo, host: Host) -> None:
+    old = agent(host)
+    host.sh("systemctl kill -s USR1 --kill-whom=main pgregent")
+    wait_for("another agent", lambda: agent(host) not in (0, old), timeout=20)
+    wait_for("its answer", lambda: demo.members(host), timeout=20)
+
+
+def release_is_changed_and_changed_back(demo: Demo, applications: Applications) -> None:
+    """test_releases.py checks that different releases work together."""
+    host = demo.primary()
+    host.sh(_REPACK)
+    first, processes = _release(host), (agent(host), postmaster(host))
+    with HeldSession(applications.dsn) as session:
+        assert "is still running" in host.sh("apt-get install -y ./later/pgregent_*.deb")
+        assert (agent(host), postmaster(host)) == processes
+        host.sh(f"{first}/bin/python -c 'import pgregent.agent.facts'")
+        _restart_agent(demo, host)
+        assert _release(host) == "/usr/lib/pgregent/99-later"
+        demo.run(_UPGRADE, "apt-get install", host)
+        assert (_release(host), postmaster(host)) == (first, processes[1])
+        assert session.intact()
+
+
+def package_is_removed(demo: Demo, applications: Applications) -> None:
+    """The primary keeps all its abilities: lazy imports, archiving, a restart, a switchover."""
+    host = demo.primary()
+    server = postmaster(host)
+    with HeldSession(applications.dsn) as session:
+        assert "DOES NOT START AT BOOT" in host.sh("apt-get purge -y pgregent")
+        assert "OK: main" in demo.standby().sh("pgregent doctor")
+        host.sh("pgregent wal-archive push --help; test ! -e /usr/lib/pgregent/99-later")
+        _restart_agent(demo, host)
+        assert session.intact() and postmaster(host) == server
+    host.sh("systemctl stop pgregent")
+    demo.wait_another_primary(host)
+    state = host.sh(f"/usr/lib/postgresql/15/bin/pg_controldata {DATA_DIR} | grep 'cluster state'")
+    assert "shut down" in state
+    demo.follow("2. Install", host)
+    assert host.sh("find /run/systemd/system -name 'pgregent*'") == ""
+
+
+def installation_by_hand_is_upgraded(demo: Demo, _: Applications) -> None:
+    """Earlier manuals had a virtual environment in /opt, and a copy of the unit in /etc."""
+    host, old, unit = demo.standby(), "/opt/pgregent-0.1.0", "systemd/system/pgregent.service"
+    packaged, server = _release(host), postmaster(host)
+    host.sh(f"""
+        cp -a {packaged} {old}
+        sed -i '1s|.*|#!{old}/bin/python|' {old}/bin/pgregent
+        ln -s {old} /opt/pgregent
+        sed 's|/usr/lib/pgregent/current|/opt/pgregent|g' /usr/lib/{unit} > /etc/{unit}
+        systemctl daemon-reload""")
+    _restart_agent(demo, host)
+    assert _release(host) == old
+    demo.run(_UPGRADE, "/opt/pgregent", host)
+    assert (_release(host), postmaster(host)) == (packaged, server)
+
+
+def check_patroni_names(host: Host) -> None:
+    """An installed Patroni stays, whether apt or pip installed it."""
+    install = "apt-get install -y ./pgregent-patroni_*.deb"
+    host.sh(_STAND_IN)
+    assert "Patroni is installed (/usr/bin/patroni)" in host.sh(f"! {install}")
+    host.sh("test ! -L /usr/bin/patroni; mv /usr/bin/patroni /usr/local/bin; dpkg --purge patroni")
+    assert "Patroni is installed (/usr/local/bin/patroni)" in host.sh(f"! {install}")
+    host.sh(f"rm /usr/local/bin/patroni; {install}; test -x /usr/bin/patroni")
+    host.sh("test -x /usr/bin/patronictl")
+
+
+def check_completion(host: Host) -> None:
+    typed = "COMP_WORDS=(pgregent swi); COMP_CWORD=1; _pgregent_completion pgregent"
+    script = f". /usr/share/bash-completion/completions/pgregent; {typed}; echo $COMPREPLY"
+    assert host.sh(script) == "switchover\n"
+    host.sh("test -s /usr/share/zsh/vendor-completions/_pgregent")
+    host.sh("test -s /usr/share/fish/vendor_completions.d/pgregent.fish")
+
+
+def check_purge(host: Host) -> None:
+    """Where nothing runs, the program is gone, and the operator's files are not."""
+    host.sh("apt-get purge -y pgregent")
+    host.sh("test ! -e /usr/lib/pgregent; test ! -L /usr/bin/pgregent; test ! -L /usr/bin/patroni")
+    host.sh(f"test -s {DATA_DIR}/global/pg_control; test -s /etc/pgregent/agent.yml")
