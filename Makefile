@@ -2,7 +2,7 @@ PYTHON = python3
 VENV = .venv
 BIN = $(VENV)/bin
 
-.PHONY: help install dev up check bench race chaos scenario sim sim-nightly mutants
+.PHONY: help install dev up deb check bench race chaos scenario sim sim-nightly mutants
 .PHONY: test test-all test-sim test-pure test-parts test-cluster test-compose
 .NOTPARALLEL:
 
@@ -10,6 +10,7 @@ help:
 	@echo "make up             run a three-node cluster on this machine (Ctrl-C stops it)"
 	@echo "make test           run the tests that need no system packages"
 	@echo "make test-all       install the Debian packages for all tests, and run them (needs root or sudo)"
+	@echo "make deb            build the Debian packages into dist/"
 	@echo "make check          check lint, types, import rules, and the manual's links, commands and words"
 	@echo "make bench          measure failover times beside those of a script (ROUNDS=10; BENCH=--help)"
 	@echo "make race           compare failover times with Patroni, pg_auto_failover and repmgr, as root (ROUNDS=3)"
@@ -40,6 +41,9 @@ $(BIN)/pgregent-sim: $(VENV)/.installed-dev
 
 up: install
 	@exec $(BIN)/pgregent up
+
+deb: install
+	$(BIN)/python deploy/debian/build.py
 
 # Two files at a time; the tests of one share servers. tests/conftest.py says which files begin.
 BY_FILE = -n 2 --dist loadfile --no-loadscope-reorder

@@ -15,7 +15,7 @@ from tests.cluster import servers
 BASIC_PROGRAMS = frozenset(
     {"bash", "make", "sh"}
     | {"cat", "chmod", "chown", "cp", "env", "false", "head", "ls", "sleep", "tail", "true"}
-    | {"find", "grep", "install", "sed", "setpriv", "tar"}
+    | {"diff3", "find", "grep", "install", "sed", "setpriv", "tar"}
 )
 """What a test may start without a need, besides Python: every Linux distribution has these."""
 
@@ -49,7 +49,7 @@ NEEDS: Mapping[str, Need] = {
         {"docker": "docker.io", "docker-compose": "docker-compose"}, problem=_engine_problem
     ),
     "curl": Need({"curl": "curl"}),
-    "etcd": Need({"etcd": "etcd-server"}),
+    "etcd": Need({"etcd": "etcd-server", "etcdctl": "etcd-client"}),
     "git": Need({"git": "git"}, problem=releases.history_problem),
     "haproxy": Need({"haproxy": "haproxy"}),
     "micromamba": Need({"micromamba": ""}, problem=_micromamba_problem),

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 CONFIG_VARIABLE = "PGREGENT_CONFIG_FILE"
 PATRONICTL_VARIABLE = "PATRONICTL_CONFIG_FILE"
+INSTALLED_FILE = "/etc/pgregent/agent.yml"
 Agents = Mapping[str, tuple[str, int]]
 """Each member's REST address by its name."""
 
@@ -119,11 +120,11 @@ def find_target(directory: str | None, config_file: str | None, named: str | Non
 
 
 def _file_from_environment() -> str | None:
-    """Patroni's variable must not redirect a command that is meant for a cluster of `up`."""
+    """The fallbacks must not redirect a command that is meant for a cluster of `up`."""
     is_for_up = os.environ.get("PGREGENT_DIR") or resolve_dir(None, None).exists()
-    return os.environ.get(CONFIG_VARIABLE) or (
-        None if is_for_up else os.environ.get(PATRONICTL_VARIABLE)
-    )
+    installed = INSTALLED_FILE if os.path.exists(INSTALLED_FILE) else None
+    fallback = None if is_for_up else os.environ.get(PATRONICTL_VARIABLE) or installed
+    return os.environ.get(CONFIG_VARIABLE) or fallback
 
 
 def _has_scope(path: Path) -> bool:
