@@ -22,6 +22,7 @@ from pgregent.cli.hosts.services import (
     HOST_PEM,
     MANIFEST,
     MEMBERS,
+    RESTART,
     SERVICES,
     Manifest,
     Service,
@@ -67,6 +68,9 @@ def plan(folder: Path, keep: Collection[Path]) -> tuple[Manifest, list[Step]]:
     touched = {Path(file).parts[0] for file in (*changed, *gone)}
     for service in services:
         steps += _run_service(service, service in stopped, touched)
+    restarted = [s for s in services if s not in stopped and RESTART in _actions(s, touched)]
+    if restarted:
+        steps.append(Step("", partial(_check_started, restarted)))
     # Last, so that a repeated command also repeats a reload that has failed.
     steps += [Step("", update.record) for update in changed.values()]
     steps += [Step("", (_BASES / file).unlink) for file in gone]
@@ -205,8 +209,12 @@ def _run_service(service: Service, is_stopped: bool, touched: Collection[str]) -
         return
     if not systemd.is_enabled(unit):
         yield Step(f"start {unit} at boot", partial(systemd.change, unit, "enable"))
-    for action in {action for file, action in service.after_change.items() if file in touched}:
+    for action in _actions(service, touched):
         yield Step(f"{action} {unit}", partial(systemd.change, unit, action))
+
+
+def _actions(service: Service, touched: Collection[str]) -> set[str]:
+    return {action for file, action in service.after_change.items() if file in touched}
 
 
 def _check_started(services: Collection[Service]) -> None:
