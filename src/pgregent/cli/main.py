@@ -46,6 +46,7 @@ COMMANDS = {
     "config": "config.command",
     "haproxy": "haproxy",
     "pgbouncer": "pgbouncer",
+    "kubernetes": "kubernetes.command",
     "dcs": "dcs",
     "adopt": "patroni.command:adopt",
     "release": "patroni.command:release",
