@@ -1,0 +1,40 @@
+{{- define "pgregent.backupRules" -}}
+- {apiGroups: [""], resources: [pods], verbs: [list]}
+- {apiGroups: [""], resources: [pods/exec], resourceNames: {{ include "pgregent.members" . }}, verbs: [create, get]}
+{{- end }}
+{{- if .Values.backup.enabled }}
+{{- include "pgregent.account" (list . "backup" (include "pgregent.backupRules" .)) }}
+{{- range $type, $schedule := .Values.backup.schedules }}
+{{- if $schedule }}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  {{- include "pgregent.metadata" (list $ (print "-backup-" $type) "backup") | nindent 2 }}
+spec:
+  schedule: {{ quote $schedule }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 2
+      template:
+        metadata:
+          labels:
+            {{- include "pgregent.selector" (list $ "backup") | nindent 12 }}
+        spec:
+          {{- include "pgregent.pod" $ | nindent 10 }}
+          {{- include "pgregent.placement" $.Values.gate | nindent 10 }}
+          serviceAccountName: {{ $.Release.Name }}-backup
+          restartPolicy: Never
+          containers:
+            - name: backup
+              {{- include "pgregent.container" $ | nindent 14 }}
+              command: [pgregent, kubernetes, backup, {{ quote $.Release.Name }}, --type={{ $type }}]
+              resources: {{ toJson $.Values.jobs.resources }}
+              volumeMounts:
+                - {name: credentials, mountPath: /etc/pgregent-client}
+          volumes:
+            - {{ include "pgregent.credentials" $ | nindent 14 | trim }}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,79 @@
+{{- $selector := include "pgregent.selector" (list . "gate") }}
+{{- range $suffix, $port := dict "-rw" "read-write" "-ro" "read-only" }}
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "pgregent.metadata" (list $ $suffix "gate") | nindent 2 }}
+  annotations: {{ toJson $.Values.service.annotations }}
+spec:
+  type: {{ $.Values.service.type }}
+  selector:
+    {{- $selector | nindent 4 }}
+  ports:
+    - {name: postgres, port: 5432, targetPort: {{ $port }}}
+---
+{{- end }}
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  {{- include "pgregent.metadata" (list . "-gate" "gate") | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels:
+      {{- $selector | nindent 6 }}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  {{- include "pgregent.metadata" (list . "-gate" "gate") | nindent 2 }}
+spec:
+  replicas: {{ int .Values.gate.replicas }}
+  strategy:
+    rollingUpdate: {maxUnavailable: 0, maxSurge: 100%}
+  selector:
+    matchLabels:
+      {{- $selector | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- $selector | nindent 8 }}
+    spec:
+      {{- include "pgregent.pod" . | nindent 6 }}
+      {{- include "pgregent.placement" .Values.gate | nindent 6 }}
+      automountServiceAccountToken: false
+      topologySpreadConstraints:
+        - topologyKey: {{ quote .Values.antiAffinity.topologyKey }}
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          matchLabelKeys: [pod-template-hash]
+          labelSelector:
+            matchLabels:
+              {{- $selector | nindent 14 }}
+      containers:
+        - name: gate
+          {{- include "pgregent.container" . | nindent 10 }}
+          command:
+            - pgregent
+            - kubernetes
+            - gate
+            - {{ quote .Release.Name }}
+            {{- if hasKey .Values.agent "hold_timeout" }}
+            - --hold-timeout={{ .Values.agent.hold_timeout }}
+            {{- end }}
+          ports:
+            - {name: read-write, containerPort: 5432}
+            - {name: read-only, containerPort: 5433}
+          readinessProbe:
+            tcpSocket: {port: read-write}
+            periodSeconds: 2
+          # New connections arrive until every node has learned that the pod stops.
+          lifecycle:
+            preStop:
+              exec: {command: [sleep, "5"]}
+          resources: {{ toJson .Values.gate.resources }}
+          volumeMounts:
+            - {name: credentials, mountPath: /etc/pgregent-client}
+      volumes:
+        - {{ include "pgregent.credentials" . | nindent 10 | trim }}

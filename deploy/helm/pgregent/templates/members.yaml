@@ -1,0 +1,197 @@
+{{- $name := .Release.Name }}
+{{- $selector := include "pgregent.selector" (list . "member") }}
+{{- $backup := .Values.backup }}
+{{- include "pgregent.account" (list . "member" `- apiGroups: [""]
+  resources: [configmaps]
+  verbs: [create, delete, get, list, patch, watch]`) }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "pgregent.metadata" (list . "-files" "member") | nindent 2 }}
+data:
+  agent.yml: |
+    {{- include "pgregent.agentFile" . | nindent 4 }}
+  bootstrap.yml: |
+    {{- include "pgregent.bootstrapFile" . | nindent 4 }}
+  {{- if $backup.enabled }}
+  pgbackrest.conf: |
+    {{- include "pgregent.pgbackrestFile" . | nindent 4 }}
+  {{- end }}
+---
+# Gives each pod a DNS name.
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "pgregent.metadata" (list . "-members" "member") | nindent 2 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    {{- $selector | nindent 4 }}
+---
+# Leads to any agent. The gates ask it for the members' addresses.
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "pgregent.metadata" (list . "-agents" "member") | nindent 2 }}
+spec:
+  publishNotReadyAddresses: true
+  selector:
+    {{- $selector | nindent 4 }}
+  ports:
+    - {name: rest, port: 8008}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  {{- include "pgregent.metadata" (list . "" "member") | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      {{- $selector | nindent 6 }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "pgregent.metadata" (list . "" "member") | nindent 2 }}
+spec:
+  replicas: {{ int .Values.replicas }}
+  serviceName: {{ $name }}-members
+  # A member may need the others to get ready.
+  podManagementPolicy: Parallel
+  # The Job of update.yaml replaces outdated pods.
+  updateStrategy: {type: OnDelete}
+  selector:
+    matchLabels:
+      {{- $selector | nindent 6 }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ quote .Values.storage.size }}}
+  template:
+    metadata:
+      labels:
+        {{- $selector | nindent 8 }}
+      annotations:
+        kubectl.kubernetes.io/default-container: postgres
+        checksum/agent: {{ include "pgregent.agentFile" . | sha256sum | quote }}
+        {{- if $backup.enabled }}
+        checksum/pgbackrest: {{ include "pgregent.pgbackrestFile" . | sha256sum | quote }}
+        {{- end }}
+        {{- range $key, $value := .Values.podAnnotations }}
+        {{ quote $key }}: {{ quote $value }}
+        {{- end }}
+    spec:
+      {{- include "pgregent.pod" . | nindent 6 }}
+      {{- include "pgregent.placement" .Values | nindent 6 }}
+      serviceAccountName: {{ $name }}-member
+      terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
+      affinity:
+        podAntiAffinity:
+          {{- $term := dict "topologyKey" .Values.antiAffinity.topologyKey "labelSelector" (dict "matchLabels" (fromYaml $selector)) }}
+          {{- if .Values.antiAffinity.required }}
+          requiredDuringSchedulingIgnoredDuringExecution: [{{ toJson $term }}]
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - {weight: 100, podAffinityTerm: {{ toJson $term }}}
+          {{- end }}
+      initContainers:
+        - name: certificate
+          {{- include "pgregent.container" . | nindent 10 }}
+          command:
+            - sh
+            - -c
+            - |
+              {{- .Files.Get "issue-certificate.sh" | trim | replace "$" "$$" | nindent 14 }}
+          {{- $names := concat (list "localhost") .Values.tls.dnsNames }}
+          {{- range list (print $name "-rw") (print $name "-ro") (print $name "-agents") (print "$(POD_NAME)." $name "-members") }}
+          {{- $long := print . "." $.Release.Namespace }}
+          {{- $names = concat $names (list . $long (print $long ".svc") (print $long ".svc." $.Values.clusterDomain)) }}
+          {{- end }}
+          env:
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - name: NAMES
+              value: {{ print "IP:$(POD_IP),IP:127.0.0.1,DNS:" (join ",DNS:" $names) | quote }}
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - {name: ca, mountPath: /ca}
+            - {name: tls, mountPath: /run/pgregent/tls}
+      containers:
+        - name: postgres
+          {{- include "pgregent.container" . | nindent 10 }}
+          command: [pgregent, agent, /etc/pgregent]
+          env:
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - {name: PGREGENT_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: PGREGENT_RESTAPI_CONNECT_ADDRESS, value: "$(POD_IP):8008"}
+            - {name: PGREGENT_POSTGRESQL_CONNECT_ADDRESS, value: "$(POD_IP):5432"}
+            - {name: PGREGENT_SUPERUSER_PASSWORD_FILE, value: /run/pgregent/passwords/superuser}
+            - {name: PGREGENT_REPLICATION_PASSWORD_FILE, value: /run/pgregent/passwords/replication}
+            - {name: PGREGENT_RESTAPI_PASSWORD_FILE, value: /run/pgregent/passwords/restapi}
+            - {name: PGREGENT_KEY_FILE, value: /run/pgregent/passwords/key}
+            # For commands that `kubectl exec` runs.
+            - {name: PGREGENT_CONFIG_FILE, value: /etc/pgregent}
+          ports:
+            - {name: postgres, containerPort: 5432}
+            - {name: rest, containerPort: 8008}
+          readinessProbe:
+            httpGet: {path: /readiness, port: rest, scheme: HTTPS}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          # A restart of the container also stops PostgreSQL, and a failover does not wait for it.
+          livenessProbe:
+            httpGet: {path: /liveness, port: rest, scheme: HTTPS}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 12
+            terminationGracePeriodSeconds: 60
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/postgresql/data}
+            - {name: files, mountPath: /etc/pgregent}
+            - {name: passwords, mountPath: /run/pgregent/passwords}
+            - {name: tls, mountPath: /run/pgregent/tls, readOnly: true}
+            - {name: sockets, mountPath: /var/run/postgresql}
+            - {name: shm, mountPath: /dev/shm}
+            - {name: tmp, mountPath: /tmp}
+            {{- if $backup.enabled }}
+            - {name: pgbackrest, mountPath: /etc/pgbackrest}
+            {{- if $backup.existingClaim }}
+            - {name: backup, mountPath: /backup}
+            {{- end }}
+            {{- end }}
+      volumes:
+        - {name: files, configMap: {name: {{ $name }}-files}}
+        - {name: passwords, secret: {secretName: {{ include "pgregent.passwordsSecret" . }}, defaultMode: 0440}}
+        - {name: ca, secret: {secretName: {{ include "pgregent.caSecret" . }}, defaultMode: 0440}}
+        - {name: tls, emptyDir: {medium: Memory}}
+        - {name: sockets, emptyDir: {medium: Memory}}
+        - {name: shm, emptyDir: {medium: Memory}}
+        - {name: tmp, emptyDir: {}}
+        {{- if $backup.enabled }}
+        - name: pgbackrest
+          projected:
+            defaultMode: 0440
+            sources:
+              - configMap:
+                  name: {{ $name }}-files
+                  items: [{key: pgbackrest.conf, path: pgbackrest.conf}]
+              {{- with $backup.existingSecret }}
+              - secret:
+                  name: {{ quote . }}
+                  items: [{key: secret.conf, path: conf.d/secret.conf}]
+              {{- end }}
+        {{- with $backup.existingClaim }}
+        - {name: backup, persistentVolumeClaim: {claimName: {{ quote . }}}}
+        {{- end }}
+        {{- end }}

@@ -1,0 +1,33 @@
+{{- /*
+These are generated once, and outlive the release like its volumes. They are immutable, so that a
+tool without `lookup` fails instead of replacing them with new random values.
+*/}}
+{{- if not .Values.passwords.existingSecret }}
+{{- $kept := (lookup "v1" "Secret" .Release.Namespace (print .Release.Name "-passwords")).data | default dict }}
+apiVersion: v1
+kind: Secret
+metadata:
+  {{- include "pgregent.metadata" (list . "-passwords" "member") | nindent 2 }}
+  annotations: {helm.sh/resource-policy: keep}
+immutable: true
+data:
+  {{- range list "superuser" "replication" "restapi" "key" }}
+  {{ . }}: {{ get $kept . | default (randAlphaNum 32 | b64enc) | quote }}
+  {{- end }}
+{{- end }}
+{{- if not .Values.tls.existingSecret }}
+{{- $data := (lookup "v1" "Secret" .Release.Namespace (print .Release.Name "-ca")).data }}
+{{- if not $data }}
+{{- $ca := genCA (print "pgregent CA of " .Release.Name) 3650 }}
+{{- $data = dict "ca.crt" (b64enc $ca.Cert) "tls.crt" (b64enc $ca.Cert) "tls.key" (b64enc $ca.Key) }}
+{{- end }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  {{- include "pgregent.metadata" (list . "-ca" "member") | nindent 2 }}
+  annotations: {helm.sh/resource-policy: keep}
+type: kubernetes.io/tls
+immutable: true
+data: {{ toJson $data }}
+{{- end }}

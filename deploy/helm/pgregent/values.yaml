@@ -1,0 +1,116 @@
+# See docs/kubernetes.md.
+
+image:
+  # Required: an image built from deploy/compose/Dockerfile.
+  repository: ""
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+  # The ids of the user postgres in the image.
+  uid: 999
+  gid: 999
+
+# PostgreSQL servers. With three, the cluster keeps a second copy of each commit while one is down.
+replicas: 3
+
+# Kubernetes cannot change these for an existing release.
+storage:
+  size: 10Gi
+  # Default: the cluster's default class.
+  className: ""
+
+# These three are the dynamic configuration. Each `helm upgrade` replaces it.
+# Its keys as under bootstrap.dcs in docs/configuration.md:
+settings:
+  synchronous_mode: quorum
+# PostgreSQL's parameters:
+parameters:
+  max_slot_wal_keep_size: 4GB
+  # One file for each day of the week, in log/ on the member's volume.
+  logging_collector: true
+  log_directory: ../log
+  log_filename: postgresql-%a.log
+  log_truncate_on_rotation: true
+  log_rotation_size: 0
+# Lines of pg_hba.conf for applications. PostgreSQL sees a gate's address, not the client's.
+pgHba:
+  - hostssl all all all scram-sha-256
+
+# The section `pgregent` of the agents' file, such as suspect_after and hold_timeout.
+agent: {}
+
+passwords:
+  # A Secret with the keys superuser, replication, restapi and key. Default: generated once.
+  existingSecret: ""
+
+tls:
+  # A Secret with the CA that issues the members' certificates: tls.crt, tls.key, and its root as
+  # ca.crt. Default: generated once, valid for ten years.
+  existingSecret: ""
+  # More DNS names under which clients reach the cluster.
+  dnsNames: []
+
+clusterDomain: cluster.local
+
+# The members' pods.
+resources:
+  requests: {cpu: 250m, memory: 512Mi}
+antiAffinity:
+  # false: members may share a node if no other one has room.
+  required: true
+  topologyKey: kubernetes.io/hostname
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+# A busy primary's last checkpoint can take minutes. After this time, its pod is killed.
+terminationGracePeriodSeconds: 1800
+
+# The entry point, behind the Services RELEASE-rw and RELEASE-ro.
+gate:
+  replicas: 2
+  resources:
+    requests: {cpu: 100m, memory: 96Mi}
+  nodeSelector: {}
+  tolerations: []
+service:
+  type: ClusterIP
+  annotations: {}
+
+# The Jobs that update the members and take backups. They run where the gates may run.
+jobs:
+  # Seconds that one step of an update may take, such as cloning a new member.
+  timeout: 3600
+  resources:
+    requests: {cpu: 50m, memory: 96Mi}
+
+# WAL archive and base backups with pgBackRest. The stanza has the release's name.
+backup:
+  enabled: false
+  # The repository is either a claim that all members can mount (ReadWriteMany), ...
+  existingClaim: ""
+  # ... or an object store, given by repo1-type and other options of pgBackRest's section [global].
+  options:
+    repo1-retention-full: 2
+    start-fast: true
+  # A Secret whose key secret.conf has a section [global] with options such as repo1-s3-key-secret.
+  existingSecret: ""
+  # A CronJob for each type of backup: full, diff, incr.
+  schedules:
+    full: 0 1 * * 0
+    diff: 0 1 * * 1-6
+  # Creates a new cluster from the repository. It has no effect on an existing cluster.
+  restore:
+    # The name of the release that took the backups.
+    from: ""
+    # As in "2026-12-18 16:52:00+00". Default: the end of the archive.
+    time: ""
+
+# Objects for the Prometheus Operator.
+monitoring:
+  podMonitor: false
+  # Alerting rules: --set-file monitoring.alerts=deploy/monitoring/alerts.yml
+  alerts: ""
+  # The labels by which your Prometheus selects them.
+  labels: {}
