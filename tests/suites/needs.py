@@ -43,6 +43,10 @@ def _micromamba_problem() -> str:
     return "not installed, and Debian 12 has no package: put the program micromamba on PATH"
 
 
+def _cgroup_problem() -> str:
+    return "" if Path("/sys/fs/cgroup/freezer/tasks").exists() else "the machine has no cgroup v1"
+
+
 NEEDS: Mapping[str, Need] = {
     "chromium": Need({"chromium": "chromium"}),
     "containers": Need(
@@ -52,6 +56,16 @@ NEEDS: Mapping[str, Need] = {
     "etcd": Need({"etcd": "etcd-server", "etcdctl": "etcd-client"}),
     "git": Need({"git": "git"}, problem=releases.history_problem),
     "haproxy": Need({"haproxy": "haproxy"}),
+    "kubernetes-node": Need(
+        {
+            "/usr/lib/cni/bridge": "containernetworking-plugins",
+            "containerd": "containerd",
+            "ldd": "libc-bin",
+            "runc": "runc",
+        },
+        root=True,
+        problem=_cgroup_problem,
+    ),
     "micromamba": Need({"micromamba": ""}, problem=_micromamba_problem),
     "namespaces": Need(
         {

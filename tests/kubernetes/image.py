@@ -1,0 +1,125 @@
+"""An image like that of deploy/compose/Dockerfile, made in seconds: of the working tree, and of
+this machine's Python, PostgreSQL and pgBackRest."""
+
+import compileall
+import hashlib
+import io
+import json
+import platform
+import re
+import shutil
+import subprocess
+import sys
+import sysconfig
+import tarfile
+import tempfile
+from collections.abc import Iterator
+from importlib import metadata
+from pathlib import Path
+
+from packaging.requirements import Requirement
+
+import pgregent
+from tests.cluster import servers
+from tests.kubernetes.files import REPOSITORY, TAG
+
+_DOCKERFILE = Path(__file__).parents[2] / "deploy/compose/Dockerfile"
+_VENV = Path("/opt/pgregent-venv")
+_PACKAGES = _VENV / "lib" / f"python{sysconfig.get_python_version()}" / "site-packages"
+_PROGRAMS = ("cat", "cp", "env", "ls", "openssl", "pgbackrest", "sleep", "tail", "true")
+_MODULES = ("dict_snowball.so", "libpqwalreceiver.so", "plpgsql.so")
+_UNUSED = re.compile(r"/(site-packages|test|config-3[^/]*)/")
+
+
+def write_archive(file: Path) -> None:
+    """Write the image as `docker save` would."""
+    with tempfile.TemporaryDirectory() as name:
+        layer = Path(name, "layer.tar")
+        _write_layer(layer, Path(name, "pgregent"))
+        with layer.open("rb") as content:
+            digest = hashlib.file_digest(content, "sha256").hexdigest()
+        config = {
+            "os": "linux",
+            "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()],
+            # With this command, the image also serves as each pod's sandbox.
+            "config": {
+                "Cmd": ["sleep", "infinity"],
+                "Env": [f"PATH={_VENV}/bin:/usr/bin:/bin", "LANG=C.UTF-8"],
+                "StopSignal": _stop_signal(),
+            },
+            "rootfs": {"type": "layers", "diff_ids": [f"sha256:{digest}"]},
+        }
+        entry = {"Config": "config", "Layers": [layer.name], "RepoTags": [f"{REPOSITORY}:{TAG}"]}
+        with tarfile.open(file, "w") as archive:
+            _add_text(archive, "manifest.json", json.dumps([entry]))
+            _add_text(archive, "config", json.dumps(config))
+            archive.add(layer, layer.name)
+
+
+def _stop_signal() -> str:
+    """Return that of the real image. Its base has SIGINT, which causes no switchover."""
+    found = re.search(r"^STOPSIGNAL (\w+)", _DOCKERFILE.read_text(), re.MULTILINE)
+    return found[1] if found else "SIGINT"
+
+
+def _write_layer(file: Path, source: Path) -> None:
+    shutil.copytree(Path(pgregent.__file__).parent, source)
+    # The pods' root file system is read-only, so each start would compile the source again.
+    prefix, sys.pycache_prefix = sys.pycache_prefix, None
+    compileall.compile_dir(source, ddir=_PACKAGES / "pgregent", quiet=1)
+    sys.pycache_prefix = prefix
+    python = Path(sys.executable).resolve()
+    files = {path: path for path in _machine_files(python)}
+    files |= {_VENV / "bin/python": python, **dict(_dependencies("pgregent"))}
+    files |= {path: path for path in _libraries(list(files.values()))}
+    with tarfile.open(file, "w", dereference=True, format=tarfile.GNU_FORMAT) as layer:
+        for inside, outside in files.items():
+            layer.add(outside, inside, filter=_for_everyone)
+        layer.add(source, _PACKAGES / "pgregent", filter=_for_everyone)
+        main = f"#!{_VENV}/bin/python\nfrom pgregent.cli.main import main\nmain()\n"
+        _add_text(layer, f"{_VENV}/bin/pgregent", main)
+        _add_text(layer, f"{_VENV}/pyvenv.cfg", f"home = {python.parent}\n")
+        users = "root:x:0:0::/:/bin/sh\npostgres:x:999:999::/var/lib/postgresql:/bin/sh\n"
+        _add_text(layer, "/etc/passwd", users)
+        _add_text(layer, "/etc/group", "root:x:0:\npostgres:x:999:\n")
+
+
+def _machine_files(python: Path) -> Iterator[Path]:
+    postgres = servers.bin_dir_of(servers.DEBIAN)
+    yield from (python, Path("/bin/sh"), Path("/usr/lib/ssl/openssl.cnf"))
+    yield from (Path("/usr/bin", name) for name in _PROGRAMS)
+    yield from (postgres.parent / "lib" / name for name in _MODULES)
+    share = f"/usr/share/postgresql/{postgres.parent.name}"
+    stdlib = sysconfig.get_path("stdlib")
+    for tree in (postgres, share, stdlib, "/usr/lib/locale/C.utf8", "/usr/share/zoneinfo/Etc"):
+        yield from (p for p in Path(tree).rglob("*") if p.is_file() and not _UNUSED.search(str(p)))
+    yield from (Path("/usr/share/zoneinfo", name) for name in ("UTC", "GMT"))
+
+
+def _dependencies(name: str, extras: frozenset[str] = frozenset()) -> Iterator[tuple[Path, Path]]:
+    """Yield the files of the packages that this one requires: in the image, and here."""
+    for needed in map(Requirement, metadata.requires(name) or ()):
+        if not needed.marker or any(needed.marker.evaluate({"extra": e}) for e in {"", *extras}):
+            for file in metadata.files(needed.name) or ():
+                if ".." not in file.parts and (path := Path(file.locate())).exists():
+                    yield _PACKAGES / file, path
+            yield from _dependencies(needed.name, frozenset(needed.extras))
+
+
+def _libraries(files: list[Path]) -> set[Path]:
+    programs = [file for file in files if file.suffix == ".so" or file.parent.name == "bin"]
+    found = subprocess.run(["ldd", *programs], capture_output=True, text=True, check=False).stdout
+    named = set(re.findall(r"(/\S+) \(0x", found))
+    return {Path(path) for path in named if "site-packages" not in path}
+
+
+def _for_everyone(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+    entry.uid = entry.gid = 0
+    entry.mode = 0o755
+    return entry
+
+
+def _add_text(archive: tarfile.TarFile, name: str, text: str) -> None:
+    entry = _for_everyone(tarfile.TarInfo(name.lstrip("/")))
+    entry.size = len(text.encode())
+    archive.addfile(entry, io.BytesIO(text.encode()))

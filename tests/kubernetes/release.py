@@ -1,0 +1,173 @@
+"""An installation of the chart, and the clients that write to it."""
+
+import asyncio
+import base64
+import json
+import ssl
+import subprocess
+import time
+from collections.abc import Generator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import psycopg
+from psycopg.conninfo import make_conninfo
+
+from pgregent.api.client import Statuses, fetch_statuses
+from pgregent.drill.verdict import lost_or_repeated
+from pgregent.drill.writers import Pace
+from tests.cluster.writers import CREATE, TABLE, Writers
+from tests.kubernetes import files
+from tests.kubernetes.cluster import Cluster, until
+
+CHART = Path(__file__).parents[2] / "deploy/helm/pgregent"
+ONE_NODE = {
+    "image": {"repository": files.REPOSITORY, "tag": files.TAG, "pullPolicy": "Never"},
+    "antiAffinity": {"required": False},
+    "resources": {"requests": {"cpu": "200m"}},
+    "gate": {"resources": {"requests": {"cpu": "100m"}}},
+    "jobs": {"resources": {"requests": {"cpu": "200m"}}},
+}
+"""The values that every installation here needs."""
+_PACE = Pace(rate=50.0)
+
+
+@dataclass(slots=True)
+class Release:
+    """`values` are those of the last `install` or `upgrade` that succeeded."""
+
+    cluster: Cluster
+    namespace: str
+    name: str
+    values: dict[str, Any] = field(default_factory=dict[str, Any])
+
+    def helm(self, verb: str, values: Mapping[str, Any]) -> subprocess.CompletedProcess[str]:
+        """Run `helm install` or `upgrade`. `values` replace top-level keys of the last ones."""
+        wanted = {**self.values, **values}
+        base = self.cluster.directory / "values.json"
+        base.write_text(json.dumps(ONE_NODE))
+        options = ("--namespace", self.namespace, "--wait", "--timeout=240s", "-f", base, "-f", "-")
+        done = self.cluster.run("helm", verb, self.name, CHART, *options, text=json.dumps(wanted))
+        if done.returncode == 0:
+            self.values = wanted
+        return done
+
+    def install(self, **values: Any) -> None:
+        done = self.helm("install", values)
+        assert done.returncode == 0, done.stderr
+        assert "PodSecurity" not in done.stderr
+
+    def upgrade(self, **values: Any) -> None:
+        done = self.helm("upgrade", values)
+        assert done.returncode == 0, done.stderr
+
+    def uninstall(self) -> None:
+        self.cluster.output("helm", "uninstall", self.name, "--namespace", self.namespace)
+        until("the pods are gone", lambda: not self.pods())
+
+    def kubectl(self, *arguments: str) -> str:
+        return self.cluster.output("kubectl", "--namespace", self.namespace, *arguments)
+
+    def pgregent(self, *arguments: str) -> str:
+        """Run a command in the first member's pod."""
+        pod = f"{self.name}-0"
+        return self.kubectl("exec", pod, "--", "pgregent", *arguments)
+
+    def get(self, path: str) -> Any:
+        return self.cluster.get(f"/api/v1/namespaces/{self.namespace}/{path}")
+
+    def pods(self, component: str = "member") -> dict[str, Any]:
+        label = "app.kubernetes.io"
+        found = self.get(
+            f"pods?labelSelector={label}/instance={self.name},{label}/component={component}"
+        )
+        return {pod["metadata"]["name"]: pod for pod in found["items"]}
+
+    def uids(self, component: str = "member") -> dict[str, str]:
+        return {name: pod["metadata"]["uid"] for name, pod in self.pods(component).items()}
+
+    def secret(self, name: str, key: str) -> str:
+        return base64.b64decode(self.get(f"secrets/{self.name}-{name}")["data"][key]).decode()
+
+    def agents(self) -> tuple[dict[str, tuple[str, int]], ssl.SSLContext]:
+        """Return the agents' addresses, and the context that verifies them."""
+        addresses = {name: pod["status"].get("podIP") for name, pod in self.pods().items()}
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        tls.load_verify_locations(cadata=self.secret("ca", "ca.crt"))
+        return {name: (address, 8008) for name, address in addresses.items() if address}, tls
+
+    def statuses(self) -> Statuses:
+        return asyncio.run(fetch_statuses(*self.agents()))
+
+    def healthy(self) -> Mapping[str, Any]:
+        """Wait until all members are ready and could take over; return the primary's status."""
+
+        def look() -> Mapping[str, Any] | None:
+            pods, count = self.pods(), self.values.get("replicas", 3)
+            if len(pods) != count or not all(map(_is_ready, pods.values())):
+                return None
+            statuses = self.statuses()
+            status = statuses.by_node.get(statuses.primary or "")
+            if statuses.unreachable or status is None or not status["serving"]:
+                return None
+            sync_sets = status["register"]["rules"]
+            states = [m["state"] for m in status["members"] if m["role"] == "quorum_standby"]
+            return status if len(sync_sets) == 1 and states == ["streaming"] * (count - 1) else None
+
+        return until("the cluster is healthy", look)
+
+    def conninfo(self, service: str = "rw") -> str:
+        """Return how an application connects: through the Service, with a verified certificate."""
+        ca = self.cluster.directory / f"{self.namespace}-{self.name}.crt"
+        ca.write_text(self.secret("ca", "ca.crt"))
+        return make_conninfo(
+            host=f"{self.name}-{service}.{self.namespace}.svc",
+            hostaddr=self.get(f"services/{self.name}-{service}")["spec"]["clusterIP"],
+            user="postgres",
+            password=self.secret("passwords", "superuser"),
+            sslmode="verify-full",
+            sslrootcert=str(ca),
+            gssencmode="disable",
+            connect_timeout=20,
+        )
+
+    def query(self, sql: str, service: str = "rw") -> list[Any]:
+        """Return the first column of the result. A new Service may not have its rules yet."""
+        conninfo = self.conninfo(service)
+
+        def connect() -> psycopg.Connection | None:
+            try:
+                return psycopg.connect(conninfo, autocommit=True)
+            except psycopg.OperationalError as error:
+                if "Connection refused" not in str(error):
+                    raise
+                return None
+
+        with until("the Service has a gate", connect) as connection:
+            cursor = connection.execute(sql.encode())
+            return [row[0] for row in cursor] if cursor.description else []
+
+    @contextmanager
+    def checked_writes(self, pace: Pace = _PACE) -> Generator[Writers]:
+        """Write before, during and after the block, then check that no commit is lost."""
+        self.healthy()
+        self.query(f"DROP TABLE IF EXISTS {TABLE}; {CREATE}")
+        with Writers(self.conninfo(), through_entry=2, pace=pace) as writers:
+            wait_for_commits(writers)
+            yield writers
+            self.healthy()
+            wait_for_commits(writers)
+        assert lost_or_repeated(writers.history, self.query(f"SELECT key FROM {TABLE}")) == []
+
+
+def wait_for_commits(writers: Writers, after: float = 0.0) -> None:
+    """Wait for commits that begin `after` seconds from now, or later."""
+    moment = time.monotonic() + after
+    until("commits are acknowledged", lambda: writers.acknowledged_since(moment) >= 5)
+
+
+def _is_ready(pod: Any) -> bool:
+    conditions = {c["type"]: c["status"] for c in pod["status"].get("conditions", ())}
+    return conditions.get("Ready") == "True" and "deletionTimestamp" not in pod["metadata"]

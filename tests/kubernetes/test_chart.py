@@ -1,0 +1,147 @@
+"""The chart against an API server alone, which checks the objects and the Pod Security Standard."""
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from pgregent import __version__
+from pgregent.config.load import load
+from tests.kubernetes.cluster import API_NEEDS, Cluster, running
+from tests.kubernetes.release import CHART
+
+pytestmark = pytest.mark.needs(*API_NEEDS)
+
+ALERTS = CHART.parents[1] / "monitoring/alerts.yml"
+IMAGE = ("--set", "image.repository=registry.example/pgregent")
+BACKUP = ("--set", "backup.enabled=true,backup.existingClaim=backups,backup.existingSecret=s3")
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with running(node=False) as started:
+        yield started
+
+
+def rendered(cluster: Cluster, *options: str, **values: Any) -> dict[str, Any]:
+    """Return the objects by KIND/NAME."""
+    argv = ("helm", "template", "pg", CHART, *IMAGE, *options, "-f", "-")
+    found = filter(None, yaml.safe_load_all(cluster.output(*argv, text=json.dumps(values))))
+    return {f"{one['kind']}/{one['metadata']['name']}": one for one in found}
+
+
+def helm(cluster: Cluster, verb: str, namespace: str, *options: str) -> Any:
+    return cluster.run("helm", verb, "pg", CHART, "-n", namespace, "--no-hooks", *IMAGE, *options)
+
+
+def test_the_chart_has_the_version_of_pgregent() -> None:
+    assert yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"] == __version__
+
+
+def test_all_pods_are_admitted_as_restricted(cluster: Cluster) -> None:
+    cluster.create_namespace("restricted")
+    done = helm(cluster, "install", "restricted", *BACKUP)
+    assert (done.returncode, done.stderr) == (0, "")
+    objects = rendered(cluster, *BACKUP)
+    specs = [objects[name]["spec"] for name in ("Deployment/pg-gate", "Job/pg-update")]
+    specs.append(objects["CronJob/pg-backup-full"]["spec"]["jobTemplate"]["spec"])
+    specs.append(objects["StatefulSet/pg"]["spec"])
+    pods = [spec["template"]["spec"] for spec in specs]
+    pods[-1]["volumes"].append({"name": "data", "persistentVolumeClaim": {"claimName": "data"}})
+    metadata = {"generateName": "pod-", "namespace": "restricted"}
+    cluster.output("kubectl", "create", "serviceaccount", "default", "-n", "restricted")
+    cluster.create(
+        *({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": p} for p in pods)
+    )
+    with pytest.raises(AssertionError, match="violates PodSecurity"):
+        spec = {**pods[0], "securityContext": {}}
+        cluster.create({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+
+
+def test_secrets_outlive_the_release_and_cannot_be_replaced(cluster: Cluster) -> None:
+    def secrets() -> list[Any]:
+        path = "/api/v1/namespaces/kept/secrets"
+        return [cluster.get(f"{path}/pg-{name}")["data"] for name in ("passwords", "ca")]
+
+    cluster.create_namespace("kept")
+    assert helm(cluster, "install", "kept").returncode == 0
+    first = secrets()
+    assert helm(cluster, "upgrade", "kept").returncode == 0
+    cluster.output("helm", "uninstall", "pg", "-n", "kept")
+    assert helm(cluster, "install", "kept").returncode == 0
+    new = json.dumps(rendered(cluster, "-n", "kept")["Secret/pg-passwords"])
+    assert "immutable" in cluster.run("kubectl", "apply", "-f", "-", text=new).stderr
+    assert secrets() == first
+
+
+def test_an_install_over_half_of_an_earlier_cluster_is_refused(cluster: Cluster) -> None:
+    cluster.create_namespace("half")
+    metadata = {"name": "register", "namespace": "half", "labels": {"pgregent-cluster": "pg"}}
+    cluster.create({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
+    assert "-l pgregent-cluster=pg" in helm(cluster, "install", "half").stderr
+    [claim] = rendered(cluster)["StatefulSet/pg"]["spec"]["volumeClaimTemplates"]
+    cluster.create({**claim, "metadata": {"name": "data-pg-0", "namespace": "half"}})
+    assert "restore the Secret pg-passwords" in helm(cluster, "install", "half").stderr
+
+
+@pytest.mark.parametrize(
+    ("setting", "message"),
+    [
+        ("image.repository=", "image.repository: missing"),
+        ("replica=3", "replica"),
+        ("replicas=0", "replicas"),
+        ("storage.size=10", "size"),
+        ("settings.pause=true", "settings.pause: remove it"),
+        ("settings.postgresql.parameters.work_mem=8MB", "move it to the value parameters"),
+        ("parameters.SSL=off", "parameters.SSL: remove it"),
+        ("backup.enabled=true", "backup: no repository"),
+        ("backup.options.repo1-path=/a\n[other]", "repo1-path"),
+        ("backup.restore.from=old", "set backup.enabled"),
+        ("backup.restore.time=yesterday", "time"),
+        ("monitoring.alerts=alerts.yml", "use --set-file"),
+    ],
+)
+def test_bad_values_are_refused(cluster: Cluster, setting: str, message: str) -> None:
+    done = cluster.run("helm", "template", "pg", CHART, *IMAGE, "--set", setting)
+    assert done.returncode == 1
+    assert message in done.stderr
+
+
+def test_values_reach_the_agent_as_they_are(cluster: Cluster, tmp_path: Path) -> None:
+    text, time = "a: 'b' \"c\" #d {{ e }} $(F) <&>", "2026-12-18 16:52:00+00"
+    restore = {"restore": {"from": "old", "time": time}, "options": {"buffer-size": 4194304}}
+    parameters = {"log_line_prefix": text, "temp_file_limit": 10_000_000, "jit": False}
+    data = rendered(cluster, *BACKUP, parameters=parameters, backup=restore)["ConfigMap/pg-files"][
+        "data"
+    ]
+    for name, content in data.items():
+        (tmp_path / name).write_text(content)
+    variables = {"NAME": "pg-0", "RESTAPI_PASSWORD": "a", "KEY": "b"}
+    variables |= {
+        f"{part}_CONNECT_ADDRESS": f"192.0.2.1:{port}"
+        for part, port in (("RESTAPI", 8008), ("POSTGRESQL", 5432))
+    }
+    config = load(tmp_path, {f"PGREGENT_{name}": value for name, value in variables.items()}).config
+    expected = {"log_line_prefix": text, "temp_file_limit": "10000000", "jit": "off"}
+    assert expected.items() <= config.bootstrap.dcs.postgresql.parameters.items()
+    assert "\nbuffer-size=4194304\n" in data["pgbackrest.conf"]
+
+
+def test_members_are_on_different_nodes_by_default(cluster: Cluster) -> None:
+    template = rendered(cluster)["StatefulSet/pg"]["spec"]["template"]
+    anti_affinity = template["spec"]["affinity"]["podAntiAffinity"]
+    [term] = anti_affinity["requiredDuringSchedulingIgnoredDuringExecution"]
+    assert term["labelSelector"]["matchLabels"] == template["metadata"]["labels"]
+    assert term["topologyKey"] == "kubernetes.io/hostname"
+
+
+def test_monitoring_has_the_alerts_and_the_job_that_they_select(cluster: Cluster) -> None:
+    monitoring = {"podMonitor": True, "labels": {"release": "1"}}
+    objects = rendered(cluster, "--set-file", f"monitoring.alerts={ALERTS}", monitoring=monitoring)
+    assert objects["PrometheusRule/pg"]["spec"] == yaml.safe_load(ALERTS.read_text())
+    assert objects["PodMonitor/pg"]["metadata"]["labels"]["release"] == "1"
+    [endpoint] = objects["PodMonitor/pg"]["spec"]["podMetricsEndpoints"]
+    assert endpoint["relabelings"] == [{"targetLabel": "job", "replacement": "pgregent"}]

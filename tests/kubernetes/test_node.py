@@ -1,0 +1,160 @@
+"""The chart on a real Kubernetes, under checked writes. The tests share one installation."""
+
+import json
+import select
+from collections.abc import Iterator
+
+import psycopg
+import pytest
+
+from tests.cluster.writers import TABLE
+from tests.kubernetes import faults
+from tests.kubernetes.cluster import NODE_NEEDS, Cluster, running, until
+from tests.kubernetes.release import Release
+
+pytestmark = [pytest.mark.needs(*NODE_NEEDS), pytest.mark.timeout(600)]
+
+BACKUP = {
+    "enabled": True,
+    "existingClaim": "backups",
+    "schedules": {"full": "0 1 29 2 *", "diff": ""},
+}
+PATIENT = {"suspect_after": 3, "lease": 8}
+"""The tests count the terms, so a busy machine must not cause a failover."""
+
+
+def install(cluster: Cluster, namespace: str) -> Release:
+    cluster.create_namespace(namespace)
+    cluster.create_volumes(5)
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    metadata = {"name": "backups", "namespace": namespace}
+    cluster.create(
+        {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}
+    )
+    release = Release(cluster, namespace, "pg")
+    release.install(agent=PATIENT, backup=BACKUP)
+    return release
+
+
+@pytest.fixture(scope="module")
+def pg() -> Iterator[Release]:
+    with running(node=True) as cluster:
+        try:
+            yield install(cluster, "db")
+        finally:
+            print(cluster.logs())  # pytest shows it after a failure.
+
+
+def test_the_services_lead_to_the_primary_and_the_standbys_with_tls(pg: Release) -> None:
+    assert pg.query("SELECT pg_is_in_recovery()") == [False]
+    assert pg.query("SELECT pg_is_in_recovery()", "ro") == [True]
+    assert (
+        pg.query("SELECT ssl FROM pg_stat_ssl JOIN pg_stat_replication USING (pid)") == [True] * 2
+    )
+    with pytest.raises(psycopg.OperationalError, match=r"no pg_hba\.conf entry"):
+        psycopg.connect(pg.conninfo(), sslmode="disable")
+    ignored = ("--ignore", "disk_space")
+    assert json.loads(pg.pgregent("doctor", "--format", "json", *ignored))["status"] == "ok"
+
+
+@pytest.mark.parametrize("fault", [faults.delete, faults.drain])
+def test_a_primary_whose_pod_has_to_go_switches_over(pg: Release, fault: faults.Fault) -> None:
+    with pg.checked_writes() as writers:
+        before = pg.healthy()
+        fault(pg, writers)
+    after = pg.healthy()
+    assert after["term"] == before["term"] + 1
+    assert after["history"][-1]["why"].startswith("switchover")
+
+
+def test_a_killed_primary_is_replaced(pg: Release) -> None:
+    with pg.checked_writes() as writers:
+        faults.kill(pg, writers)
+
+
+def test_a_frozen_primary_is_replaced_and_loses_its_sessions(pg: Release) -> None:
+    with pg.checked_writes() as writers, psycopg.connect(pg.conninfo(), autocommit=True) as idle:
+        before = pg.healthy()
+        with pg.cluster.frozen_pod(pg.uids()[before["name"]]):
+            faults.wait_for_new_term(writers, before["term"])
+            until("the gate closes the session", lambda: select.select([idle], [], [], 0)[0])
+            with pytest.raises(psycopg.OperationalError):
+                idle.execute("SELECT 1")
+
+
+def test_an_update_stops_at_a_broken_pod_and_the_next_takes_one_switchover(pg: Release) -> None:
+    with pg.checked_writes() as writers:
+        # Here the StatefulSet's own update would take two.
+        if pg.healthy()["name"] != "pg-2":
+            pg.pgregent("switchover", "--candidate", "pg-2", "--force")
+        term, pods = pg.healthy()["term"], pg.uids()
+        broken = pg.helm("upgrade", {"nodeSelector": {"no": "node"}, "jobs": {"timeout": 3}})
+        assert "gave up after 3 s: pod pg-0" in broken.stderr
+        assert [name for name, uid in pg.uids().items() if uid != pods[name]] in ([], ["pg-0"])
+        faults.update(pg, writers)
+        assert set(pods.values()).isdisjoint(pg.uids().values())
+    assert pg.healthy()["term"] == term + 1
+
+
+def test_parameters_take_effect_without_new_pods(pg: Release) -> None:
+    text = "it's $(POD_IP) $$ {{ . }} \"#: "
+    with pg.checked_writes():
+        term, pods = pg.healthy()["term"], pg.uids()
+        # Standbys can lower this limit only after the primary.
+        pg.upgrade(parameters={"max_connections": 90, "log_line_prefix": text})
+    for service in ("rw", "ro"):
+        assert pg.query("SHOW max_connections", service) == ["90"]
+        assert pg.query("SHOW log_line_prefix", service) == [text]
+    assert (pg.healthy()["term"], pg.uids()) == (term, pods)
+
+
+def test_a_bad_parameter_fails_the_upgrade_before_it_replaces_a_pod(pg: Release) -> None:
+    pods = pg.uids()
+    done = pg.helm("upgrade", {"parameters": {"work_mem": "plenty"}})
+    assert done.returncode == 1
+    assert "work_mem" in done.stderr
+    assert (pg.uids(), pg.query("SHOW work_mem")) == (pods, ["4MB"])
+
+
+def test_the_gates_follow_when_all_members_are_replaced(pg: Release) -> None:
+    with pg.checked_writes() as writers:
+        addresses, gates = pg.agents()[0], pg.uids("gate")
+        faults.replace_all(pg, writers)
+    assert set(addresses.values()).isdisjoint(pg.agents()[0].values())
+    assert pg.uids("gate") == gates
+
+
+def test_scaling_adds_and_removes_a_member_and_replaces_no_pod(pg: Release) -> None:
+    with pg.checked_writes() as writers:
+        pods = pg.uids() | pg.uids("gate")
+        faults.scale(pg, writers)
+    assert pg.uids() | pg.uids("gate") == pods
+    assert [member["name"] for member in pg.healthy()["members"]] == ["pg-0", "pg-1", "pg-2"]
+    slots = "SELECT slot_name FROM pg_replication_slots"
+    until("the member's slot is dropped", lambda: "pg_3" not in pg.query(slots))
+
+
+def test_writes_go_on_while_the_api_server_is_stopped(pg: Release) -> None:
+    with pg.checked_writes() as writers:
+        faults.stop_api_server(pg, writers)
+    assert {attempt.outcome for attempt in writers.history} == {"ok"}
+
+
+def test_a_backup_is_restored_to_a_point_in_time_and_survives_a_reinstall(pg: Release) -> None:
+    pg.kubectl("create", "job", "backup", "--from", "cronjob/pg-backup-full")
+    with pg.checked_writes():
+        pg.kubectl("wait", "--for", "condition=Complete", "job/backup", "--timeout", "120s")
+    rows = f"SELECT key FROM {TABLE} ORDER BY key"
+    expected, [time] = pg.query(rows), pg.query("SELECT clock_timestamp()::text")
+    pg.query(f"DELETE FROM {TABLE}")
+    pg.kubectl("exec", pg.healthy()["name"], "--", "pgbackrest", "--stanza=pg", "check")
+
+    copy = Release(pg.cluster, pg.namespace, "copy")
+    restore = {**BACKUP, "restore": {"from": "pg", "time": time}}
+    copy.install(replicas=1, gate={"replicas": 1}, backup=restore)
+    assert copy.query(rows) == expected
+
+    copy.query(f"INSERT INTO {TABLE} VALUES (-1, 'after the restore')")
+    copy.uninstall()
+    copy.install()
+    assert copy.query(rows) == [-1, *expected]
