@@ -18,7 +18,7 @@ def write_all(directory: Path) -> None:
         (directory / name).mkdir()
     subprocess.run(
         [
-            *("openssl", "req", "-x509", "-nodes", "-days", "7", "-subj", "/CN=kubernetes"),
+            *("openssl", "req", "-x509", "-nodes", "-days", "365", "-subj", "/CN=kubernetes"),
             *("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"),
             *("-addext", f"subjectAltName=IP:{NODE},IP:{API_SERVICE},DNS:kubernetes.default.svc"),
             *("-keyout", directory / "api.key", "-out", directory / "api.crt"),

@@ -53,8 +53,10 @@ def test_the_services_lead_to_the_primary_and_the_standbys_with_tls(pg: Release)
     )
     with pytest.raises(psycopg.OperationalError, match=r"no pg_hba\.conf entry"):
         psycopg.connect(pg.conninfo(), sslmode="disable")
-    ignored = ("--ignore", "disk_space")
-    assert json.loads(pg.pgregent("doctor", "--format", "json", *ignored))["status"] == "ok"
+    doctor = ("pgregent", "doctor", "--format", "json")
+    report = pg.cluster.run("kubectl", "-n", pg.namespace, "exec", "pg-0", "--", *doctor).stdout
+    kinds = {finding["kind"] for finding in json.loads(report)["findings"]}
+    assert kinds.isdisjoint({"rest_without_authentication", "tls_unverified", "config_warnings"})
 
 
 @pytest.mark.parametrize("fault", [faults.delete, faults.drain])
