@@ -77,6 +77,15 @@ def test_secrets_outlive_the_release_and_cannot_be_replaced(cluster: Cluster) ->
     assert secrets() == first
 
 
+def test_an_upgrade_that_endangers_the_cluster_is_refused(cluster: Cluster) -> None:
+    cluster.create_namespace("less")
+    assert helm(cluster, "install", "less").returncode == 0
+    assert "set it to 2 first" in helm(cluster, "upgrade", "less", "--set", "replicas=1").stderr
+    assert "pg-0 is not ready" in helm(cluster, "upgrade", "less", "--set", "replicas=2").stderr
+    cluster.output("kubectl", "delete", "secret", "pg-ca", "-n", "less")
+    assert "the Secret pg-ca is gone" in helm(cluster, "upgrade", "less").stderr
+
+
 def test_an_install_over_half_of_an_earlier_cluster_is_refused(cluster: Cluster) -> None:
     cluster.create_namespace("half")
     metadata = {"name": "register", "namespace": "half", "labels": {"pgregent-cluster": "pg"}}
@@ -100,6 +109,8 @@ def test_an_install_over_half_of_an_earlier_cluster_is_refused(cluster: Cluster)
         ("backup.enabled=true", "backup: no repository"),
         ("backup.options.repo1-path=/a\n[other]", "repo1-path"),
         ("backup.restore.from=old", "set backup.enabled"),
+        (f"{BACKUP[1]},backup.restore.from=pg", "give it another name"),
+        ("backup.options.repo1-s3-key-secret=a", "move it to backup.existingSecret"),
         ("backup.restore.time=yesterday", "time"),
         ("monitoring.alerts=alerts.yml", "use --set-file"),
     ],

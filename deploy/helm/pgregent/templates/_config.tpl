@@ -44,7 +44,7 @@ pgregent:
 {{- end }}
 {{- if .Values.backup.enabled }}
 {{- $push := printf "pgbackrest --stanza=%s archive-push %%p" .Release.Name }}
-{{- $parameters = merge $parameters (dict "archive_mode" "on" "archive_command" $push) }}
+{{- $parameters = merge $parameters (dict "archive_mode" "on" "archive_command" $push "archive_timeout" "60s") }}
 {{- end }}
 {{- $hba := list "local all postgres peer" "hostssl all postgres all scram-sha-256" }}
 {{- $hba = append $hba "hostssl replication replicator all scram-sha-256" }}

@@ -32,6 +32,14 @@
 {{- if and .restore.from (not .enabled) }}
 {{- fail "backup.restore.from: needs the repository; set backup.enabled" }}
 {{- end }}
+{{- if eq (toString .restore.from) $name }}
+{{- fail "backup.restore.from: this release would archive into the backups that it restores; give it another name" }}
+{{- end }}
+{{- range $key, $_ := .options }}
+{{- if regexMatch "-(cipher-pass|(s3|azure)-key|key-secret|s3-token|key-passphrase)$" $key }}
+{{- fail (printf "backup.options.%s: it would be stored in a ConfigMap; move it to backup.existingSecret" $key) }}
+{{- end }}
+{{- end }}
 {{- if and .restore.time (not .restore.from) }}
 {{- fail "backup.restore.time: needs backup.restore.from, the release that took the backups" }}
 {{- end }}
@@ -52,5 +60,28 @@
 {{- end }}
 {{- else if not (or .Values.passwords.existingSecret (lookup "v1" "Secret" .Release.Namespace (print $name "-passwords"))) }}
 {{- fail (printf "the volume %s has an earlier cluster, whose passwords are gone; restore the Secret %s-passwords, or set passwords.existingSecret" (first $claims) $name) }}
+{{- end }}
+{{- end }}
+
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- range $suffix, $key := dict "-passwords" "passwords" "-ca" "tls" }}
+{{- if not (or (get $.Values $key).existingSecret (lookup "v1" "Secret" $.Release.Namespace (print $name $suffix))) }}
+{{- fail (printf "the Secret %s%s is gone, and the members would reject a new one; restore it, or set %s.existingSecret" $name $suffix $key) }}
+{{- end }}
+{{- end }}
+{{- /* Surplus pods stop at once. The others must have all commits, and be able to take over. */}}
+{{- $surplus := sub .spec.replicas $.Values.replicas }}
+{{- if gt $surplus 1 }}
+{{- fail (printf "replicas: remove one member at a time; set it to %d first" (sub .spec.replicas 1)) }}
+{{- end }}
+{{- range until (eq $surplus 1 | ternary (int $.Values.replicas) 0) }}
+{{- $pod := printf "%s-%d" $name . }}
+{{- $ready := false }}
+{{- range dig "status" "conditions" list (lookup "v1" "Pod" $.Release.Namespace $pod) }}
+{{- $ready = or $ready (and (eq .type "Ready") (eq .status "True")) }}
+{{- end }}
+{{- if not $ready }}
+{{- fail (printf "replicas: %s is not ready, so no other member can be removed; repair it first" $pod) }}
+{{- end }}
 {{- end }}
 {{- end }}
