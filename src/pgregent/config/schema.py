@@ -426,8 +426,8 @@ class Pgregent(Section):
     )
     peers: Mapping[Name, Address] = Field(
         default={},
-        description="the other members' agents, as `name: host:port`; members also find each other "
-        "through the DCS",
+        description="the other members' agents, as `name: host:port`; tried when the address "
+        "in the DCS is missing or does not answer",
     )
 
     @model_validator(mode="after")
