@@ -68,7 +68,8 @@ test-pure: dev
 
 # Each with servers of its own, for which it waits most of the time.
 test-parts: dev
-	$(BIN)/pytest $(BY_FILE) $(PURE:%=--ignore=%) --ignore=tests/cluster --ignore=tests/compose
+	$(BIN)/pytest $(BY_FILE) $(PURE:%=--ignore=%) \
+		--ignore=tests/cluster --ignore=tests/compose --ignore=tests/kubernetes
 
 # Whole clusters: two at a time, since each waits most of the time.
 test-cluster: dev
