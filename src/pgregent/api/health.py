@@ -56,8 +56,9 @@ def is_ready(node: Node, parameters: Mapping[str, str]) -> bool:
 def _is_heard_by_primary(state: State) -> bool:
     """Whether the primary has confirmed one of this agent's recent heartbeats."""
     peer = state.peers.get(state.register.primary.name) if state.register is not None else None
-    heard = peer.record.heard if peer is not None and peer.record is not None else {}
-    return state.is_primary or heard.get(state.me.name) in state.sent_at
+    if peer is None or peer.record is None:
+        return state.is_primary
+    return peer.record.heard.get(state.me.name) in state.sent_at
 
 
 def _parse_lag(parameters: Mapping[str, str]) -> int | None:
