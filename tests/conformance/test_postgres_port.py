@@ -3,10 +3,13 @@
 from collections.abc import AsyncGenerator, Callable
 from contextlib import AbstractAsyncContextManager
 from functools import partial
+from types import SimpleNamespace
+from typing import Any, cast
 
 import pytest
 
 from pgregent.adapters.postgres import server as real
+from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.synchronous_standbys import placeholder_names
 from pgregent.core.types import PgState, Position
@@ -136,6 +139,18 @@ async def test_a_clone_without_its_slot_does_not_stream(trio: Trio) -> None:
 
     await trio.servers["n1"].keep_slots(("n2",))
     await trio.eventually("n2 streams", lambda: streams(trio, "n2", "n1"))
+
+
+def test_rejected_walreceivers_are_not_one_stream() -> None:
+    """Each lives for milliseconds, so no test can choose to observe a real one."""
+
+    def status(pid: int, lsn: int) -> Any:
+        receiver = SimpleNamespace(pid=pid, status="streaming")
+        return SimpleNamespace(walreceiver=receiver, receive_lsn=lsn)
+
+    observer = Observer(cast(Any, None))
+    seen = [observer._is_streaming(status(*at)) for at in ((1, 8), (2, 8), (3, 8), (3, 8), (4, 9))]
+    assert seen == [True, False, False, True, True]
 
 
 async def test_a_commit_waits_for_a_sealed_standby_until_it_follows_again(trio: Trio) -> None:

@@ -89,6 +89,8 @@ class Observer:
         self._compared_at = float("-inf")
         self._lock = asyncio.Lock()
         self._last_observed: Postgres | None = None
+        self._last_walreceiver: tuple[int, int] | None = None
+        """Its process and received LSN, if the last observation showed it as streaming."""
         self._responded_at = 0.0
         self._ran_at = self._ran_before = self._busy_at = float("-inf")
         self._login_checked_at = self._flushed_at = float("-inf")
@@ -134,7 +136,7 @@ class Observer:
 
     def clear_observation(self) -> None:
         """Discard the last observation, because the server has changed (by a promotion, say)."""
-        self._last_observed = None
+        self._last_observed = self._last_walreceiver = None
         if self._pending_query is not None:
             self._pending_query[1].cancel()
             self._pending_query = None
@@ -397,6 +399,16 @@ class Observer:
             started_at=status.started_at,
         )
 
+    def _is_streaming(self, status: status_queries.PgStatus) -> bool:
+        """A walreceiver that the upstream rejects also shows as streaming for a moment. Several in
+        a row must not look like one stream."""
+        receiver, before = status.walreceiver, self._last_walreceiver
+        if receiver is None or receiver.status != "streaming":
+            self._last_walreceiver = None
+            return False
+        self._last_walreceiver = receiver.pid, status.receive_lsn
+        return before is None or before[0] == receiver.pid or before[1] != status.receive_lsn
+
     def _standby(self, status: status_queries.PgStatus, end: Position | None) -> Postgres:
         receiver = status.walreceiver
         if receiver is not None:
@@ -406,7 +418,7 @@ class Observer:
             position=end,
             replay_lsn=status.replay_lsn,
             flushed_lsn=self._complete_lsn,
-            streaming=receiver is not None and receiver.status == "streaming",
+            streaming=self._is_streaming(status),
             upstream_timeline=receiver.received_timeline if receiver is not None else 0,
             replay_paused=status.replay_paused,
             needs_higher_parameters=self._settings_too_low,
