@@ -268,17 +268,17 @@ async def test_the_service(
             one["Service"]["Tags"] for one in server.ask("GET", f"health/service/my-db?{query}")
         ]
 
-    await entry.announce(Offer("standby_leader", "127.0.0.1", 5432, api_url))
+    await entry.register(Offer("standby_leader", "127.0.0.1", 5432, api_url))
     assert tags() == [["a", "standby-leader"]]
     sent = entry._definition(offer := Offer("primary", "127.0.0.1", 5432, api_url))["Check"]
     assert (sent["HTTP"], sent["Interval"]) == (f"{server.url}/primary", "90s")
-    await entry.announce(offer)
+    await entry.register(offer)
     assert tags() == [["a", "primary", "master"]]
     server.ask("PUT", "agent/service/deregister/My_db/n1")
     monkeypatch.setattr(service, "CHECK_S", 0.0)
-    await entry.announce(offer)
+    await entry.register(offer)
     assert tags() == [["a", "primary", "master"]]
-    await entry.announce(None)
+    await entry.register(None)
     assert tags() == []
     named = await connect(
         server.host, token=token, register_service=True, service_check_tls_server_name="db1"
@@ -287,7 +287,7 @@ async def test_the_service(
     assert entry is not None
     # conda-forge has only Consul 1.7, which at least shows that the name is sent.
     with pytest.raises(Unavailable, match='unknown field "TLSServerName"'):
-        await entry.announce(offer)
+        await entry.register(offer)
 
 
 def test_doctor(server: ConsulServer, token: str, tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ class Offer:
 
 
 class Service(Protocol):
-    async def announce(self, offer: Offer | None) -> None:
+    async def register(self, offer: Offer | None) -> None:
         """Register the member, or with None remove it. Raises Unavailable("dcs", …).
 
         Call it regularly: it sends only changes, and restores a lost entry.

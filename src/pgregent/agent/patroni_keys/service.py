@@ -10,7 +10,7 @@ from pgregent.ports.service import Offer, Service
 log = logging.getLogger("pgregent")
 
 
-class Announcer:
+class Registration:
     """Between two roles the entry stays as it is, and the catalog's own check hides it. So a
     restart of the agent does not remove a running server."""
 
@@ -20,14 +20,14 @@ class Announcer:
         self._is_failing = False
 
     async def update(self) -> None:
-        """Announce the current role. A failure is logged once."""
+        """Register the current role. A failure is logged once."""
         node, settings = self._node, self._node.state.settings
         try:
             if node.state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
-                await self._service.announce(None)
+                await self._service.register(None)
             elif node.serving or node.is_standby_leader or node.is_replica:
                 offer = Offer(node.role, settings.host, settings.port, settings.api_url)
-                await self._service.announce(offer)
+                await self._service.register(offer)
         except Unavailable as error:
             if not self._is_failing:
                 log.warning("could not register the service: %s", error)

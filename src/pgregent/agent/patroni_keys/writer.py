@@ -15,7 +15,7 @@ from typing import Any
 
 from pgregent.agent.patroni_keys import documents
 from pgregent.agent.patroni_keys.reader import Entries, running_patronis
-from pgregent.agent.patroni_keys.service import Announcer
+from pgregent.agent.patroni_keys.service import Registration
 from pgregent.api import patroni_documents
 from pgregent.api.node import Node
 from pgregent.core.codec import Keys, decode
@@ -64,7 +64,7 @@ class PatroniKeyWriter:
         self._base = base = _base(dcs_keys)
         scope, name = base.rpartition("/")[2], node.state.me.name
         service = dcs.service(scope, name) if isinstance(dcs, HasService) else None
-        self._announcer = Announcer(service, node) if service is not None else None
+        self._registration = Registration(service, node) if service is not None else None
         self._checked_at = float("-inf")
         self._patronis: tuple[str, ...] = ()
         self._member = f"{base}/members/{node.state.me.name}"
@@ -88,7 +88,7 @@ class PatroniKeyWriter:
             seen = self._snapshot()
             up_to_date = False
             try:
-                await self._announce()
+                await self._register_service()
                 up_to_date = await self._update_keys()
                 await self._check_for_patroni()
                 self._is_failing = False
@@ -118,11 +118,11 @@ class PatroniKeyWriter:
                 await self._drop_leader(found)
                 if (own := found.get(self._member)) is not None:
                     await self._keys.remove(self._member, own)
-                await self._announce()
+                await self._register_service()
 
-    async def _announce(self) -> None:
-        if self._announcer is not None:
-            await self._announcer.update()
+    async def _register_service(self) -> None:
+        if self._registration is not None:
+            await self._registration.update()
 
     def _snapshot(self) -> tuple[object, ...]:
         """Return the values that are written to the DCS as soon as they change."""

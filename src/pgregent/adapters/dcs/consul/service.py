@@ -38,7 +38,7 @@ class ConsulService:
         self._confirmed_at: float | None = None
         """When Consul last had `_offer`; None if it is not known what Consul has."""
 
-    async def announce(self, offer: Offer | None) -> None:
+    async def register(self, offer: Offer | None) -> None:
         if self._confirmed_at is not None and offer == self._offer:
             if offer is None or time.monotonic() - self._confirmed_at < CHECK_S:
                 return
