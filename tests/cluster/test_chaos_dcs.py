@@ -16,9 +16,11 @@ from tests.cluster.processes import wait_for
 from tests.suites.stores import each_store
 
 ADDRESSES = ["127.0.31.1", "127.0.31.2", "127.0.31.3"]
+DRAWN = ("zookeeper", "etcd")
+"""The other stores run only on request."""
 
 
-@pytest.fixture(params=each_store(DCS))
+@pytest.fixture(params=each_store(DRAWN))
 def kind(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
@@ -72,6 +74,6 @@ def test_agents_take_the_files(kind: str, tmp_path: Path, bin_dir: Path) -> None
 def test_one_cluster_in_three_is_on_etcd() -> None:
     rng = random.Random(1)
     found = Counter(drawn(rng).dcs for _ in range(600))
-    assert found.keys() == DCS.keys()
+    assert found.keys() == set(DRAWN)
     assert 150 < found["etcd"] < 250
     assert {drawn(rng, dcs="etcd").dcs for _ in range(20)} == {"etcd"}

@@ -103,8 +103,9 @@ def test_no_test_can_skip(run: Run, tmp_path: Path) -> None:
 
 
 def test_a_program_needs_its_mark_also_where_it_is_installed(run: Run, tmp_path: Path) -> None:
-    (tmp_path / "etcd").write_text("#!/bin/sh\n")
-    (tmp_path / "etcd").chmod(0o755)
+    for program in ("etcd", "etcdctl"):
+        (tmp_path / program).write_text("#!/bin/sh\n")
+        (tmp_path / program).chmod(0o755)
     text = """
         @pytest.mark.needs("etcd")
         def test_marked(): subprocess.run(["etcd"], check=True)
