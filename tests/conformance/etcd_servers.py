@@ -245,6 +245,10 @@ def shared() -> EtcdServer:
     return server
 
 
+_ALERT_HEADER, _ALERT_BYTES = b"\x17\x03\x03\x00\x13", 24
+"""A close_notify of TLS 1.3, which also tells the server that its client has left."""
+
+
 class LingeringProxy(Proxy):
     """A proxy that hides a client's disconnect: etcd would drop the client's pending requests."""
 
@@ -259,6 +263,8 @@ class LingeringProxy(Proxy):
         with suppress(OSError):
             while chunk := await source.read(65536):
                 await gate.wait()
+                if gate is self.up and chunk[-_ALERT_BYTES:].startswith(_ALERT_HEADER):
+                    chunk = chunk[:-_ALERT_BYTES]
                 drain.write(chunk)
                 await drain.drain()
         await gate.wait()
