@@ -85,7 +85,7 @@ def test_a_major_upgrade_keeps_data_files_and_redundancy(bin_dir: Path) -> None:
 
 def test_the_check_names_each_obstacle_and_changes_nothing(bin_dir: Path) -> None:
     new = str(reachable(18))
-    with UpgradeSite(bin_dir) as site:
+    with UpgradeSite(bin_dir, slots={"second_site": {"type": "physical"}}) as site:
         primary = site.start().wait_healthy()
 
         def refusal(to: str = new) -> str:
@@ -97,7 +97,6 @@ def test_the_check_names_each_obstacle_and_changes_nothing(bin_dir: Path) -> Non
         assert "a, b, c: /nowhere does not exist" in refusal("/nowhere")
 
         site.sql(primary, "SELECT pg_create_logical_replication_slot('idle', 'pgoutput')")
-        site.sql(primary, "SELECT pg_create_physical_replication_slot('second_site')")
         site.sql(primary, "SELECT pg_replication_origin_create('copier')")
         site.sql("b", "ALTER SYSTEM SET vacuum_defer_cleanup_age = 1")
         (taken := site.base / "c" / "data.upgrade-new").mkdir()
