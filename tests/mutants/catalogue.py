@@ -640,8 +640,9 @@ state.read_at = state.now
         file="core/primary.py",
         old="    elif state.server.applied != sync_set:\n",
         new="""\
+    elif state.server.closed_to_clients:
+        request(state, AdmitClients())
     elif not state.server.opened:
-        state.server.closed_to_clients = False
         _open(state, register)
     elif state.server.applied != sync_set:
 """,
