@@ -82,7 +82,9 @@ def publisher(bin_dir: Path) -> Iterator[Cluster]:
         yield found
 
 
-@pytest.mark.parametrize("version", FAILOVERS, ids="publisher{}".format)
+@pytest.mark.parametrize(
+    "version", [15, 18, pytest.param(16, marks=pytest.mark.exhaustive)], ids="publisher{}".format
+)
 def test_a_subscriber_misses_nothing(version: int, plain: PlainCluster) -> None:
     with publisher(servers.bin_dir_of(version)) as cluster:
         follow(cluster, plain, FAILOVERS[version])

@@ -116,7 +116,7 @@ def _run(*command: str) -> Finished:
     return Finished(done.returncode, done.stdout, done.stderr)
 
 
-@pytest.fixture(scope="module", params=each_store(["zookeeper", "etcd"]))
+@pytest.fixture(scope="module", params=each_store(["zookeeper", "etcd"], exhaustive="etcd"))
 def patronis(request: pytest.FixtureRequest, bin_dir: Path) -> Iterator[Patronis]:
     with ExitStack() as stack:
         if request.param == "zookeeper":

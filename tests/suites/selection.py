@@ -15,7 +15,7 @@ from tests.suites.needs import NEEDS, why_unmet
 
 _BY_DURATION = {
     "slow": "needs nothing, but does not fit into the ten minutes of `make test`",
-    "exhaustive": "searches a model within its widest bounds, for minutes",
+    "exhaustive": "searches a model within its widest bounds, or is a long variant of another test",
 }
 SUITES = (*NEEDS, *_BY_DURATION)
 _LEFT_OUT = pytest.StashKey[list[list[str]]]()
