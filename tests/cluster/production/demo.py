@@ -243,6 +243,10 @@ class Applications:
         self._paths = (ENTRY, *self._others)
         self._writers = Writers(self.dsn, others=self._others, through_entry=1, pace=_PACE)
 
+    def dsn_through(self, host: Host) -> str:
+        """Return the connection string for only this host's HAProxy."""
+        return make_conninfo(self.dsn, host=host.address)
+
     @contextmanager
     def writing(self) -> Generator[None]:
         """Keep the applications writing until the block ends."""

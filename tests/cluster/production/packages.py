@@ -2,12 +2,13 @@
 
 import shlex
 import sys
+import time
 from dataclasses import dataclass
 from pathlib import Path
 
 from tests.cluster.faults import HeldSession
 from tests.cluster.processes import wait_for
-from tests.cluster.production.demo import DATA_DIR, Applications, Demo, agent, postmaster
+from tests.cluster.production.demo import DATA_DIR, Applications, Demo, agent, postmaster, retry
 from tests.cluster.production.hosts import Admin, Host
 from tests.cluster.production.page import DOCS
 
@@ -22,6 +23,13 @@ sed -i 's/^Version: .*/Version: 99/' tree/DEBIAN/control
 mkdir later
 dpkg-deb -Znone --build tree later
 rm -r tree
+"""
+_DROP_INS = "/etc/systemd/system/pgregent.service.d"
+# Longer than HAProxy keeps the sessions of a silent agent when it has no watcher.
+_SLOW_START = f"""
+mkdir {_DROP_INS}
+printf '[Service]\\nExecStartPre=/bin/sleep 4\\n' > {_DROP_INS}/slow.conf
+systemctl daemon-reload
 """
 _STAND_IN = """
 mkdir -p patroni/DEBIAN patroni/usr/bin
@@ -58,18 +66,29 @@ def _restart_agent(demo: Demo, host: Host) -> None:
     wait_for("its answer", lambda: demo.members(host), timeout=20)
 
 
+def _restart_watchers(demo: Demo, applications: Applications) -> None:
+    name = demo.primary().name
+    seen = f"curl -s 'http://localhost:7000/;csv' | grep '^agent_{name},{name},.*,UP,'"
+    demo.on_each(lambda host: retry("HAProxy has seen the agent", lambda: host.sh(seen)))
+    demo.run(_UPGRADE, "try-restart")
+    applications.wait_served(time.monotonic())
+
+
 def release_is_changed_and_changed_back(demo: Demo, applications: Applications) -> None:
     """test_releases.py checks that different releases work together."""
     host = demo.primary()
     host.sh(_REPACK)
     first, processes = _release(host), (agent(host), postmaster(host))
-    with HeldSession(applications.dsn) as session:
+    with HeldSession(applications.dsn_through(host)) as session:
         assert "is still running" in host.sh("apt-get install -y ./later/pgregent_*.deb")
         assert (agent(host), postmaster(host)) == processes
         host.sh(f"{first}/bin/python -c 'import pgregent.agent.facts'")
         _restart_agent(demo, host)
         assert _release(host) == "/usr/lib/pgregent/99-later"
+        host.sh(_SLOW_START)
         demo.run(_UPGRADE, "apt-get install", host)
+        host.sh(f"rm -r {_DROP_INS}; systemctl daemon-reload")
+        _restart_watchers(demo, applications)
         assert (_release(host), postmaster(host)) == (first, processes[1])
         assert session.intact()
 
