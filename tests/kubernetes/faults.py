@@ -13,7 +13,7 @@ Fault = Callable[[Release, Writers], None]
 
 
 def delete(release: Release, writers: Writers) -> None:
-    release.kubectl("delete", "pod", release.healthy()["name"])
+    release.delete_pods(release.healthy()["name"])
 
 
 def kill(release: Release, writers: Writers) -> None:
@@ -48,7 +48,7 @@ def update(release: Release, writers: Writers) -> None:
 
 
 def replace_all(release: Release, writers: Writers) -> None:
-    release.kubectl("delete", "pod", *release.pods())
+    release.delete_pods(*release.pods())
 
 
 def scale(release: Release, writers: Writers) -> None:

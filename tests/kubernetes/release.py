@@ -88,6 +88,13 @@ class Release:
     def uids(self, component: str = "member") -> dict[str, str]:
         return {name: pod["metadata"]["uid"] for name, pod in self.pods(component).items()}
 
+    def delete_pods(self, *names: str) -> None:
+        """Delete members' pods, and wait until they are gone. kubectl 1.34 can wait forever: for
+        the new pod of the same name."""
+        old = {uid for name, uid in self.uids().items() if name in names}
+        self.kubectl("delete", "pod", "--wait=false", *names)
+        until("the pods are gone", lambda: old.isdisjoint(self.uids().values()))
+
     def secret(self, name: str, key: str) -> str:
         return base64.b64decode(self.get(f"secrets/{self.name}-{name}")["data"][key]).decode()
 
