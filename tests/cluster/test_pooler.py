@@ -1,16 +1,20 @@
 """`pgregent up --pooler`: planned changes fail no transaction of clients that never retry."""
 
+import base64
 import json
 import signal
 import time
 from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from urllib.request import Request, urlopen
 
 import psycopg
 import pytest
 
 from pgregent.adapters import faults
 from pgregent.drill.writers import Client, Pace, Writers, create_table
+from pgregent.up.agent_file import REST_USER
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import some
 from tests.cluster.processes import alive, send, wait_for
@@ -47,6 +51,27 @@ def test_planned_changes_fail_no_transaction(cluster: Cluster) -> None:
         agent = some(cluster.node(primary).agent, "agent")
         send([agent], signal.SIGTERM)
         cluster.wait_gone({agent})
+        wait_write(writers)
+    assert [attempt for attempt in writers.history if attempt.outcome != "ok"] == []
+
+
+@pytest.mark.parametrize("scheduled", [False, True])
+def test_a_switchover_by_rest_fails_no_transaction(cluster: Cluster, scheduled: bool) -> None:
+    primary = cluster.wait_healthy()
+    password = (cluster.dir / "secrets" / "restapi").read_text().strip()
+    login = base64.b64encode(f"{REST_USER}:{password}".encode()).decode()
+    clients = [Client(n, cluster.dsn, pace=PACE) for n in (1, 2)]
+    with Writers("pooled", clients) as writers:
+        wait_write(writers)
+        body = {"leader": primary}
+        if scheduled:
+            body["scheduled_at"] = (datetime.now(UTC) + timedelta(seconds=3)).isoformat()
+        url = f"{cluster.members[primary].api_url}/switchover"
+        request = Request(url, json.dumps(body).encode(), {"Authorization": f"Basic {login}"})
+        with urlopen(request, timeout=30) as answer:
+            assert answer.status == (202 if scheduled else 200)
+        standbys = cluster.members.keys() - {primary}
+        wait_for("another primary", lambda: cluster.writable(standbys), timeout=30)
         wait_write(writers)
     assert [attempt for attempt in writers.history if attempt.outcome != "ok"] == []
 

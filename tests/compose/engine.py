@@ -70,7 +70,7 @@ class Project:
     def __enter__(self) -> "Project":
         self.close()
         taken = run("docker", "ps", "-a", "--format", "{{.Names}}").split()
-        ours = {*NODES, "pg-third", "zoo", "postgres_entrypoint", "haproxy-watch"}
+        ours = {*NODES, "pg-third", "zoo", "postgres_entrypoint", "haproxy-watch", "pgbouncer"}
         assert not ours & set(taken), f"containers of somebody else: {sorted(ours & set(taken))}"
         return self
 

@@ -13,6 +13,7 @@ from tests.compose.engine import (
     Project,
     healthy,
     members,
+    primary_of,
     run,
     until,
 )
@@ -30,10 +31,10 @@ THIRD = "haproxy-watch"
 def mounts_of_the_seed(directory: Path) -> Path:
     """An override that mounts the seed's files in place of ours."""
     lines = ["services:"]
-    for service in (*NODES, "haproxy-watch"):
+    for service in (*NODES, "haproxy-watch", "pgbouncer"):
         lines += [f"  {service}:", "    volumes:"]
         for name in ("postgres0.yml", "postgres1.yml"):
-            if service == "haproxy-watch" or FILES[service] == f"/{name}":
+            if service not in NODES or FILES[service] == f"/{name}":
                 lines.append(f"      - {SEED / name}:/{name}:ro")
     override = directory / "seed.yml"
     override.write_text("\n".join(lines) + "\n")
@@ -81,6 +82,24 @@ def test_switchover_from_a_third_container(two: Project) -> None:
         running.resumes()
     figures.note("pgregent switchover, two nodes", running)
     until("the cluster is healthy", healthy)
+
+
+def test_the_pooler_fails_no_transaction_in_planned_changes(two: Project) -> None:
+    switchover = ("docker", "exec", THIRD, "pgregent", "switchover", "-c", "/postgres0.yml")
+    two("--profile", "pooler", "up", "-d", "--no-deps", "pgbouncer")
+    try:
+        until("the primary knows the pooler", lambda: "will be paused" in two.logs(*NODES))
+        with load(first_number=150, port=6432) as running:
+            run(*switchover, "--force")
+            running.resumes()
+            until("the cluster is healthy", healthy)
+            undo = stop(primary_of())
+            running.resumes()
+    finally:
+        run("docker", "rm", "--force", "pgbouncer")
+    undo()
+    until("the cluster is healthy", healthy)
+    assert [attempt for attempt in running.writers.history if attempt.outcome != "ok"] == []
 
 
 def test_a_refused_switchover_says_why(two: Project) -> None:
