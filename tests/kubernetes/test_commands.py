@@ -1,12 +1,17 @@
 """What `pgregent kubernetes` does without a cluster."""
 
+import os
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
 
 from pgregent.cli.kubernetes.gate import merge_addresses
+from pgregent.cli.kubernetes.release import Members, Pod
+from pgregent.cli.kubernetes.update import Goal, require_leader
 from pgregent.cli.main import main
+from pgregent.cli.target import Target
+from pgregent.core.errors import Unavailable
 
 
 def status(**members: tuple[str, int]) -> dict[str, object]:
@@ -37,3 +42,18 @@ def test_outside_of_a_pod_there_is_a_message(command: str, message: str, tmp_pat
     result = CliRunner().invoke(main, arguments, env={"KUBERNETES_SERVICE_HOST": None})
     assert result.exit_code == 2
     assert message in result.output
+
+
+def test_an_update_names_a_user_that_the_image_lacks(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "getuid", lambda: 1_234_567)
+    result = CliRunner().invoke(main, ["kubernetes", "update", "pg", "--dynamic-config", __file__])
+    assert result.exit_code == 2
+    assert "image.uid: the image has no user with the ID 1234567" in result.output
+
+
+def test_without_a_primary_an_update_names_the_pods_to_delete() -> None:
+    revisions = {"pg-0": "old", "pg-1": "new"}
+    pods = {name: Pod(name, r, ready=False, deleted=False) for name, r in revisions.items()}
+    members = Members(pods, Target("pg", Path(), {}, str), {}, leader="")
+    with pytest.raises(Unavailable, match="run `kubectl delete pod pg-0`"):
+        require_leader(Goal(list(pods), "new"), members)

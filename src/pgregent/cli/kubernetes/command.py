@@ -78,8 +78,9 @@ def update(
     from pgregent.cli.edit_config import read_mapping
     from pgregent.cli.kubernetes import backup
     from pgregent.cli.kubernetes.release import Release
-    from pgregent.cli.kubernetes.update import update_members
+    from pgregent.cli.kubernetes.update import check_user, update_members
 
+    check_user()
     wanted = read_mapping(str(dynamic_config))
     found = Release(release, Credentials(directory), timeout)
     update_members(found, wanted)

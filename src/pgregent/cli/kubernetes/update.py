@@ -5,6 +5,8 @@ replaces next. The chart turns that off (OnDelete), and this module replaces the
 """
 
 import json
+import os
+import pwd
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -33,6 +35,17 @@ class Goal:
     revision: str
 
 
+def check_user() -> None:
+    """Raises Refused if the image lacks the pods' user: initdb and pgBackRest need its name."""
+    try:
+        pwd.getpwuid(os.getuid())
+    except KeyError:
+        raise Refused(
+            f"image.uid: the image has no user with the ID {os.getuid()}: set image.uid and "
+            "image.gid to the IDs that `docker run --rm IMAGE id postgres` shows"
+        ) from None
+
+
 def update_members(release: Release, dynamic_config: Mapping[str, Any]) -> None:
     """Raises Refused if the agents reject the configuration, and Unavailable."""
     goal = release.wait_for(lambda _: _read_goal(release))
@@ -40,6 +53,7 @@ def update_members(release: Release, dynamic_config: Mapping[str, Any]) -> None:
     while release.wait_for(partial(_replace_broken_pod, release, goal)):
         pass
     release.wait_for(partial(_store_config, dynamic_config))
+    release.wait_for(partial(require_leader, goal))
     release.wait_for(partial(_remove_surplus, goal))
     while release.wait_for(partial(_replace_next_pod, release, goal)):
         pass
@@ -85,6 +99,16 @@ def _store_config(wanted: Mapping[str, Any], members: Members) -> None:
         store_config(members.target, stored, config, _AGENT_S)
         ordered = (json.loads(json.dumps(one, sort_keys=True)) for one in (stored.config, config))
         click.echo(difference(*ordered), nl=False)
+
+
+def require_leader(goal: Goal, members: Members) -> None:
+    """Raise Unavailable while there is none. The disruption budget then prevents all evictions."""
+    if members.leader:
+        return
+    why = "no agent knows one; see the members' logs"
+    if outdated := " ".join(_outdated(goal, members)):
+        why += f". If the pods' old settings are the cause, run `kubectl delete pod {outdated}`"
+    raise Unavailable("primary", why)
 
 
 def _remove_surplus(goal: Goal, members: Members) -> None:
