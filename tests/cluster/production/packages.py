@@ -134,8 +134,10 @@ def check_patroni_names(host: Host) -> None:
     assert "Patroni is installed (/usr/bin/patroni)" in host.sh(f"! {install}")
     host.sh("test ! -L /usr/bin/patroni; mv /usr/bin/patroni /usr/local/bin; dpkg --purge patroni")
     assert "Patroni is installed (/usr/local/bin/patroni)" in host.sh(f"! {install}")
-    host.sh(f"rm /usr/local/bin/patroni; {install}; test -x /usr/bin/patroni")
-    host.sh("test -x /usr/bin/patronictl")
+    host.sh(f"rm /usr/local/bin/patroni; {install}")
+    assert host.sh("patroni --version 2>/dev/null").startswith("patroni 4.")
+    host.sh("patroni --validate-config --ignore-listen-port /etc/pgregent/agent.yml")
+    assert "Leader" in host.sh("patronictl -c /etc/pgregent/agent.yml list")
 
 
 def check_completion(host: Host) -> None:
