@@ -169,6 +169,7 @@ def test_patronictl_edits_the_configuration(patronis: Patronis) -> None:
         )
 
 
+@pytest.mark.exhaustive
 def test_patronictl_restarts_pauses_and_reinitializes(patronis: Patronis) -> None:
     primary, standby = patronis.primary_and_standby()
     mark = patronis.cluster.events.mark()
@@ -248,6 +249,7 @@ def started_at(pair: Pair, name: str) -> datetime:
     return row[0]
 
 
+@pytest.mark.exhaustive
 def test_patronictl_schedules_and_flushes(patronis: Patronis) -> None:
     primary, standby = patronis.primary_and_standby()
     far = "2130-01-01T00:00:00+00:00"
