@@ -417,7 +417,12 @@ class Port:
             if node.cluster_.strikes("a rewind fails in the middle"):
                 raise Refused("pg_rewind: could not find previous WAL record")
         copied = self.world.random.choice((0, 0, 1, 5, 100))
-        disk.log = server.disk.log[: max(0, len(server.disk.log) - copied)]
+        # The agent keeps its own WAL from before the fork where the source has removed it.
+        common = (
+            a is b and a.lsn <= server.disk.oldest
+            for a, b in zip(disk.log, server.disk.log, strict=False)
+        )
+        disk.log = server.disk.log[: max(sum(common), len(server.disk.log) - copied)]
         disk.needed_lsn, disk.oldest = server.disk.end, min(disk.oldest, disk.end)
         disk.histories = dict(server.disk.histories)
         disk.control_timeline = server.timeline
