@@ -1,19 +1,25 @@
-"""The PostgreSQL installations of tests and benchmarks: Debian's 15, and the wheel's 16 and 18."""
+"""The PostgreSQL installations of tests and benchmarks: Debian's 15, the wheel's 16 and 18, and
+conda-forge's 14 and 17."""
 
 import shutil
 from importlib.util import find_spec
 from pathlib import Path
 
 from pgregent.adapters.postgres.process.installation import WHEEL
+from tests import conda
 
 DEBIAN = 15
 _IN_WHEEL = {16: "pginstall", 18: "pginstall18"}
+FROM_CONDA = {14: "14.23", 17: "17.10"}
+"""Fixed minor releases: a newer one's dump may not load into the wheel's versions."""
 
 
 def bin_dir_of(version: int) -> Path:
-    """Return where that major version is, if it is installed."""
+    """Return where that major version is. Those of conda-forge are installed at the first call."""
     if version == DEBIAN:
         return Path(f"/usr/lib/postgresql/{DEBIAN}/bin")
+    if version in FROM_CONDA:
+        return conda.bin_dir((f"postgresql={FROM_CONDA[version]}",))
     spec = find_spec(WHEEL)
     assert spec and spec.origin, "the embedded PostgreSQL is missing: run `make dev`"
     return Path(spec.origin).parent / _IN_WHEEL[version] / "bin"

@@ -1,7 +1,8 @@
 """A pytest plugin: the fixture `bin_dir`, and the versions of PostgreSQL on which a test runs.
 
 `@pytest.mark.postgresql(15, 18)` runs a test once for each version. A run on the embedded 16 or 18
-can be a basic test. One on Debian's 15 is extended without a further mark.
+can be a basic test. One on Debian's 15, or on conda-forge's 14 or 17, is extended without a further
+mark.
 `--bin-dir` replaces Debian's by another installation.
 """
 
@@ -21,6 +22,7 @@ _UNMARKED = (servers.DEBIAN,)
 def on(version: int, value: object, name: str = "") -> Any:
     """Return a parameter for a test that uses this version."""
     marks = [pytest.mark.needs("postgresql-15")] if version == servers.DEBIAN else []
+    marks += [pytest.mark.needs("micromamba")] if version in servers.FROM_CONDA else []
     return pytest.param(value, id=f"{name}pg{version}", marks=marks)
 
 
