@@ -7,8 +7,9 @@ import sys
 import tempfile
 from pathlib import Path
 
+from pgregent.adapters.postgres.process.installation import postgres_version
 from tests import places, releases
-from tests.cluster import servers
+from tests.scenario import versions
 from tests.scenario.operations import OPERATIONS
 from tests.scenario.run import Plan, draw, run
 from tests.scenario.stores import STORES
@@ -22,15 +23,24 @@ def _names(text: str) -> list[str]:
 
 
 def _versions(text: str) -> list[Path]:
-    words = text.split(",")
-    return [servers.bin_dir_of(int(w)) if w in ("15", "16", "18") else Path(w) for w in words]
+    return [_bin_dir(word) for word in text.split(",")]
+
+
+def _bin_dir(word: str) -> Path:
+    if word not in map(str, versions.RELEASES):
+        if not Path(word, "postgres").exists():
+            raise argparse.ArgumentTypeError(f"{word}: expected 14 to 18, or a bin directory")
+        return Path(word)
+    if reason := why_unmet("micromamba"):
+        raise argparse.ArgumentTypeError(reason)
+    return versions.bin_dir_of(int(word))
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.scenario")
     add = parser.add_argument
     add("--postgresql", type=_versions, default="15,16,18", metavar="VERSION,…",
-        help="the first version, and those to upgrade to: 15, 16, 18 or directories")  # fmt: skip
+        help="the first version, and those to upgrade to: 14 to 18, or directories")  # fmt: skip
     add("--mode", choices=("sync", "async"), default="sync")
     add("--dcs", choices=STORES, default="etcd")
     add("--seed", type=int, default=1)
@@ -43,8 +53,9 @@ def main() -> int:
     add("--logs", type=Path, help="where to keep the logs of a failure")
     given = parser.parse_args()
     store = STORES[given.dcs]
+    oldest = postgres_version(given.postgresql[0]).major
     needs = ["namespaces", "haproxy", "pgbouncer", *store.needs]
-    needs += ["postgresql-15", "pgbackrest"] * (servers.bin_dir_of(15) in given.postgresql)
+    needs += ["pgbackrest"] * (oldest <= versions.LAST_FOR_PGBACKREST)
     if unmet := [reason for reason in map(why_unmet, needs) if reason]:
         parser.error("; ".join(unmet))
 

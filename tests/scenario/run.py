@@ -11,7 +11,6 @@ from tempfile import TemporaryDirectory
 
 from pgregent.adapters.postgres.process import installation
 from pgregent.drill.writers import Client, Pace, Writers, create_table
-from tests.cluster import servers
 from tests.cluster.plain import reap
 from tests.cluster.processes import kill_all_of
 from tests.places import make_directory
@@ -24,6 +23,7 @@ from tests.scenario.pooled import PooledEntry
 from tests.scenario.stores import STORES, Store
 from tests.scenario.system import SITE_SLOT, Cluster, System, eventually, say
 from tests.scenario.upgrades import Upgrades
+from tests.scenario.versions import LAST_FOR_PGBACKREST
 
 _CREATORS = ("the consumer", "Patroni", "pgregent")
 _RESTORE_EVERY = 10
@@ -66,7 +66,7 @@ def run(plan: Plan) -> None:
         owner = installation.service_owner()
         oldest, *newer = (installation.reachable_bin_dir(one, owner, base) for one in plan.versions)
         machine, version = Machine(base, oldest, location), installation.postgres_version(oldest)
-        tool = PgBackRest if version.major <= servers.DEBIAN else BaseBackup
+        tool = PgBackRest if version.major <= LAST_FOR_PGBACKREST else BaseBackup
         backups = tool(machine, plan.inline_environment)
         store = stack.enter_context(plan.store.running())
         first, second = (

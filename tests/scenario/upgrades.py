@@ -16,6 +16,7 @@ from tests.scenario.backups import BaseBackup, PgBackRest
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.hosts import Machine
 from tests.scenario.system import SITE_SLOT, WITHIN_S, System, eventually, say
+from tests.scenario.versions import LAST_FOR_PGBACKREST
 
 _KEYS = f"SELECT key FROM {TABLE}"
 BEFORE_COMMIT = ("preparing", "pg_upgrade", "linking")
@@ -120,9 +121,10 @@ class Upgrades:
         site.restart_agent(name)
 
     def _replace_old_backup_tool(self, new: Path) -> None:
-        """Debian's pgBackRest ends at 15. The check has to say so."""
+        """If pgBackRest does not support the new version, the check has to say so."""
         system = self._system
-        if not isinstance(system.backups, PgBackRest) or postgres_version(new).major <= 15:
+        is_supported = postgres_version(new).major <= LAST_FOR_PGBACKREST
+        if is_supported or not isinstance(system.backups, PgBackRest):
             return
         refusal = system.active.cli("upgrade", "--to", str(new), "--check", timeout=WITHIN_S)
         assert refusal.code == 2 and "install a newer pgBackRest" in refusal.message
