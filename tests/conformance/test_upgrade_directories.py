@@ -100,7 +100,7 @@ def test_install_and_finish_keep_the_operators_files(
     def both(config: ServerConfig) -> None:
         directories.install(config, 1)
         directories.revert(config)
-        directories.remove_old(config)
+        directories.remove_old(config, 18)
 
     for after in itertools.count():
         config = _upgraded(host := tmp_path / str(after))
@@ -111,10 +111,26 @@ def test_install_and_finish_keep_the_operators_files(
         assert found["server.key"] == found["pg_tblspc/9/theirs"] == "mine"
         assert found["pg_tblspc/9/PG_18_2/5/70"] == "rows"
         assert _files(host / "wal") == {"notes": "mine"}
-        assert not list(host.glob("*.upgrade*")) and not (host / "space/PG_15_1").exists()
+        assert not list(host.glob("*.upgrade*")) and not list(host.glob("space/*PG_15_1"))
         if not stopped:
             break
     assert after > 5
+
+
+@pytest.mark.parametrize(("major", "left"), [(18, []), (15, ["PG_15_1"])])
+def test_finish_removes_a_copy_of_the_old_tablespace_unless_that_version_is_back(
+    tmp_path: Path, major: int, left: list[str]
+) -> None:
+    config = _upgraded(tmp_path)
+    directories.install(config, 1)
+    _write(clone := tmp_path / "space/pgregent-copy-1", {"PG_15_1/5/7": "rows"})
+    (config.data_dir / "pg_tblspc/9").unlink()
+    (config.data_dir / "pg_tblspc/9").symlink_to(clone)
+
+    directories.remove_old(config, major)
+
+    assert [path.name for path in clone.iterdir()] == left
+    assert not list(tmp_path.glob("space/*PG_15_1"))
 
 
 def _unpacked(tmp_path: Path, table: dict[str, str], checksums: int = 1) -> Path:

@@ -235,8 +235,8 @@ class Executor:
                 return Installed(await steps.install(upgrade, keep))
             case ConcludeUpgrade():
                 await steps.conclude()
-            case RemoveOldVersion():
-                await steps.remove_old()
+            case RemoveOldVersion(upgrade):
+                await steps.remove_old(upgrade)
             case RevertUpgrade():
                 await steps.revert()
         return None

@@ -2,7 +2,8 @@
 
 The new cluster is built next to the data directory, and shares the files of its tables with the old
 one by hard links. Until the upgrade is committed, nothing writes to these files, and `revert` can
-remove the new cluster. After that, `install` makes it the data directory.
+remove the new cluster. After that, `install` makes it the data directory, and leaves the old names
+of the shared files where no program writes to them.
 """
 
 import ctypes
@@ -33,6 +34,10 @@ _NOT_MOVED = re.compile(
     r"|(standby|recovery)\.signal|pg_upgrade_output\.d"
 )
 """Files that describe the old cluster, although a new data directory does not have them."""
+_RETIRED = "pgsql_tmp.upgrade-old."
+"""Prefix of the old version's directory in a tablespace. pg_rewind would overwrite its files, and
+with them the new version's. What begins with `pgsql_tmp` it never copies, and at most unlinks. The
+location may be a mount point, so the directory cannot leave it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,17 +206,27 @@ def install(config: ServerConfig, upgrade_id: int) -> None:
         if new.exists():
             new.rename(data)
         fsync_dir(data.parent)
+        for link in tablespace_links(old := old_dir(config)):
+            for path in list(link.glob(f"PG_{_major(old)}_*")):
+                path.rename(link / f"{_RETIRED}{path.name}")
+            fsync_dir(link)
     remove_file(config.state_dir / PLAN_FILE)
 
 
-def remove_old(config: ServerConfig) -> None:
-    """Remove the old cluster's directories, also those on other disks."""
+def remove_old(config: ServerConfig, major: int) -> None:
+    """Remove the old cluster's directories, also those on other disks. The cluster now has version
+    `major`."""
     old, data = old_dir(config), config.data_dir
     removed = old.with_name(f"{old.name}.removed")
     with file_errors("could not remove", name_file=True):
-        if (old / _DISABLED_CONTROL).exists() and (major := _major(old)) != _major(data):
-            for path in [p for link in tablespace_links(old) for p in link.glob(f"PG_{major}_*")]:
-                shutil.rmtree(path.resolve())
+        if (old / _DISABLED_CONTROL).exists():
+            patterns = [f"{_RETIRED}PG_{(before := _major(old))}_*"]
+            if before not in (major, _major(data)):
+                # Release 0.2.0 kept this name, and its rewinds copied that directory to clones.
+                patterns.append(f"PG_{before}_*")
+            for link in (*tablespace_links(old), *tablespace_links(data)):
+                for path in [p for pattern in patterns for p in link.glob(pattern)]:
+                    shutil.rmtree(path.resolve())
             if (wal := old / "pg_wal").is_symlink() and wal.exists():
                 tablespaces.remove_wal(wal.resolve())
             old.rename(removed)

@@ -269,9 +269,9 @@ class Upgrader:
             if failure is not None:
                 raise failure
 
-    async def remove_old(self) -> None:
+    async def remove_old(self, upgrade: Upgrade) -> None:
         async with self._lock:
-            await self._files(directories.remove_old, self._config())
+            await self._files(directories.remove_old, self._config(), upgrade.major)
 
 
 def _work_dir(config: ServerConfig) -> Path:
