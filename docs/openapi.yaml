@@ -741,7 +741,7 @@ paths:
   /pgregent/upgrade:
     post:
       tags: [signed]
-      summary: start, abort or finish a major upgrade; sent to the primary
+      summary: start, abort or finish a major upgrade on the primary, or roll it back on the kept member
       security: [{signature: []}]
       responses:
         "202":

@@ -6,7 +6,7 @@ from pgregent.core.effects import Announce
 from pgregent.core.heartbeat import serving
 from pgregent.core.rejoin import is_accepted_loss
 from pgregent.core.state import State
-from pgregent.core.types import ANALYZING, FINISHED, Incarnation, PgState, Register
+from pgregent.core.types import ANALYZING, FINISHED, Incarnation, PgState, Register, Upgrade
 from tests.sim.fake_postgres import Server
 from tests.sim.fake_wal import CATCH_UP, Wal, holds
 
@@ -69,6 +69,9 @@ class Checker:
         self._thawed_at: dict[str, float] = {}
         self._waived: set[int] = set()
         """The terms of asynchronous primaries whose last commits the next one may lack."""
+        self._rolled_back = range(0)
+        """The terms of a version that the operator has given up. A primary of theirs that is cut
+        off may go on: the operator has to stop it."""
         self._writes = 0
         self._is_new = False
 
@@ -101,6 +104,8 @@ class Checker:
             pass
         elif forgotten is None and old and old.term and new.primary != old.primary:
             self.broken(f"S7: term {new.term} got a different primary")
+        if old is not None and old.upgrade is not None and old.system_id != new.system_id:
+            self._note_rollback(old.upgrade, new)
         if old is not None and old.term < new.term and _accepts_a_loss(old, new):
             self.gives_up(self.nodes[new.primary.name])
         elif old is not None and old.electing and old.term < new.term and _may_lack(old):
@@ -111,6 +116,15 @@ class Checker:
         self.world.say(
             "dcs", f"seq {new.seq} round {new.round} term {new.term} {state}: {rules} ({new.why})"
         )
+
+    def _note_rollback(self, undone: Upgrade, new: Register) -> None:
+        if new.upgrade is not None and new.upgrade.is_rollback:
+            self._rolled_back = range(undone.term, new.term)
+            node = self.nodes[new.primary.name]
+            if lost := self._missing(node, self.newest_acked, undone.from_term):
+                self.broken(
+                    f"S9: the rollback to {node.name} loses {lost}, from before the upgrade"
+                )
 
     def begins_anew(self) -> None:
         """The operator has replaced the cluster by a backup: nothing of it is expected any more."""
@@ -213,7 +227,9 @@ class Checker:
 
     def _is_waived(self, node: "Node", record: Wal) -> bool:
         """Whether this is an asynchronous primary's last commit before its guard has checked the
-        clock: nothing is promised of it."""
+        clock, or one that a rollback gives up: nothing is promised of it."""
+        if record.timeline in self._rolled_back:
+            return True
         thawed = self.world.now - self._thawed_at.get(node.name, float("-inf")) <= THAWS_IN
         return record.timeline in self._waived and (thawed or node.guard is None)
 
@@ -319,7 +335,7 @@ class Checker:
                 continue
             if (server.timeline, name) not in opened:
                 continue  # Its agent froze before it opened: no entry point led clients there.
-            if thaws.get(name) != self._thaws.get(name):
+            if thaws.get(name) != self._thaws.get(name) or server.timeline in self._rolled_back:
                 continue
             if server.state is PgState.PRIMARY and server.timeline < term:
                 if self.world.now <= node.may_outlast_its_term:
@@ -336,6 +352,8 @@ class Checker:
     def destroyed(self, node: "Node", how: str) -> None:
         """A node is about to discard its WAL."""
         self.ways.add(how)
+        if self.register is not None and self.register.kept_member == node.name:
+            self.broken(f"S9: the {how} of {node.name} destroys the kept data")
         others = [n.disk.log for n in self.nodes.values() if n is not node and n.disk.usable]
         log = node.disk.log
         mine = [
@@ -403,6 +421,10 @@ class Checker:
         if server is None or server.closed:
             return f"{primary.name} does not accept connections"
         expected = [node for node in self.nodes.values() if node.expected]
+        if (kept := self.nodes.get(register.kept_member)) in expected:
+            if kept.server is not None:
+                return f"{kept.name} is kept, but its server runs"
+            expected.remove(kept)
         for node in expected:
             if node is primary:
                 continue

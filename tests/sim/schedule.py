@@ -328,7 +328,8 @@ class Schedule:
 
     def _suffices(self, core: Mapping[str, Node]) -> bool:
         """Whether these hold whatever the register says may be only there."""
-        enough = len(core) > max(n.settings.minimum_k for n in core.values())
+        kept = self.chaos.register.kept_member if self.chaos.register is not None else ""
+        enough = len(core.keys() - {kept}) > max(n.settings.minimum_k for n in core.values())
         return enough and self.chaos.can_go_on(core.values())
 
     def _core(self) -> Mapping[str, Node] | None:
@@ -358,7 +359,7 @@ class Schedule:
             self._strike(self.faults[0][0], self.draws.getrandbits(32))
         else:
             if self.upgrades:
-                self._strike(upgrades.START, 0)
+                self._strike(self.draws.choice((upgrades.START, upgrades.START_KEEPING)), 0)
                 self.world.call(self.draws.uniform(0.0, 6.0), None, self._draw)
             else:
                 self._draw()

@@ -1,22 +1,40 @@
 """The operator's commands for a major upgrade. Only some schedules draw them."""
 
-from pgregent.core.events import AbortUpgrade, FinishUpgrade, StartUpgrade
+from pgregent.core.events import AbortUpgrade, FinishUpgrade, RollBackUpgrade, StartUpgrade
 from pgregent.core.types import UPGRADED
 from tests.sim.chaos import Chaos
+from tests.sim.fake_wal import FIRST_MAJOR
 from tests.sim.faults import Fault
 
 NEW_MAJOR = 18
-START = "upgrade"
+START, START_KEEPING = "upgrade", "upgrade, and keep a standby"
 
 
-def start(chaos: Chaos) -> bool:
+def start(chaos: Chaos, kept: str = "") -> bool:
     """Also while members are away, and again after a cancellation."""
     register = chaos.register
     agent = chaos.cluster.primary.agent if register is not None else None
     if register is None or agent is None or agent.node.files.programs == NEW_MAJOR:
         return False
+    if register.committed_upgrade is not None:
+        return False  # The real command refuses unless all members have followed the rollback.
     agent.node.say("is asked to upgrade the cluster")
-    agent.post(StartUpgrade(register.seq, "/new/bin", NEW_MAJOR))
+    agent.post(StartUpgrade(register.seq, "/new/bin", NEW_MAJOR, kept=kept))
+    return True
+
+
+def start_keeping(chaos: Chaos) -> bool:
+    return start(chaos, chaos.standby().name)
+
+
+def roll_back(chaos: Chaos) -> bool:
+    register = chaos.register
+    if register is None or register.upgrade is None or not register.kept_member:
+        return False
+    if (agent := chaos.cluster[register.kept_member].agent) is None:
+        return False
+    agent.node.say("is asked to roll the upgrade back")
+    agent.post(RollBackUpgrade(register.upgrade.id, "/old/bin", FIRST_MAJOR))
     return True
 
 
@@ -38,4 +56,10 @@ def finish(chaos: Chaos) -> bool:
     return upgrade.phase == UPGRADED
 
 
-FAULTS: dict[str, Fault] = {START: start, "abort the upgrade": abort, "finish the upgrade": finish}
+FAULTS: dict[str, Fault] = {
+    START: start,
+    START_KEEPING: start_keeping,
+    "abort the upgrade": abort,
+    "roll the upgrade back": roll_back,
+    "finish the upgrade": finish,
+}

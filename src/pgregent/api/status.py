@@ -91,6 +91,10 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "scheduled_switchover": switchover.document if switchover is not None else None,
         "schedules": node.schedules,
         "upgrade": _upgrade(node),
+        "rollback": {
+            "under_way": state.upgrade_work.rollback is not None,
+            "failure": state.upgrade_work.rollback_failure,
+        },
         "processes": dict(processes()),
     }
 
@@ -112,6 +116,9 @@ def _upgrade(node: Node) -> dict[str, Any] | None:
         "step": node.upgrade_step(),
         "failure": own.failure if isinstance(own.failed, RemoveOldVersion) else "",
         "old_removed": own.removed == upgrade.id,
+        "kept": upgrade.kept,
+        "committed_at": upgrade.committed_at,
+        "is_rollback": upgrade.is_rollback,
     }
 
 

@@ -199,6 +199,18 @@ class StartUpgrade:
     major: int
     ends_sessions: bool = False
     """See Switchover."""
+    kept: str = ""
+    """See Upgrade."""
+
+
+@dataclass(frozen=True, slots=True)
+class RollBackUpgrade:
+    """The operator gives up all commits since this upgrade. The kept member has the old version,
+    `major`, in `bin_dir`."""
+
+    id: int
+    bin_dir: str
+    major: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -294,6 +306,7 @@ Request = (
     | StartUpgrade
     | AbortUpgrade
     | FinishUpgrade
+    | RollBackUpgrade
 )
 """What an operator can ask for."""
 Event = (

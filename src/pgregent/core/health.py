@@ -39,7 +39,8 @@ def why_unfit(state: State) -> str:
 
 def is_eligible(state: State) -> bool:
     """Whether this member offers to take over."""
-    return not (state.settings.nofailover or state.postgres.replay_paused or why_unfit(state))
+    withheld = state.settings.nofailover or state.is_kept
+    return not (withheld or state.postgres.replay_paused or why_unfit(state))
 
 
 def has_healthy_candidate(state: State, register: Register, fault: Fault) -> bool:

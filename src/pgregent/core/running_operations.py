@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from pgregent.core.effects import UpgradeEffect
-from pgregent.core.events import AcceptLoss, Switchover, Upgraded
+from pgregent.core.events import AcceptLoss, RollBackUpgrade, Switchover, Upgraded
 from pgregent.core.types import SyncSet, Upgrade, UpgradeReport
 
 
@@ -84,6 +84,16 @@ class Upgrading(Shutdown):
 
 
 @dataclass(slots=True)
+class RollingBack:
+    """The kept member is about to become the primary of the old version."""
+
+    since: float
+    request: RollBackUpgrade
+    started: bool = False
+    """Whether the start of its server was requested."""
+
+
+@dataclass(slots=True)
 class UpgradeWork:
     """The steps of a major upgrade on any member."""
 
@@ -98,6 +108,9 @@ class UpgradeWork:
     concluded: int = 0
     removed: int = 0
     """The upgrades (ids) for which this agent has done ConcludeUpgrade and RemoveOldVersion."""
+    rollback: RollingBack | None = None
+    rollback_failure: str = ""
+    """Why the last rollback was given up."""
 
 
 @dataclass(slots=True)

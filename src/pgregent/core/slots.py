@@ -16,10 +16,12 @@ def maintain_slots(state: State) -> None:
     promoted = state.is_primary and state.promotion is not None
     if promoted and state.now - state.register_seen_at < OPENING_TIME:
         return
+    kept = state.register.kept_member if state.register is not None else ""
     heard = {
         name: peer.record
         for name, peer in sorted(state.peers.items())
         if state.now - max(peer.heard_at, state.started_at) < state.settings.slot_ttl
+        and name != kept
     }
     cascading = {n: r for n, r in heard.items() if r is not None and r.relay}
     names, downstreams = tuple(heard), tuple[str, ...]()

@@ -485,6 +485,11 @@ class State:
         return own != register.system_id and self.durable.stage is Stage.NONE
 
     @property
+    def is_kept(self) -> bool:
+        """Whether this member keeps the old version's data after an upgrade."""
+        return self.register is not None and self.register.kept_member == self.me.name
+
+    @property
     def is_as_upgraded(self) -> bool:
         """Whether the stopped server is as pg_upgrade has left the primary: it looks like a primary
         that was shut down, but has written no WAL."""

@@ -54,6 +54,7 @@ from pgregent.core.events import (
     Restart,
     RestartAgent,
     RestoreDcs,
+    RollBackUpgrade,
     StartUpgrade,
     SuspendConfirmed,
     Switchover,
@@ -85,6 +86,7 @@ from pgregent.core.types import PgState, Postgres, Register, Stage
 from pgregent.core.upgrade.member import handle_upgrade_result
 from pgregent.core.upgrade.plan import plan_upgrade
 from pgregent.core.upgrade.primary import handle_upgrade_request
+from pgregent.core.upgrade.rollback import begin_rollback
 
 FROZEN_AFTER = 0.5
 """Seconds without an event, after which this process was frozen: ticks come much more often."""
@@ -215,6 +217,8 @@ def _apply_request(state: State, event: Request) -> None:
             state.agent_restart_since = min(state.agent_restart_since, state.now)
         case StartUpgrade() | AbortUpgrade() | FinishUpgrade():
             handle_upgrade_request(state, event)
+        case RollBackUpgrade():
+            begin_rollback(state, event)
         case Remove():
             begin_removal(state, event)
         case AcceptLoss():

@@ -157,6 +157,13 @@ class Upgrade(Stored):
     members: tuple[Incarnation, ...] = ()
     """Those that had built the new cluster at the commit; the primary comes first."""
     why: str = ""
+    kept: str = ""
+    """The standby that stays on the old version until the upgrade is finished."""
+    committed_at: float = 0.0
+    """In seconds since 1970."""
+    is_rollback: bool = False
+    """Whether this undoes an upgrade: `major` is the older version, and `old_system_id` the newer
+    cluster's."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,6 +212,12 @@ class Register(Stored):
         """The last upgrade, if it has created this cluster."""
         upgrade = self.upgrade
         return upgrade if upgrade and upgrade.phase in (ANALYZING, UPGRADED, FINISHED) else None
+
+    @property
+    def kept_member(self) -> str:
+        """The name of the member that has the old version's data, and is stopped; else empty."""
+        upgrade = self.committed_upgrade
+        return upgrade.kept if upgrade is not None and upgrade.phase != FINISHED else ""
 
     @property
     def sync_set(self) -> SyncSet:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from aiohttp import web
 
-from pgregent.adapters.postgres.process.installation import check_new_bin_dir
+from pgregent.adapters.postgres.process.installation import check_new_bin_dir, postgres_version
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.upgrade.check import Report, check
 from pgregent.api import signing
@@ -18,9 +18,10 @@ from pgregent.api.node import Node
 from pgregent.api.server import json_errors, started_response
 from pgregent.api.status import run_id
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.events import AbortUpgrade, Event, FinishUpgrade, StartUpgrade
+from pgregent.core.events import AbortUpgrade, Event, FinishUpgrade, RollBackUpgrade, StartUpgrade
 from pgregent.core.types import ARCHIVE_FAILING
 from pgregent.core.upgrade.primary import upgrade_refusal
+from pgregent.core.upgrade.rollback import rollback_refusal
 from pgregent.ports.keyring import Key
 
 _CHECK_POLL_S = 0.5
@@ -95,23 +96,43 @@ class SignedUpgrade:
     async def _change_phase(self, request: web.Request) -> web.Response:
         body = await read_signed(request, self._key, action=str, id=int)
         state, upgrade_id = self._node.state, body["id"]
+        optional = await read_object(request)
+        terminate, kept = is_set(optional, "terminate"), str(optional.get("keep") or "")
         match body["action"]:
+            case "check":
+                if why := upgrade_refusal(state, kept):
+                    raise Refused(why)
             case "start":
                 to = await read_signed(request, self._key, bin_dir=str, major=int)
-                terminate = is_set(await read_object(request), "terminate")
                 if state.register is None or state.register.seq + 1 != upgrade_id:
                     raise Refused("the cluster has changed in the meantime; try again")
-                if why := upgrade_refusal(state):
+                if why := upgrade_refusal(state, kept):
                     raise Refused(why)
-                self._post(StartUpgrade(upgrade_id - 1, to["bin_dir"], to["major"], terminate))
+                self._post(
+                    StartUpgrade(upgrade_id - 1, to["bin_dir"], to["major"], terminate, kept)
+                )
             case "abort":
                 self._post(AbortUpgrade(upgrade_id))
             case "finish":
                 self._post(FinishUpgrade(upgrade_id))
+            case "rollback":
+                await self._roll_back(upgrade_id)
             case other:
-                reason = f"action: found {other!r}, expected start, abort or finish"
-                raise web.HTTPBadRequest(reason=reason)
+                expected = "check, start, abort, finish or rollback"
+                raise web.HTTPBadRequest(reason=f"action: found {other!r}, expected {expected}")
         return started_response()
+
+    async def _roll_back(self, upgrade_id: int) -> None:
+        if why := rollback_refusal(self._node.state):
+            raise Refused(why)
+        config = self._server.config
+        version = await asyncio.to_thread(postgres_version, config.bin_dir)
+        if version.major != config.major:
+            raise Refused(
+                f"{config.bin_dir} contains PostgreSQL {version}: set postgresql.bin_dir to "
+                f"version {config.major} again, and restart this member's agent"
+            )
+        self._post(RollBackUpgrade(upgrade_id, str(config.bin_dir), version.major))
 
     async def _use_bin_dir(self, request: web.Request) -> web.Response:
         """Use another minor version from the next start of PostgreSQL on."""

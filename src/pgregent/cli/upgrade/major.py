@@ -23,11 +23,11 @@ _RECOVERY_S = 60.0
 Status = Mapping[str, Any]
 
 
-def run(target: Target, bin_dir: str, version: str, terminate: bool) -> None:
-    """Start the upgrade, and follow it to its end."""
+def run(target: Target, bin_dir: str, version: str, terminate: bool, keep: str) -> None:
+    """Start the upgrade, and follow it to its end. The member `keep` stays on the old version."""
     status = poll_agents_or_fail(target).best or {}
     upgrade_id, major = status["register"]["seq"] + 1, int(version.partition(".")[0])
-    asked = {"bin_dir": bin_dir, "major": major, "terminate": terminate}
+    asked = {"bin_dir": bin_dir, "major": major, "terminate": terminate, "keep": keep}
     call_agent(target, status["primary"], UPGRADE, {"action": "start", "id": upgrade_id, **asked})
     _report_end(target, _follow(target, upgrade_id))
 
@@ -44,10 +44,13 @@ def abort(target: Target) -> None:
         call_agent(target, status["primary"], UPGRADE, {"action": "abort", "id": upgrade["id"]})
         status = _follow(target, upgrade["id"], until_decided=True)
         upgrade = status["upgrade"]
+    if upgrade.get("is_rollback"):
+        raise Refused("nothing to abort: the last upgrade was rolled back")
     if upgrade["phase"] != CANCELLED:
+        way = "`--rollback`" if upgrade.get("kept") and upgrade["phase"] != FINISHED else "a backup"
         raise Refused(
             f"too late to abort: PostgreSQL {upgrade['major']} uses the old cluster's files; only "
-            "a backup can bring the old version back"
+            f"{way} can bring the old version back"
         )
     if not status["serving"]:
         raise Unavailable("upgrade", f"cancelled, but writes still wait: {status['why']}")
@@ -60,6 +63,8 @@ def finish(target: Target, force: bool) -> None:
     if upgrade["phase"] not in (UPGRADED, FINISHED):
         raise Refused(f"nothing to finish: the last upgrade is in the phase {upgrade['phase']}")
     if upgrade["phase"] == UPGRADED:
+        if kept := upgrade.get("kept"):
+            click.echo(f"{kept} will be cloned, and `--rollback` will no longer be possible")
         confirm(f"{target.scope}: remove the old version's data directories?", force)
         call_agent(target, status["primary"], UPGRADE, {"action": "finish", "id": upgrade["id"]})
     steps = Steps()
@@ -150,14 +155,23 @@ def _report_end(target: Target, status: Status) -> None:
         now = "the old version accepts writes" if status["serving"] else status["why"]
         raise Unavailable("upgrade", f"cancelled: {upgrade['why']}; {now}")
     click.echo(f"{target.scope} runs PostgreSQL {major}")
+    if upgrade.get("is_rollback"):
+        click.echo("The upgrade is rolled back, and the standbys are cloned. Take a base backup.")
+    elif phase != FINISHED:
+        _print_next_steps(status)
     if phase == FINISHED:
         return
-    for member in status["members"]:
-        if member["name"] not in upgrade["members"]:
-            name = member["name"]
-            click.echo(f"{name} could not be upgraded in place, and is cloned: {member['why']}")
-    click.echo("Take a base backup now. `pgregent upgrade --finish` removes the old directories.")
     problems = [f"{m['name']}: {m['why']}" for m in _missing_standbys(status)]
     problems += filter(None, (upgrade["why"], "" if status["serving"] else status["why"]))
     if problems:
         raise Unavailable("upgrade", f"incomplete: {'; '.join(problems)}")
+
+
+def _print_next_steps(status: Status) -> None:
+    upgrade = status["upgrade"]
+    for member in status["members"]:
+        if (name := member["name"]) == upgrade.get("kept"):
+            click.echo(f"{name} keeps the old version: `pgregent upgrade --rollback` goes back.")
+        elif name not in upgrade["members"]:
+            click.echo(f"{name} could not be upgraded in place, and is cloned: {member['why']}")
+    click.echo("Take a base backup now. `pgregent upgrade --finish` removes the old directories.")

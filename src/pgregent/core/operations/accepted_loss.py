@@ -21,7 +21,7 @@ new field could not be that mark: agents of the early 0.1.0 builds drop fields t
 know.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
 from pgregent.core.events import AcceptLoss
@@ -38,7 +38,7 @@ from pgregent.core.requests import write_register
 from pgregent.core.running_operations import AcceptingLoss
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import make_sync_set
-from pgregent.core.types import PgState, Position, Record, Register, SyncSet
+from pgregent.core.types import Incarnation, PgState, Position, Record, Register, SyncSet, Vote
 
 OBJECTION_TIME = 3.0
 """Seconds between the start and the end of the election: a live primary reads the DCS every
@@ -127,7 +127,8 @@ def _objection(state: State, register: Register) -> str:
         return f"{state.me.name} has not found the end of its WAL yet: run the command again"
     answering = [r for n in sorted(state.peers) if (r := _answering(state, n)) is not None]
     for record in answering:
-        if why := _why_other_is_better(record, mine):
+        is_kept = record.incarnation.name == register.kept_member
+        if not is_kept and (why := _why_other_is_better(record, mine)):
             return why
     if not unsatisfied_sync_sets(state, register):
         when = "once the cluster is resumed" if state.settings.paused else "automatically"
@@ -222,8 +223,8 @@ def _elect_self(state: State, register: Register, asked: AcceptLoss) -> None:
         state.why = (
             "failover with accepted loss: waiting in case a live primary cancels the election"
         )
-    elif choose_winner(register, votes(state, register)) is None:
-        write_register(state, with_winner_after_loss(state, register, _describe_loss(asked)))
+    elif choose_winner(register, cast := votes(state, register)) is None:
+        write_register(state, with_loss_accepted(state, register, cast, _describe_loss(asked)))
 
 
 def _why_not_best(state: State, register: Register) -> str:
@@ -242,11 +243,12 @@ def _cancel(state: State, why: str) -> None:
     state.announce("refused", f"failover: cancelled: {why}")
 
 
-def with_winner_after_loss(state: State, register: Register, why: str) -> Register:
+def with_loss_accepted(
+    state: State, register: Register, cast: Mapping[Incarnation, Vote], why: str
+) -> Register:
     """The register with this member as the primary and a term skipped, under two sync sets that
     only it satisfies. The write that drops the first one also records where the new timeline really
     begins."""
-    cast = votes(state, register)
     known = [register.term, *(t.term for t in register.terms)]
     skipped = 1 + max([*known, *(v.newest_history for v in cast.values())])
     mark = accepted_loss(skipped, cast[state.me].position.lsn, f"term skipped: {why}", state.epoch)

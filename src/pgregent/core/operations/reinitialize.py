@@ -21,6 +21,8 @@ def reinitialize_refusal(state: State) -> str:
         return f"{state.me.name} is the primary, and only a standby can be reinitialized"
     if state.leaving is not None:
         return "the member is shutting down"
+    if state.is_kept:
+        return f"not possible in this state: {state.why}"
     if state.has_foreign_data:
         return "the data directory belongs to another cluster: move it away, or correct data_dir"
     if state.reinitializing or isinstance(state.pg, Clone | Rewind):

@@ -27,7 +27,7 @@ def restart_refusal(state: State) -> str:
         return "a restart is already in progress"
     if state.upgrading is not None or register.pending_upgrade is not None:
         return "an upgrade is in progress"
-    if state.switchover is not None or state.reinitializing:
+    if state.switchover is not None or state.reinitializing or state.is_kept:
         return f"not possible in this state: {state.why}"
     if register.electing:
         return f"an election is in progress: {register.why}"

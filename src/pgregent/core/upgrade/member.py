@@ -69,7 +69,9 @@ def plan_install(state: State, register: Register, upgrade: Upgrade) -> bool:
     if postgres == Postgres() and state.now - state.started_at < state.settings.startup_grace:
         pass  # This agent has yet to see whether a server runs.
     elif postgres.state not in (PgState.STOPPED, PgState.ABSENT) or state.pg is not None:
-        request(state, Stop(immediate=False), preempt=not isinstance(state.pg, Stop))
+        # In a rollback, nothing more of this server's is needed.
+        stop = Stop(immediate=upgrade.is_rollback)
+        request(state, stop, preempt=not isinstance(state.pg, Stop))
     else:
         work(state, InstallUpgrade(upgrade, _may_keep(state, upgrade)))
     return True
@@ -166,7 +168,7 @@ def _note_installed(state: State, upgrade: Upgrade, usable: bool) -> None:
     state.slots_at, state.needs_rewind = float("-inf"), 0
     state.durable = replace(durable, may_start=True)
     if not usable:
-        why = f"this member was not upgraded to PostgreSQL {upgrade.major}, and will be recloned"
+        why = f"this member has no data of PostgreSQL {upgrade.major}, and will be recloned"
         state.announce("upgrade", why)
         state.durable = new_incarnation(state.durable, Stage.CLONE)
     elif upgrade.members[:1] == (state.me,):

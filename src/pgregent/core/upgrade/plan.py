@@ -4,7 +4,7 @@ from pgregent.core.effects import Stop
 from pgregent.core.operations.switchover import HANDOVER_LIMIT
 from pgregent.core.running_operations import Pause
 from pgregent.core.state import State
-from pgregent.core.types import ANALYZING, FINISHED, UPGRADING, Register
+from pgregent.core.types import ANALYZING, FINISHED, UPGRADING, Register, Upgrade
 from pgregent.core.upgrade.member import (
     end_upgrading,
     plan_copy,
@@ -13,6 +13,7 @@ from pgregent.core.upgrade.member import (
     plan_revert,
 )
 from pgregent.core.upgrade.primary import plan_conclusion, plan_pending, store_beginning
+from pgregent.core.upgrade.rollback import awaits_new_version, plan_kept, report_when_complete
 
 
 def plan_upgrade(state: State, register: Register) -> bool:
@@ -31,7 +32,7 @@ def plan_upgrade(state: State, register: Register) -> bool:
 def _plan(state: State, register: Register) -> bool:
     pending, committed = register.pending_upgrade, register.committed_upgrade
     if committed is not None and state.durable.upgraded != committed.id:
-        return plan_install(state, register, committed)
+        return _plan_change_of_version(state, register, committed)
     if (operation := state.upgrading) is not None:
         if isinstance(state.pg, Stop) and operation.holding and pending is None:
             return True  # Whether it is a restart shows when the server has stopped.
@@ -44,10 +45,22 @@ def _plan(state: State, register: Register) -> bool:
         state.upgrade_work.report = None
     if pending is not None and state.is_primary:
         return plan_pending(state, register, pending)
-    if pending is not None and pending.phase == UPGRADING:
+    if pending is not None and pending.phase == UPGRADING and pending.kept == state.me.name:
+        report_when_complete(state, pending)
+    elif pending is not None and pending.phase == UPGRADING:
         plan_copy(state, register, pending)
     elif committed is not None and committed.phase == ANALYZING:
         plan_conclusion(state, register, committed)
     elif committed is not None and committed.phase == FINISHED:
         plan_removal_of_old_version(state, committed)
     return False
+
+
+def _plan_change_of_version(state: State, register: Register, upgrade: Upgrade) -> bool:
+    if state.is_kept:
+        plan_kept(state, register, upgrade)
+        return state.leaving is None
+    state.upgrade_work.rollback = None
+    if upgrade.is_rollback and state.is_primary and awaits_new_version(state, upgrade):
+        return True
+    return plan_install(state, register, upgrade)

@@ -39,6 +39,7 @@ from pgregent.core.types import (
     Upgrade,
 )
 from pgregent.core.upgrade.member import mark, work
+from pgregent.core.upgrade.rollback import keep_refusal
 
 PAUSE_LIMIT = 900.0
 """Seconds after which the poolers resume although pg_upgrade is still running. PgBouncer would drop
@@ -49,8 +50,9 @@ STANDBY_WAIT = 120.0
 CONCLUDE_ATTEMPTS = 3
 
 
-def upgrade_refusal(state: State) -> str:
-    """Why this member does not begin an upgrade now; empty if it does."""
+def upgrade_refusal(state: State, kept: str = "") -> str:
+    """Why this member does not begin an upgrade now, which leaves the standby `kept` on the old
+    version; empty if it does."""
     register = state.register
     if register is not None and register.follows:
         return (
@@ -67,7 +69,7 @@ def upgrade_refusal(state: State) -> str:
         return "the cluster is paused: run `pgregent resume`"
     if not serving(state) or state.shutdowns or register.sync_set.strict:
         return f"not possible in this state: {state.why}"
-    return why_dcs_unavailable(state)
+    return why_dcs_unavailable(state) or (kept and keep_refusal(state, register, kept))
 
 
 def handle_upgrade_request(
@@ -78,15 +80,16 @@ def handle_upgrade_request(
     if register is None:
         return
     match asked:
-        case StartUpgrade() if why := upgrade_refusal(state):
+        case StartUpgrade() if why := upgrade_refusal(state, asked.kept):
             state.announce("refused", f"upgrade: {why}")
-        case StartUpgrade(seq, bin_dir, major, ends_sessions) if seq == register.seq:
+        case StartUpgrade(seq, bin_dir, major, ends_sessions, kept) if seq == register.seq:
             # A recovery stops looking for newer timelines at the first that has no history file. So
             # if one is skipped, an old backup never follows the new cluster's.
             term = 2 + max([register.term, *(t.term for t in register.terms)])
             upgrade = Upgrade(
                 *(seq + 1, PREPARING, bin_dir, major, term),
                 *(register.term, register.round, register.system_id),
+                kept=kept,
             )
             state.upgrading = Upgrading(
                 state.now,
@@ -205,7 +208,8 @@ def _store_shutdown(
 def _commit_when_ready(
     state: State, register: Register, operation: Upgrading, upgrade: Upgrade, result: Upgraded
 ) -> None:
-    """Commit once all standbys are done, or enough of them and the others take too long."""
+    """Commit once all standbys are done, or enough of them and the others take too long. The kept
+    member is always needed, and never counts for commits."""
     ready, working, failures = list[Incarnation](), list[str](), list[str]()
     for name in sorted(state.peers):
         record = state.recent_record(name)
@@ -218,14 +222,21 @@ def _commit_when_ready(
         else:
             ready.append(record.incarnation)
     before, waited = operation.standbys, state.now - operation.upgraded_at
+    is_kept = not upgrade.kept or any(m.name == upgrade.kept for m in ready)
+    ready = [m for m in ready if m.name != upgrade.kept]
     counted = tuple(m for m in ready if m in (*before.members, *register.sync_set.members))
-    enough = len(counted) >= (max(1, before.k) if before.members else 0)
+    needed = min(max(1, before.k), sum(m.name != upgrade.kept for m in before.members))
+    enough = is_kept and len(counted) >= needed
     if working and waited < (STRAGGLER_WAIT if enough else STANDBY_WAIT):
         state.why = f"upgrade: waiting for {', '.join(working)} to link the new cluster's files"
+        if working == [upgrade.kept]:
+            state.why = f"upgrade: waiting for {upgrade.kept} to receive the last checkpoint"
         return
     if not enough:
         causes = "; ".join([*failures, *(f"{name} takes too long" for name in working)])
         operation.failure = f"too few standbys could be upgraded: {causes}"
+        if not is_kept:
+            operation.failure = f"the old version cannot be kept: {causes}"
         return
     state.why = "upgrade: storing the new cluster in the DCS"
     if state.durable.handing != register.seq:
@@ -252,7 +263,7 @@ def _committed(
         system_id=system_id,
         rules=(make_sync_set(state, state.me, counted),),
         terms=(*register.terms, Term(term, state.me, 0, 0, why, state.epoch))[-MAX_TERMS:],
-        upgrade=replace(upgrade, phase=ANALYZING),
+        upgrade=replace(upgrade, phase=ANALYZING, committed_at=state.epoch),
         why=why,
     )
 
@@ -265,6 +276,8 @@ def plan_conclusion(state: State, register: Register, upgrade: Upgrade) -> None:
         return
     if own.concluded == upgrade.id or gives_up:
         why = own.failure if gives_up else ""
-        _write(state, register, replace(upgrade, phase=UPGRADED, why=why), "is complete")
+        # After a rollback, the operator has nothing left to decide.
+        phase = FINISHED if upgrade.is_rollback and not why else UPGRADED
+        _write(state, register, replace(upgrade, phase=phase, why=why), "is complete")
     else:
         work(state, effect)

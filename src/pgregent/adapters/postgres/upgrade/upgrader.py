@@ -289,10 +289,12 @@ def _check_version(config: ServerConfig, upgrade: Upgrade) -> None:
 
 
 def _new_bin_dir(config: ServerConfig, upgrade: Upgrade) -> Path:
-    """A member that joins later may have the new version elsewhere."""
-    with contextlib.suppress(Refused):
-        if installation.postgres_version(config.bin_dir).major == upgrade.major:
-            return config.bin_dir
+    """A member that joins later may have the new version elsewhere, and so may any member the old
+    one for a rollback."""
+    for own in filter(None, (config.bin_dir, config.configured_bin_dir)):
+        with contextlib.suppress(Refused):
+            if installation.postgres_version(own).major == upgrade.major:
+                return installation.find_bin_dir(own)
     _check_version(config, upgrade)
     return Path(upgrade.bin_dir)
 

@@ -1,0 +1,152 @@
+"""The way back: one standby keeps the old cluster, and can become its primary again.
+
+The kept member has all WAL of the old cluster before the upgrade is committed. From then on its
+server stays stopped, until the operator finishes the upgrade or rolls it back.
+
+A rollback is stored as a committed upgrade to the old version, which no member has built. So the
+others change their programs and are cloned, like members that have missed an upgrade. It gives up
+all commits of the new version, and is marked as an accepted loss.
+"""
+
+from dataclasses import replace
+
+from pgregent.core.effects import Start, Stop
+from pgregent.core.events import RollBackUpgrade
+from pgregent.core.lease import DRIFT
+from pgregent.core.operations.accepted_loss import with_loss_accepted
+from pgregent.core.operations.switchover import why_dcs_unavailable
+from pgregent.core.requests import request, write_register
+from pgregent.core.running_operations import RollingBack
+from pgregent.core.state import State
+from pgregent.core.types import (
+    ANALYZING,
+    PgState,
+    Position,
+    Register,
+    Stage,
+    Upgrade,
+    UpgradeReport,
+    Vote,
+)
+
+
+def keep_refusal(state: State, register: Register, name: str) -> str:
+    """Why this primary does not leave that member on the old version; empty if it does."""
+    if name == state.me.name:
+        return f"{name} is the primary, and only a standby can be kept"
+    record = state.recent_record(name)
+    if record is None or not record.streaming:
+        return f"{name} is not a streaming standby, so it would lack the last commits"
+    others = [member for member in register.sync_set.members if member.name != name]
+    if len(others) < state.settings.minimum_k:
+        return f"without {name}, commits would block: add a standby, or see synchronous_mode_strict"
+    return ""
+
+
+def report_when_complete(state: State, upgrade: Upgrade) -> None:
+    """Tell the primary once this member, which is to be kept, has its last checkpoint."""
+    if _has_all_commits(state, upgrade):
+        state.upgrade_work.report = UpgradeReport(upgrade.id)
+
+
+def _has_all_commits(state: State, upgrade: Upgrade) -> bool:
+    end = state.postgres.position
+    on_timeline = end is not None and end.timeline == upgrade.from_term
+    return on_timeline and end is not None and end.lsn > upgrade.checkpoint_lsn
+
+
+def rollback_refusal(state: State) -> str:
+    """Why this member cannot become the primary of the old version now; empty if it can."""
+    upgrade = state.register.committed_upgrade if state.register is not None else None
+    if upgrade is None or not state.is_kept:
+        return f"{state.me.name} does not keep the old version"
+    if state.postgres.system_id != upgrade.old_system_id or state.durable.stage is not Stage.NONE:
+        return "the data directory is not the old cluster's, or postgresql.bin_dir has changed"
+    if state.postgres.was_primary:
+        return "the kept data directory was promoted manually"
+    if state.leaving is not None:
+        return "the member is shutting down"
+    if state.settings.paused:
+        return "the cluster is paused: run `pgregent resume`"
+    return why_dcs_unavailable(state)
+
+
+def begin_rollback(state: State, asked: RollBackUpgrade) -> None:
+    """Begin the rollback, or announce why not."""
+    upgrade = state.register.committed_upgrade if state.register is not None else None
+    if state.upgrade_work.rollback is None and upgrade is not None and upgrade.id == asked.id:
+        state.upgrade_work.rollback = RollingBack(state.now, asked)
+        state.upgrade_work.rollback_failure = ""
+
+
+def plan_kept(state: State, register: Register, upgrade: Upgrade) -> None:
+    """Keep the server stopped, unless the operator rolls the upgrade back."""
+    own = state.upgrade_work
+    if own.rollback is not None:
+        if not (why := _plan_rollback(state, register, upgrade, own.rollback)):
+            return
+        own.rollback, own.rollback_failure = None, why
+        state.announce("refused", f"upgrade: no rollback: {why}")
+    state.why = "kept on the old version, and stopped until `pgregent upgrade --finish`"
+    if state.running or state.postgres.state is PgState.STARTING or state.pg is not None:
+        request(state, Stop(immediate=False), preempt=not isinstance(state.pg, Stop))
+
+
+def _plan_rollback(
+    state: State, register: Register, upgrade: Upgrade, operation: RollingBack
+) -> str:
+    """Do the next step, or return why there is none. The new version serves until the old server
+    has proved that it starts, and has all its commits."""
+    postgres = state.postgres
+    if state.now - operation.since > state.settings.primary_start_timeout:
+        return f"not finished within primary_start_timeout: {state.why}"
+    state.why = "upgrade: starting the old version for a rollback"
+    if state.pg is not None or postgres.state in (PgState.STARTING, PgState.UNKNOWN):
+        return ""
+    if why := rollback_refusal(state):
+        return why
+    if postgres.state is PgState.STOPPED and not operation.started:
+        operation.started = request(state, Start(register.term, None, None))
+    elif postgres.state is not PgState.STANDBY:
+        return f"the old version does not start: {state.start_error or 'see the PostgreSQL log'}"
+    elif postgres.position is not None:
+        if not _has_all_commits(state, upgrade):
+            return "the kept data directory lacks commits from before the upgrade"
+        state.why = "upgrade: storing the rollback in the DCS"
+        if state.durable.handing != register.seq:
+            # The write may take effect without an answer.
+            state.durable = replace(state.durable, handing=register.seq)
+        write_register(state, _rolled_back(state, register, operation.request, postgres.position))
+    return ""
+
+
+def _rolled_back(
+    state: State, register: Register, asked: RollBackUpgrade, end: Position
+) -> Register:
+    why = f"rolled back to PostgreSQL {asked.major}, giving up the commits since the upgrade"
+    own = Vote(register.round, end, state.postgres.newest_history, eligible=True)
+    promoted = with_loss_accepted(state, register, {state.me: own}, why)
+    upgrade = Upgrade(
+        *(promoted.seq, ANALYZING, asked.bin_dir, asked.major, promoted.term),
+        *(register.term, register.round, register.system_id),
+        start_lsn=end.lsn,
+        is_rollback=True,
+    )
+    return replace(promoted, system_id=state.postgres.system_id, upgrade=upgrade)
+
+
+def awaits_new_version(state: State, upgrade: Upgrade) -> bool:
+    """Whether the rollback's primary still waits, so that both versions never take writes at once.
+    A silent member gets the time of a lease; beyond that, the operator has vouched for it."""
+    waited = state.now - max(state.register_seen_at, state.started_at)
+    for name in sorted(state.peers):
+        record = state.recent_record(name)
+        if record is None:
+            may_write = waited < state.settings.lease * DRIFT
+        else:
+            informed = record.register is not None and record.register.seq >= upgrade.id
+            may_write = not informed or record.state in (PgState.PRIMARY, PgState.UNKNOWN)
+        if may_write:
+            state.why = f"upgrade: rolling back: waiting for {name} to stop the new version"
+            return True
+    return False
