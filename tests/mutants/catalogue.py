@@ -47,6 +47,7 @@ REAL = "tests/mutants/test_real_postgres.py::"
 GUARD = "tests/conformance/test_guard.py::"
 FAILOVER = "tests/stories/test_failover.py::"
 PAUSE = "tests/stories/test_pause.py::"
+ROLLBACK = "tests/stories/test_rollback.py::"
 NO_CONNECTIONS = "tests/stories/test_not_accepting_connections.py::"
 REINITIALIZE = "tests/stories/test_reinitialize.py::"
 LOSSES = "tests/stories/test_accepted_loss.py::"
@@ -1220,5 +1221,41 @@ state.read_at = state.now
         why="After DCS data loss, members go on with both versions.",
         caught_by=UPGRADE + "test_an_unanswered_commit_blocks_the_restore_of_the_dcs",
         says="restored without the commit",
+    ),
+    Mutant(
+        name="upgrade committed without its kept member",
+        file="core/upgrade/primary.py",
+        old="    enough = is_kept and len(counted) >= needed",
+        new="    enough = len(counted) >= needed",
+        why="The way back lacks commits, or does not exist.",
+        caught_by=ROLLBACK + "test_the_upgrade_is_cancelled_if_the_member_cannot_be_kept",
+        says="not within 30.0 s: the cancellation",
+    ),
+    Mutant(
+        name="kept member cloned",
+        file="core/upgrade/plan.py",
+        old="    if state.is_kept:",
+        new="    if False:",
+        why="The way back is gone before the operator has finished the upgrade.",
+        caught_by=ROLLBACK + "test_the_kept_member_is_left_alone_until_the_finish[3-settings1]",
+        says="S9: ",
+    ),
+    Mutant(
+        name="rollback to incomplete data",
+        file="core/upgrade/rollback.py",
+        old="        if not _has_all_commits(state, upgrade):",
+        new="        if False:",
+        why="Commits from before the upgrade are lost, too.",
+        caught_by=ROLLBACK + "test_the_new_version_goes_on_if_the_kept_data_is_incomplete",
+        says="S9: ",
+    ),
+    Mutant(
+        name="rollback does not wait for the new version",
+        file="core/upgrade/rollback.py",
+        old="        if may_write:",
+        new="        if False:",
+        why="Both versions acknowledge commits at once.",
+        caught_by=ROLLBACK + "test_both_versions_never_take_writes_at_once[cut off]",
+        says="n1 acknowledged a write",
     ),
 )
