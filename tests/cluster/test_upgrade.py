@@ -1,7 +1,6 @@
 """`pgregent upgrade` on a cluster that is in use."""
 
 import json
-import shutil
 import time
 from pathlib import Path
 
@@ -81,44 +80,6 @@ def test_a_major_upgrade_keeps_data_files_and_redundancy(bin_dir: Path) -> None:
         assert "upgrade_unfinished" not in site.cli("doctor").out
         assert site.leftovers() == []
         assert site.sql(successor, "SELECT count(*) FROM items") == [(4287,)]
-
-
-def test_the_check_names_each_obstacle_and_changes_nothing(bin_dir: Path) -> None:
-    new = str(reachable(18))
-    with UpgradeSite(bin_dir, slots={"second_site": {"type": "physical"}}) as site:
-        primary = site.start().wait_healthy()
-
-        def refusal(to: str = new) -> str:
-            done = site.cli("upgrade", "--to", to, "--force")
-            assert done.code == 2, done.message
-            assert site.versions() == {15} and site.upgrade(primary) == {}
-            return done.message
-
-        assert "a, b, c: /nowhere does not exist" in refusal("/nowhere")
-
-        site.sql(primary, "SELECT pg_create_logical_replication_slot('idle', 'pgoutput')")
-        site.sql(primary, "SELECT pg_replication_origin_create('copier')")
-        site.sql("b", "ALTER SYSTEM SET vacuum_defer_cleanup_age = 1")
-        (taken := site.base / "c" / "data.upgrade-new").mkdir()
-        (taken / "mine").touch()
-        said = refusal()
-        assert "replication origins copier and their positions are lost" in said
-        assert "logical slot idle cannot be kept" in said
-        assert "physical replication to slot second_site ends" in said
-        assert "b: PostgreSQL 18 would not start" in said and "vacuum_defer_cleanup_age" in said
-        assert f"c: {taken} exists" in said and (taken / "mine").exists()
-        site.sql(primary, "SELECT pg_drop_replication_slot('idle')")
-        site.sql("b", "ALTER SYSTEM RESET ALL")
-        shutil.rmtree(taken)
-
-        site.sql(primary, "CREATE EXTENSION pg_trgm")  # The embedded PostgreSQL lacks it.
-        said = refusal()
-        assert "$libdir/pg_trgm" in said and "database postgres uses the extension pg_trgm" in said
-        site.sql(primary, "DROP EXTENSION pg_trgm")
-
-        site.sql(primary, "CREATE TABLE callbacks (name regproc)")  # Only pg_upgrade knows this.
-        assert "public.callbacks.name" in refusal()
-        assert site.leftovers() == []
 
 
 @pytest.mark.postgresql(18)

@@ -4,11 +4,14 @@ import shutil
 from pathlib import Path
 from typing import Any
 
+import pytest
 from psycopg import sql
 
 from tests.cluster.plain import PlainCluster, own
 from tests.cluster.upgrades import DIGEST, UpgradeSite
 from tests.suites.postgresql import reachable
+
+pytestmark = pytest.mark.postgresql(14)
 
 
 class OddSite(UpgradeSite):
@@ -59,7 +62,7 @@ def test_links_settings_cascades_and_subscribers_are_kept(
             site.wait_sql("c", "SELECT 1 FROM pg_replication_slots WHERE slot_name = 's'", [(1,)])
             site.wait_for("/replica", "b", "c")
 
-            upgrade = ("upgrade", "--to", str(reachable(18)), "--force")
+            upgrade = ("upgrade", "--to", str(reachable(17)), "--force")
             site.sql("a", r'CREATE DATABASE U&"caf\00e9"')
             assert "is not in UTF-8: rename it" in site.cli(*upgrade).message
             site.sql("a", r'ALTER DATABASE U&"caf\00e9" RENAME TO cafe')
