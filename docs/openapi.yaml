@@ -541,6 +541,24 @@ paths:
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Text"}
+  /unlogged-tables:
+    post:
+      tags: [actions]
+      summary: name this primary's unlogged tables that have rows, which a switchover empties; changes nothing
+      security: [{basic: []}, {}]
+      responses:
+        "200":
+          description: what was found within 2 s
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  names: {type: array, items: {type: string}, description: "up to ten, as database.schema.table"}
+                  has_more: {type: boolean}
+                  failure: {type: string, description: why the search is incomplete; empty if it is complete}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
   /pgregent/restart:
     post:
       tags: [signed]
@@ -717,6 +735,20 @@ paths:
       responses:
         "200":
           description: the facts; internal to pgregent
+          content:
+            application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+  /pgregent/unlogged-tables:
+    post:
+      tags: [signed]
+      summary: as `POST /unlogged-tables`
+      security: [{signature: []}]
+      responses:
+        "200":
+          description: as for `POST /unlogged-tables`
           content:
             application/json: {schema: {type: object}}
         "400": {$ref: "#/components/responses/Error"}

@@ -13,6 +13,7 @@ from aiohttp import web
 from pgregent.adapters import dns
 from pgregent.adapters.clock import BoottimeClock
 from pgregent.adapters.peers.channel import PeerChannel
+from pgregent.adapters.postgres.queries.unlogged import find_unlogged_tables
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Server
@@ -133,6 +134,7 @@ async def serve(
         reload=reload.request,
         read_wal=server.read_wal,
         gather_facts=partial(_gather_facts, config, server, state, access, load_config),
+        find_unlogged=lambda: find_unlogged_tables(server.config),
     )
     runner = rest.runner(rest.application([*channel.routes(), *routes], access))
     await runner.setup()

@@ -5,7 +5,7 @@ from collections.abc import Callable, Coroutine
 
 from aiohttp import web
 
-from pgregent.api import cluster, configuration, server, status
+from pgregent.api import cluster, configuration, server, status, unlogged
 from pgregent.api.doctor import Doctor
 from pgregent.api.signed import wal
 from pgregent.api.signed.config import SignedConfig
@@ -26,6 +26,7 @@ def routes(
     reload: Callable[[], None],
     read_wal: wal.ReadWal,
     gather_facts: Callable[[], Coroutine[None, None, object]],
+    find_unlogged: unlogged.FindUnlogged,
 ) -> list[web.RouteDef]:
     """Return all routes."""
     node, key = operations.node, operations.key
@@ -40,6 +41,7 @@ def routes(
         *operations.routes(),
         *config.routes(),
         *wal.routes(key, read_wal),
+        *unlogged.routes(key, find_unlogged),
         *upgrade.routes(),
         *site.routes(),
         *Doctor(node, key, tls, gather_facts).routes(),

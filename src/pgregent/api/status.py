@@ -72,6 +72,7 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "switchover": state.switchover is not None,
         "switchovers_ended": state.switchovers_ended,
         "switchover_failure": state.switchover_failure,
+        "finds_unlogged_tables": True,
         "loss": estimate_loss(state),
         "removing": sorted(state.removing),
         "paused": state.settings.paused,

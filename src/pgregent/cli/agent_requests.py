@@ -32,7 +32,7 @@ def call_agent(
     seconds. Without the cluster's secret, use Patroni's route if there is one. Raises Refused with
     the agent's reason, and Unavailable."""
     if not target.has_secret:
-        answer = call_patroni_route(target, name, path, payload)
+        answer = call_patroni_route(target, name, path, payload, limit)
         if answer is not None:
             return answer
     body = json.dumps(payload).encode()

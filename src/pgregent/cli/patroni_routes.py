@@ -13,10 +13,11 @@ _RESTART_S = 86400.0
 
 
 def call_patroni_route(
-    target: Target, name: str, path: str, payload: Mapping[str, Any]
+    target: Target, name: str, path: str, payload: Mapping[str, Any], limit: float
 ) -> dict[str, Any] | None:
     """Do what the signed request to `path` would do, and return what it would answer; None if
-    Patroni has no such route. Raises Refused, Unavailable."""
+    there is no such route. `limit` applies where the route answers as fast as the signed one.
+    Raises Refused, Unavailable."""
     if payload.get("terminate"):
         return None
     match path:
@@ -34,6 +35,8 @@ def call_patroni_route(
             call_rest(target, name, "POST", "/switchover", wanted)
         case signing.SCHEDULE:
             _schedule(target, name, f"/{payload['action']}", payload["asked"])
+        case signing.UNLOGGED_TABLES:
+            return call_rest(target, name, "POST", "/unlogged-tables", limit=limit).document
         case _:
             return None
     return {}

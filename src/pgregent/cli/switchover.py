@@ -22,6 +22,7 @@ from pgregent.cli.target import (
     poll_agents_or_fail,
     target_options,
 )
+from pgregent.cli.unlogged import warn_of_unlogged_tables
 from pgregent.core.errors import Refused, Unavailable
 
 _TIMEOUT_S = 60.0
@@ -54,6 +55,8 @@ def switchover(
     new connections. The old primary returns as a standby. In a standby cluster, another member
     becomes the standby leader, and PostgreSQL keeps running.
 
+    Unlogged tables are empty afterwards. The command first names those that have rows.
+
     Poolers are paused first, so that their clients only wait. If a long transaction prevents that,
     the switchover is canceled, unless you use --terminate.
 
@@ -73,6 +76,7 @@ def switchover(
     if candidate and candidate == primary:
         raise Refused(f"--candidate {candidate}: this member is already the primary")
     to, when = candidate or "the best standby", "" if at is None else f" at {at.isoformat()}"
+    warn_of_unlogged_tables(target, statuses)
     confirm(f"{target.scope}: switch over from {primary} to {to}{when}?", force)
     if at is None:
         switch_over(target, status, candidate, "switched over", terminate=terminate)
@@ -91,9 +95,9 @@ def switchover(
 def failover(target: Target, candidate: str | None, *, accept_loss: bool, force: bool) -> None:
     """Fail over manually to a standby of your choice.
 
-    While the primary is running, this works like `switchover`, with the same short write downtime
-    and no data loss. If the primary has failed, you do not need this command: the cluster fails
-    over automatically, and the command only reports what prevents that.
+    While the primary is running, this works like `switchover`, with the same short write downtime,
+    and only unlogged tables lose their rows. If the primary has failed, you do not need this
+    command: the cluster fails over automatically, and the command only reports what prevents that.
 
     With --accept-loss, the candidate is promoted even if it lacks acknowledged commits. Use this
     when the members that have all commits are permanently lost. Stop or isolate them first: a
@@ -105,7 +109,8 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
 
         make_primary(target, candidate, force)
         return
-    status: Any = poll_agents_or_fail(target).best or {}
+    statuses = poll_agents_or_fail(target)
+    status: Any = statuses.best or {}
     primary = status.get("primary") or status.get("standby_leader")
     register: dict[str, Any] = status.get("register") or {}
     if primary is None or register.get("electing"):
@@ -118,6 +123,7 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
         candidate = str(click.prompt(f"Candidate ({', '.join(standbys)})"))
     if candidate == primary:
         raise Refused(f"--candidate {candidate}: this member is already the primary")
+    warn_of_unlogged_tables(target, statuses)
     confirm(f"{target.scope}: fail over from {primary} to {candidate}?", force)
     switch_over(target, status, candidate, "failed over")
 

@@ -54,6 +54,16 @@ class KeptSlots:
 
 
 @dataclass(frozen=True, slots=True)
+class UnloggedTables:
+    """The primary's unlogged tables that have rows, as database.schema.table."""
+
+    names: tuple[str, ...] = ()
+    has_more: bool = False
+    failure: str = ""
+    """Why the search is incomplete."""
+
+
+@dataclass(frozen=True, slots=True)
 class ReplicaMethod:
     """A way to fill a new data directory: pg_basebackup, or the operator's `command`."""
 

@@ -80,6 +80,8 @@ def command(
             raise Refused("--keep is for a major upgrade; --to with the old directory undoes this")
         for note in notes:
             click.echo(note)
+        if not plan.is_major:
+            minor.warn_of_switchover(target, bin_dir, plan)
         if check or not plan.members:
             return
         confirm(f"{target.scope}: upgrade to PostgreSQL {plan.version}?", force)

@@ -17,11 +17,24 @@ from pgregent.cli.agent_requests import (
 from pgregent.cli.restart import restart_member
 from pgregent.cli.switchover import switch_over
 from pgregent.cli.target import Target, poll_agents_or_fail
+from pgregent.cli.unlogged import warn_of_unlogged_tables
 from pgregent.cli.upgrade.checks import Plan
 from pgregent.core.errors import Refused, Unavailable
 
 _TIMEOUT_S = 86400.0
 _REJOIN_S = 600.0
+
+
+def warn_of_switchover(target: Target, bin_dir: str, plan: Plan) -> None:
+    """Say which rows the update will lose, if it switches over."""
+    statuses = poll_agents_or_fail(target)
+    if statuses.primary in plan.members and (statuses.best or {})["candidates"]:
+        advice = (
+            "To keep their rows, use `pgregent restart` instead, which does not switch over. "
+            f"If the members do not run from {bin_dir} yet, first set postgresql.bin_dir in their "
+            "files, and restart their agents with SIGUSR1."
+        )
+        warn_of_unlogged_tables(target, statuses, advice)
 
 
 def run(target: Target, bin_dir: str, plan: Plan, terminate: bool) -> None:

@@ -1,0 +1,96 @@
+"""Finds the unlogged tables that have rows. Standbys lack them, so a switchover loses them."""
+
+import asyncio
+from typing import LiteralString
+
+from psycopg.sql import SQL, Identifier
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.postgres import UnloggedTables
+
+TIMEOUT_S = 2.0
+NAMES_MAX = 10
+_SESSIONS = 4
+_READ_MAX = 20
+"""How many tables of a database are read. For the others, the size of the file decides."""
+
+_DATABASES: LiteralString = """
+SELECT convert_to(datname, getdatabaseencoding()) AS name FROM pg_database
+WHERE (datallowconn OR NOT datistemplate) AND datconnlimit <> -2 ORDER BY datname
+"""
+# Unlike pg_relation_size(), these functions do not lock the table.
+_WITH_PAGES: LiteralString = """
+SELECT nspname, relname, format('%%I.%%I.%%I', current_database(), nspname, relname) AS name
+FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+WHERE CASE WHEN relpersistence = 'u' AND relkind = 'r'
+           THEN (pg_stat_file(pg_relation_filepath(c.oid), true)).size > 0 END
+LIMIT %s
+"""
+_LIMITS: LiteralString = """
+SELECT set_config('statement_timeout', %s, false), set_config('lock_timeout', '1ms', false)
+"""
+
+
+async def find_unlogged_tables(config: ServerConfig) -> UnloggedTables:
+    """Return what is found within TIMEOUT_S. The search ends when it has more names than it would
+    return."""
+    names: list[str] = []
+    unchecked: dict[str, str] = {}
+    late, sessions = f"no result within {TIMEOUT_S:g} s", asyncio.Semaphore(_SESSIONS)
+
+    async def search(database: str) -> None:
+        try:
+            async with sessions:
+                if len(names) <= NAMES_MAX:
+                    await _search(config, database, names)
+            del unchecked[database]
+        except (Refused, Unavailable) as error:
+            unchecked[database] = str(error)
+
+    try:
+        async with asyncio.timeout(TIMEOUT_S):
+            async with config.local_session() as conn:
+                rows = await sql.fetch(conn, _DATABASES, timeout=TIMEOUT_S)
+            unchecked = {row["name"].decode(errors="replace"): late for row in rows}
+            await asyncio.gather(*map(search, list(unchecked)))
+        failure = ""
+    except TimeoutError:
+        failure = late
+    except (Refused, Unavailable) as error:
+        failure = str(error)
+    if unchecked:
+        database, why = next(iter(unchecked.items()))
+        others = f" and {len(unchecked) - 1} more" if len(unchecked) > 1 else ""
+        failure = f'database "{database}"{others}: {why}'
+    return UnloggedTables(tuple(sorted(names)[:NAMES_MAX]), len(names) > NAMES_MAX, failure)
+
+
+async def _search(config: ServerConfig, database: str, names: list[str]) -> None:
+    async with config.local_session(database) as conn:
+        await _limit_statements(conn, TIMEOUT_S)
+        limit = _READ_MAX + NAMES_MAX + 1
+        tables = await sql.fetch(conn, _WITH_PAGES, (limit,), timeout=TIMEOUT_S)
+        await _limit_statements(conn, TIMEOUT_S / _READ_MAX)
+        for number, table in enumerate(tables):
+            if len(names) > NAMES_MAX:
+                break
+            if number >= _READ_MAX or await _may_have_rows(
+                conn, table["nspname"], table["relname"]
+            ):
+                names.append(table["name"])
+
+
+async def _limit_statements(conn: sql.Connection, seconds: float) -> None:
+    """The server has to end a statement itself, because the agent only abandons it."""
+    await sql.fetch(conn, _LIMITS, (f"{seconds}s",), timeout=TIMEOUT_S)
+
+
+async def _may_have_rows(conn: sql.Connection, schema: str, table: str) -> bool:
+    """False if all rows are deleted. A table that is locked or slow to read may have some."""
+    query = SQL("SELECT 1 FROM ONLY {} LIMIT 1").format(Identifier(schema, table))
+    try:
+        return bool(await sql.fetch(conn, query, timeout=TIMEOUT_S))
+    except (Refused, Unavailable):
+        return True
