@@ -44,6 +44,19 @@ def test_the_check_names_each_obstacle_and_changes_nothing(bin_dir: Path) -> Non
         assert "$libdir/pg_trgm" in said and "database postgres uses the extension pg_trgm" in said
         site.sql(primary, "DROP EXTENSION pg_trgm")
 
+        # The embedded PostgreSQL lacks this library, too.
+        site.sql(primary, "CREATE ROLE app LOGIN")
+        site.sql(primary, "ALTER ROLE app SET session_preload_libraries = auto_explain")
+        assert "auto_explain" in refusal()
+        site.sql(primary, "DROP ROLE app")
+
+        function = "CREATE FUNCTION {}(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT {}($1)'"
+        site.sql(primary, function.format("tidy", "btrim"))
+        site.sql(primary, function.format("key_of", "tidy"))
+        site.sql(primary, "CREATE TABLE people (name text); CREATE INDEX ON people (key_of(name))")
+        assert "tidy" in refusal()
+        site.sql(primary, "DROP TABLE people")
+
         site.sql(primary, "CREATE TABLE callbacks (name regproc)")  # Only pg_upgrade knows this.
         assert "public.callbacks.name" in refusal()
         assert site.leftovers() == []

@@ -17,7 +17,7 @@ from tests.cluster.upgrades import DIGEST, UpgradeSite
 from tests.cluster.writers import Writers
 from tests.suites.postgresql import reachable
 
-pytestmark = [pytest.mark.postgresql(16), pytest.mark.slow]
+pytestmark = pytest.mark.postgresql(17)
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class InUse:
         return primary
 
     def check_gone_back(self) -> str:
-        primary = self.check(16)
+        primary = self.check(17)
         self.site.until("the files are removed", lambda: not self.site.leftovers())
         shown = self.site.cli("upgrade")
         assert shown.code == 1 and "cancelled" in shown.message
@@ -136,4 +136,4 @@ def test_one_host_dies_before_the_commit_and_the_primary_after_it(bin_dir: Path)
         shown = site.cli("upgrade")
         assert shown.code == 0 and f"{early} could not be upgraded in place" in shown.out
         (aside,) = (site.base / early).glob("data.aside-*")
-        assert (aside / "PG_VERSION").read_text() == "16\n"
+        assert (aside / "PG_VERSION").read_text() == "17\n"

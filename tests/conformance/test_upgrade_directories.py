@@ -165,3 +165,16 @@ def test_a_standby_without_a_table_is_not_upgraded(tmp_path: Path) -> None:
 def test_a_standby_without_checksums_is_not_upgraded(tmp_path: Path) -> None:
     with pytest.raises(Refused, match="checksums"):
         _unpacked(tmp_path, {"7": "rows"}, checksums=0)
+
+
+def test_a_rollback_during_the_install_keeps_the_operators_files(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for after in itertools.count():
+        config = _upgraded(tmp_path / str(after))
+        stopped = _interrupted(lambda c=config: directories.install(c, 1), after, monkeypatch)
+        directories.revert(config)
+        assert _files(config.data_dir).get("server.key") == "mine"
+        if not stopped:
+            break
+    assert after > 2

@@ -1255,7 +1255,7 @@ state.read_at = state.now
         old="        if may_write:",
         new="        if False:",
         why="Both versions acknowledge commits at once.",
-        caught_by=ROLLBACK + "test_both_versions_never_take_writes_at_once[cut off]",
+        caught_by=ROLLBACK + "test_the_rollback_waits_for_the_new_primary_to_stop[cut off]",
         says="n1 acknowledged a write",
     ),
 )

@@ -81,7 +81,7 @@ def test_a_rollback_when_no_member_of_the_new_version_is_left() -> None:
 
 
 @pytest.mark.parametrize("fault", ["cut off", "slow"])
-def test_both_versions_never_take_writes_at_once(fault: str) -> None:
+def test_the_rollback_waits_for_the_new_primary_to_stop(fault: str) -> None:
     story = upgraded(synchronous=False, short_lease=False)
     if fault == "cut off":
         story.isolate("n1")

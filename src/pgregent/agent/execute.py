@@ -233,8 +233,8 @@ class Executor:
                 await steps.copy(upgrade, self._upstream(source))
             case InstallUpgrade(upgrade, keep):
                 return Installed(await steps.install(upgrade, keep))
-            case ConcludeUpgrade():
-                await steps.conclude()
+            case ConcludeUpgrade(upgrade):
+                await steps.conclude(upgrade)
             case RemoveOldVersion(upgrade):
                 await steps.remove_old(upgrade)
             case RevertUpgrade():

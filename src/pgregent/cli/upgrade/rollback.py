@@ -46,7 +46,13 @@ def run(target: Target, force: bool) -> None:
             "`upgrade --keep MEMBER` and `--finish`"
         )
     name = upgrade["kept"]
-    require_status(name, statuses.by_node.get(name))
+    members = require_status(name, statuses.by_node.get(name))["members"]
+    heard = {member["name"] for member in members if member["state"] != "not answering"}
+    if unheard := sorted(n for n, s in statuses.by_node.items() if s and n not in heard):
+        raise Refused(
+            f"{name} gets no heartbeats from {', '.join(unheard)}, so both versions could accept "
+            "writes: repair the network, or stop the agents there"
+        )
     _print_loss(name, upgrade, statuses.unreachable)
     confirm(f"{target.scope}: give up these commits, and go back to the old version?", force)
     call_agent(target, name, UPGRADE, {"action": "rollback", "id": upgrade["id"]})
@@ -57,7 +63,7 @@ def run(target: Target, force: bool) -> None:
             return True
         if progress.has_ended(status["rollback"]["under_way"]):
             why = status["rollback"]["failure"] or "the upgrade was finished meanwhile"
-            raise Unavailable("upgrade", f"no rollback, and the new version stays: {why}")
+            raise Unavailable("upgrade", f"no rollback is known: {why}; see `pgregent why`")
         return False
 
     follow_operation(target, name, is_stored, _TIMEOUT_S)
@@ -73,6 +79,9 @@ def _print_loss(name: str, upgrade: Mapping[str, Any], unreachable: Sequence[str
         "  - the other members set their data aside, and are cloned",
         "  - logical consumers have received commits that are given up, and may skip new ones: "
         "resynchronize them",
+        "  - subscriptions in this cluster do not get those changes again: resynchronize them",
+        "  - with synchronous_mode_strict, commits wait until a standby is cloned",
+        "  - the other hosts need the old version's programs",
     ]
     if unreachable:
         lines.append(

@@ -136,7 +136,7 @@ def _rolled_back(
 
 
 def awaits_new_version(state: State, upgrade: Upgrade) -> bool:
-    """Whether the rollback's primary still waits, so that both versions never take writes at once.
+    """Whether the rollback's primary still waits for the new version's servers to stop.
     A silent member gets the time of a lease; beyond that, the operator has vouched for it."""
     waited = state.now - max(state.register_seen_at, state.started_at)
     for name in sorted(state.peers):

@@ -4,9 +4,10 @@ is written; on the primary, a copy of the schema is upgraded in it."""
 import asyncio
 import contextlib
 import os
+import re
 import shutil
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -16,7 +17,7 @@ from pgregent.adapters.postgres.conf import dry_run
 from pgregent.adapters.postgres.conf.passfile import prepare_tools_login
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, ServerConfig
-from pgregent.adapters.postgres.upgrade import directories, facts, pgbackrest
+from pgregent.adapters.postgres.upgrade import directories, facts, logins, pgbackrest
 from pgregent.adapters.postgres.upgrade.consumers import KEPT_BY_PG_UPGRADE_SINCE
 from pgregent.adapters.postgres.upgrade.programs import (
     ORIGINS,
@@ -46,6 +47,7 @@ _COPIES = 3
 """How many copies of the catalogs a member holds at most: two clusters and a dump or bundle."""
 _MANY_LARGE_OBJECTS = 10_000
 _LONG_BACKLOG = 4
+_UNKNOWN_OPTION = re.compile(r'unrecognized parameter "')
 _DEBIAN_CLUSTERS = Path("/etc/postgresql")
 
 
@@ -120,9 +122,10 @@ class _Check:
             if is_standby:
                 await self._check_standby(slots)
         if not report.blockers:
-            libraries = {slot.plugin for slot in slots if slot.plugin}
+            plugins = {name: slot.plugin for name, slot in config.logical_slots.items()}
+            plugins |= {slot.name: slot.plugin for slot in slots if slot.plugin}
             rehearse = is_major and not is_standby
-            await self._try(version.major, cluster, databases, libraries, rehearse=rehearse)
+            await self._try(version.major, cluster, databases, plugins, rehearse=rehearse)
 
     async def _check_configuration(self, major: int) -> None:
         new = self.config.with_bin_dir(self.bin_dir)
@@ -274,7 +277,7 @@ class _Check:
         major: int,
         cluster: facts.Cluster,
         databases: Sequence[facts.Database],
-        plugins: set[str],
+        plugins: Mapping[str, str],
         *,
         rehearse: bool,
     ) -> None:
@@ -286,8 +289,8 @@ class _Check:
         data_dirs = (old.data_dir, new.data_dir)
         async with workspace(work_dir, self.config.owner, cluster, data_dirs) as programs:
             await programs.initdb(new, major)
-            async with programs.server(new, "-c fsync=off"), programs.session() as conn:
-                await self._check_extensions(conn, databases, plugins)
+            await programs.allow_plugins(new, self.config)
+            await self._check_sessions(programs, new, databases, plugins)
             command = cluster.settings["archive_command"] if major != self.config.major else ""
             if why := await pgbackrest.why_unsupported(programs, command, new.data_dir):
                 report.blockers.append(
@@ -299,11 +302,34 @@ class _Check:
         if rehearse and (count := sum(d.large_objects for d in databases)) > _MANY_LARGE_OBJECTS:
             report.notes.append(f"the estimate leaves out the time for {count} large objects")
 
+    async def _check_sessions(
+        self,
+        programs: Programs,
+        new: Installed,
+        databases: Sequence[facts.Database],
+        plugins: Mapping[str, str],
+    ) -> None:
+        """Log in with the libraries that this member's sessions load, and use what they need."""
+        logical = programs.cluster.settings["wal_level"] == "logical"
+        async with programs.server(new, "-c fsync=off"):
+            libraries = {name: programs.cluster.settings[name] for name in facts.SESSION_LIBRARIES}
+            async with programs.session() as conn:
+                await self._check_extensions(conn, databases)
+                self.report.blockers += await logins.refused_slots(conn, plugins if logical else {})
+            try:
+                async with programs.session(settings=libraries):
+                    pass
+            except Unavailable as error:
+                self.report.blockers.append(
+                    f"no login would succeed with PostgreSQL {self.report.version}: {error}; "
+                    f"install that library, or see {' and '.join(libraries)}"
+                )
+
     async def _check_extensions(
-        self, conn: sql.Connection, databases: Sequence[facts.Database], plugins: set[str]
+        self, conn: sql.Connection, databases: Sequence[facts.Database]
     ) -> None:
         report = self.report
-        for library in sorted(plugins.union(*(d.libraries for d in databases))):
+        for library in sorted({library for d in databases for library in d.libraries}):
             if error := await facts.load_error(conn, library):
                 report.blockers.append(f"{error}: install it for PostgreSQL {report.version}")
         query = "SELECT jsonb_object_agg(name, default_version) FROM pg_available_extensions"
@@ -334,15 +360,34 @@ class _Check:
         )
         await programs.initdb(old, config.major)
         async with programs.server(old, "-c fsync=off -c autovacuum=off"):
-            # Without ON_ERROR_STOP: some objects exist already, such as the first superuser.
+            # Without ON_ERROR_STOP, because the first superuser exists already.
             await programs.check(
                 old.bin_dir / "psql",
                 *("--no-psqlrc", "--quiet", f"--host={programs.sockets}", f"--port={PORT}"),
                 *(f"--username={programs.cluster.install_user}", "--dbname=postgres"),
                 *(f"--file={dump}", "--output=/dev/null"),
             )
+            exists = f'role "{programs.cluster.install_user}" already exists'
+            errors = [error for error in programs.server_errors() if error != exists]
+        if errors:
+            raise Refused(
+                f"pg_upgrade could not restore the schema: {'; '.join(errors[:5])}; correct or "
+                "drop these objects, and note that a restore runs with an empty search_path"
+            )
         self.on_step("rehearsing pg_upgrade on the copy of the schema")
         began = time.monotonic()
         conf_file = old.data_dir / conf_format.POSTGRESQL_CONF
-        await programs.pg_upgrade(old, new, conf_file, lambda step: None)
+        try:
+            self.report.notes += await programs.pg_upgrade(old, new, conf_file, lambda step: None)
+        except Refused as error:
+            if not _UNKNOWN_OPTION.search(str(error)):
+                raise
+            raise Refused(
+                f"PostgreSQL {self.report.version} does not know an option in the schema of "
+                f"{self.report.running}, and is probably the older minor release: install its "
+                f"newest one ({error})"
+            ) from None
         self.report.seconds = time.monotonic() - began
+        self.on_step("logging in to the upgraded copy of the schema")
+        async with programs.server(new, "-c fsync=off -c autovacuum=off"):
+            self.report.blockers += await logins.failed_logins(programs)

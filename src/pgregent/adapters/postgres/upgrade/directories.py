@@ -26,8 +26,8 @@ from pgregent.adapters.postgres.atomic_files import (
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 
-PLAN_FILE = "upgrade.json"
-"""In the state directory."""
+PLAN_FILE, MOVED_FILE = "upgrade.json", "upgrade.moved"
+"""In the state directory. The second lists what `install` moves into the new cluster."""
 _CONTROL, _DISABLED_CONTROL = "global/pg_control", "global/pg_control.old"
 _NOT_MOVED = re.compile(
     r"postmaster\.(pid|opts)|backup_label.*|backup_manifest|tablespace_map.*|current_logfiles"
@@ -171,6 +171,7 @@ def revert(config: ServerConfig) -> None:
     data = tablespaces.real_data_dir(config)
     with file_errors("could not undo the upgrade of", name_file=True):
         if _major(data) != plan.major:
+            _move_back(config)
             if (data / _DISABLED_CONTROL).exists() and not (data / _CONTROL).exists():
                 (data / _DISABLED_CONTROL).rename(data / _CONTROL)
                 fsync_dir(data / "global")
@@ -183,7 +184,27 @@ def revert(config: ServerConfig) -> None:
                 if path.exists():
                     shutil.rmtree(path)
                     fsync_dir(path.parent)
+    remove_file(config.state_dir / MOVED_FILE)
     remove_file(config.state_dir / PLAN_FILE)
+
+
+def _moved(config: ServerConfig) -> list[str]:
+    path = config.state_dir / MOVED_FILE
+    return json.loads(path.read_bytes()) if path.exists() else []
+
+
+def _move_back(config: ServerConfig) -> None:
+    """Undo an interrupted `install`, which has moved the operator's files into the new cluster."""
+    data, new = tablespaces.real_data_dir(config), new_dir(config)
+    if not (names := _moved(config)):
+        return
+    if not data.exists() and old_dir(config).exists():
+        old_dir(config).rename(data)
+        fsync_dir(data.parent)
+    for name in names:
+        if os.path.lexists(new / name):
+            (new / name).rename(data / name)
+    fsync_dir(data)
 
 
 def install(config: ServerConfig, upgrade_id: int) -> None:
@@ -198,9 +219,11 @@ def install(config: ServerConfig, upgrade_id: int) -> None:
                 # As pg_upgrade does: a server of the old version would corrupt the shared files.
                 (data / _CONTROL).rename(data / _DISABLED_CONTROL)
                 fsync_dir(data / "global")
-            for path in list(data.iterdir()):
-                if not _NOT_MOVED.fullmatch(path.name) and not os.path.lexists(new / path.name):
-                    path.rename(new / path.name)
+            names = [p.name for p in data.iterdir() if not _NOT_MOVED.fullmatch(p.name)]
+            names = [name for name in names if not os.path.lexists(new / name)]
+            write_file(config.state_dir / MOVED_FILE, json.dumps([*_moved(config), *names]))
+            for name in names:
+                (data / name).rename(new / name)
             fsync_dir(new)
             data.rename(old_dir(config))
         if new.exists():
@@ -210,6 +233,7 @@ def install(config: ServerConfig, upgrade_id: int) -> None:
             for path in list(link.glob(f"PG_{_major(old)}_*")):
                 path.rename(link / f"{_RETIRED}{path.name}")
             fsync_dir(link)
+    remove_file(config.state_dir / MOVED_FILE)
     remove_file(config.state_dir / PLAN_FILE)
 
 

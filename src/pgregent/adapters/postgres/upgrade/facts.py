@@ -13,8 +13,12 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 
 TIMEOUT_S = 60.0
+PLUGINS = "output_plugin_libraries"
+"""Only newer minor releases have this parameter."""
+SESSION_LIBRARIES = ("session_preload_libraries", "local_preload_libraries")
 _SETTINGS = sorted(
     CLUSTER_WIDE
+    | {PLUGINS, *SESSION_LIBRARIES}
     | {"shared_preload_libraries", "archive_mode", "archive_command", "data_checksums", "ssl"}
 )
 _LOCALE_OPTIONS = {"i": ("icu", "--icu-locale"), "b": ("builtin", "--builtin-locale")}
@@ -90,7 +94,8 @@ async def cluster(conn: sql.Connection) -> Cluster:
         "SELECT (SELECT rolname FROM pg_roles WHERE oid = 10) AS install_user,"
         " to_jsonb(d) AS template0, pg_encoding_to_char(encoding) AS encoding,"
         " (SELECT bytes_per_wal_segment FROM pg_control_init()) AS segment_size,"
-        " (SELECT jsonb_object_agg(name, setting) FROM pg_settings WHERE name = ANY(%s))"
+        " (SELECT jsonb_object_agg(name, setting) FROM pg_settings WHERE name = ANY(%s)"
+        "  OR name LIKE '%%.%%' AND source = 'configuration file')"
         " AS settings FROM pg_database d WHERE datname = 'template0'"
     )
     return Cluster(**(await sql.fetch(conn, query, (_SETTINGS,), timeout=TIMEOUT_S))[0])

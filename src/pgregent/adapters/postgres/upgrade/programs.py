@@ -24,7 +24,8 @@ from pgregent.adapters.postgres.atomic_files import Owner, file_errors, set_owne
 from pgregent.adapters.postgres.postmaster import kill_data_dir_processes, postmaster_of
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.environment import server_environment
-from pgregent.adapters.postgres.upgrade.facts import Cluster
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.upgrade.facts import PLUGINS, Cluster
 from pgregent.core.errors import Refused
 
 LOCK, SOCKETS = "lock", "sockets"
@@ -33,6 +34,7 @@ PORT = 50432
 ORIGINS, ORIGINS_SINCE, ORIGINS_DEFAULT = "max_active_replication_origins", 18, 10
 """Older versions limit replication origins by max_replication_slots."""
 STOP_TIMEOUT_S = 30.0
+_OUTPUT = "pg_upgrade_output.d"
 _SOCKETS_PREFIX = "pgregent-upgrade-"
 _LIBPQ = re.compile(
     r"PG(HOST|HOSTADDR|PORT|SERVICE|DATABASE|USER|TARGETSESSIONATTRS|CHANNELBINDING|REQUIREAUTH)"
@@ -109,23 +111,38 @@ class Programs:
         matching = self.cluster.initdb_options(major)
         await self.check(new.bin_dir / "initdb", "-D", new.data_dir, *fixed, *matching, *options)
         carried = conf_format.CLUSTER_WIDE | {"shared_preload_libraries"}
-        settings = {n: v for n, v in self.cluster.settings.items() if n in carried}
+        # An extension may need its own parameters to be created.
+        settings = {n: v for n, v in self.cluster.settings.items() if n in carried or "." in n}
         if major >= ORIGINS_SINCE:
             settings[ORIGINS] = str(max(ORIGINS_DEFAULT, int(settings["max_replication_slots"])))
         text = conf_format.settings({**settings, "wal_log_hints": "on"})
         write_file(new.data_dir / conf_format.POSTGRESQL_CONF, text, self.owner, durably=False)
 
+    async def allow_plugins(self, new: Installed, config: ServerConfig) -> None:
+        """Give a new cluster the member's output_plugin_libraries, if its version has that."""
+        configured = {**config.unknown_parameters, **config.parameters}
+        value = configured.get(PLUGINS, self.cluster.settings.get(PLUGINS))
+        asked = ("-D", new.data_dir, "-C", PLUGINS)
+        if value is not None and not (await self.run(new.bin_dir / "postgres", *asked)).code:
+            path = new.data_dir / conf_format.POSTGRESQL_CONF
+            text = path.read_text() + conf_format.settings({PLUGINS: str(value)})
+            write_file(path, text, self.owner, durably=False)
+
     async def pg_upgrade(
         self, old: Installed, new: Installed, conf_file: Path, on_step: Callable[[str], None]
-    ) -> None:
-        """Run `pg_upgrade --link`, without syncing. `conf_file` is the old server's."""
+    ) -> list[str]:
+        """Run `pg_upgrade --link`, without syncing, and return its warnings. `conf_file` is the old
+        server's."""
         # pg_upgrade passes options through two shells, so they can only name files in `sockets`.
         include = f"include {conf_format.conf_value(str(conf_file.absolute()))}\n"
         include += conf_format.settings({"data_directory": str(old.data_dir)})
         write_file(self.sockets / "old.conf", include, self.owner, durably=False)
         lines: list[str] = []
+        warned: list[str] = []
 
         def on_line(line: str) -> None:
+            if line.endswith(" warning"):
+                warned.append(line.removesuffix("warning").strip())
             if line.endswith(" ok"):
                 lines.clear()
                 on_step(line.removesuffix("ok").strip())
@@ -134,7 +151,8 @@ class Programs:
 
         ended = await self.run(
             new.bin_dir / "pg_upgrade",
-            *("--link", "--no-sync", f"--jobs={len(os.sched_getaffinity(0))}"),
+            # Without --retain, it removes the lists of the objects that it warns of.
+            *("--link", "--retain", "--no-sync", f"--jobs={len(os.sched_getaffinity(0))}"),
             *(f"--old-bindir={old.bin_dir}", f"--old-datadir={old.data_dir}"),
             *(f"--new-bindir={new.bin_dir}", f"--new-datadir={new.data_dir}"),
             *(f"--socketdir={self.sockets}", f"--old-port={PORT}", f"--new-port={PORT}"),
@@ -151,6 +169,10 @@ class Programs:
                 0
             ]
             raise Refused(f"pg_upgrade failed: {text}{details}")
+        details = await asyncio.to_thread(_details, new.data_dir) if warned else ""
+        # Its dumps contain passwords, and must not get into the bundle.
+        await asyncio.to_thread(shutil.rmtree, new.data_dir / _OUTPUT, ignore_errors=True)
+        return [f"pg_upgrade warns: {'; '.join(warned)}{details}"] if warned else []
 
     @property
     def _options(self) -> str:
@@ -170,10 +192,17 @@ class Programs:
         yield
         await self.check(pg_ctl, "stop", "-D", which.data_dir, "--mode=fast")
 
-    def session(self, database: str = "") -> AbstractAsyncContextManager[sql.Connection]:
+    def server_errors(self) -> list[str]:
+        """Return the errors that the last temporary server has logged, each once."""
+        return list(dict.fromkeys(_errors(self.work_dir / "server.log")))
+
+    def session(
+        self, database: str = "", settings: Mapping[str, str] | None = None
+    ) -> AbstractAsyncContextManager[sql.Connection]:
         """Connect to the temporary server."""
         server, role = sql.Server(str(self.sockets), PORT), self.cluster.install_user
-        return sql.session(server, sql.Credentials(role, ""), timeout=30.0, dbname=database)
+        login = sql.Credentials(role, "")
+        return sql.session(server, login, timeout=30.0, dbname=database, settings=settings)
 
 
 def _errors(log_file: Path) -> list[str]:
@@ -186,7 +215,7 @@ def _errors(log_file: Path) -> list[str]:
 
 def _details(new_data_dir: Path) -> str:
     """Return the first entries of pg_upgrade's reports, or else the errors in its logs."""
-    output = new_data_dir / "pg_upgrade_output.d"
+    output = new_data_dir / _OUTPUT
     reports = (f.read_text(errors="replace").splitlines() for f in sorted(output.glob("*/*.txt")))
     found = [line.strip() for lines in reports for line in lines]
     found = found or [error for f in sorted(output.glob("*/log/*.log")) for error in _errors(f)]

@@ -22,10 +22,10 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.tablespaces import real_data_dir
 from pgregent.adapters.postgres.upgrade import (
     bundle,
+    conclusion,
     consumers,
     directories,
     facts,
-    pgbackrest,
     programs,
 )
 from pgregent.adapters.postgres.upgrade.programs import Installed
@@ -44,12 +44,18 @@ BUNDLE_WAIT_S = 1.0
 """Seconds for which a standby's request waits for the bundle."""
 REPLAY_TIMEOUT_S = 2.0
 """Seconds without replay after which a standby that lacks the last checkpoint gives up."""
-KEEPS_STATISTICS_SINCE = 18
 _REPLACED_FILES = (
     *(conf_format.POSTGRESQL_CONF, conf_format.AUTO_CONF, conf_format.HBA_CONF),
     *(conf_format.IDENT_CONF, "postmaster.opts"),
 )
 """The files of the new cluster for which each member has its own."""
+_END_BLOCKERS = (
+    "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
+    " WHERE backend_type = 'client backend' AND application_name <> %s AND state <> 'idle'"
+    " AND EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup'"
+    "  AND (wait_event LIKE 'RecoveryConflict%%' OR wait_event_type IN ('Lock', 'BufferPin')))"
+)
+"""Ends a standby's transactions while replay waits for one. The upgrade would end them anyway."""
 
 FetchBundle = Callable[[str, int, int], Awaitable[bytes | None]]
 """Fetches a chunk from an agent, given its URL, the upgrade's id and an offset. Returns None if
@@ -115,6 +121,7 @@ class Upgrader:
             options += ["--allow-group-access"] if has_group_access(config.data_dir) else []
             async with self._workspace() as run:
                 await run.initdb(new, upgrade.major, *options)
+                await run.allow_plugins(new, config)
                 # pg_upgrade asks pg_resetwal for timeline 1, but that never lowers a timeline.
                 first = segment_name(upgrade.term, 1, cluster.segment_size)
                 await run.check(new.bin_dir / "pg_resetwal", "-l", first, new.data_dir)
@@ -133,7 +140,8 @@ class Upgrader:
             new = Installed(Path(upgrade.bin_dir), directories.new_dir(config))
             before = await self._files(self._check_stopped_cluster, config, upgrade)
             async with self._workspace() as run:
-                await run.pg_upgrade(old, new, config.conf_file, self._report)
+                for warning in await run.pg_upgrade(old, new, config.conf_file, self._report):
+                    log.warning("upgrade: %s", warning)
                 await self._files(_check_old_cluster, config, before, run.work_dir)
                 if self._drained.slots and config.major < consumers.KEPT_BY_PG_UPGRADE_SINCE:
                     await consumers.create_again(run, new, self._drained)
@@ -204,6 +212,8 @@ class Upgrader:
             ) <= upgrade.checkpoint_lsn:
                 if lsn > replayed:
                     replayed, until = lsn, time.monotonic() + REPLAY_TIMEOUT_S
+                if await facts.rows(conn, _END_BLOCKERS, sql.APPLICATION_NAME):
+                    until = time.monotonic() + REPLAY_TIMEOUT_S
                 if time.monotonic() > until:
                     raise Refused(f"replay has stopped at {format_lsn(lsn)}, before the end of WAL")
                 await asyncio.sleep(0.02)
@@ -249,25 +259,13 @@ class Upgrader:
         await self._files((config.state_dir / BUNDLE).unlink, missing_ok=True)
         await self._files(directories.revert, config)
 
-    async def conclude(self) -> None:
+    async def conclude(self, upgrade: Upgrade) -> None:
         async with self._lock:
-            config, failure = self._config(), None
-            async with config.local_session() as conn:
-                command = (await facts.cluster(conn)).settings["archive_command"]
-                names = await facts.database_names(conn)
             try:
-                await pgbackrest.upgrade_stanza(config, command)
-            except (Refused, Unavailable) as error:
-                failure = Refused(f"run `pgbackrest stanza-upgrade`, which has failed: {error}")
-            # As `vacuumdb --analyze-in-stages` does, which would skip partitioned tables.
-            rough = ("1", "10") if config.major < KEEPS_STATISTICS_SINCE else ()
-            for stage, target in enumerate((*rough, ""), 1):
-                for name in names:
-                    self._report(f"analyzing database {name} (pass {stage} of {len(rough) + 1})")
-                    await _analyze(config, name, target)
-            self.step = ""
-            if failure is not None:
-                raise failure
+                analyze = not upgrade.is_rollback  # The kept member has its statistics.
+                await conclusion.conclude(self._config(), self._report, analyze=analyze)
+            finally:
+                self.step = ""
 
     async def remove_old(self, upgrade: Upgrade) -> None:
         async with self._lock:
@@ -342,13 +340,3 @@ def _read_chunk(path: Path, offset: int) -> bytes:
 def _append(path: Path, chunk: bytes) -> None:
     with file_errors(f"could not write {path}"), open(path, "ab") as file:
         file.write(chunk)
-
-
-async def _analyze(config: ServerConfig, database: str, target: str) -> None:
-    settings = {"synchronous_commit": "local"}
-    if target:
-        settings |= {"default_statistics_target": target, "vacuum_cost_delay": "0"}
-    async with sql.session(
-        config.local, config.superuser, timeout=10.0, dbname=database, settings=settings
-    ) as conn:
-        await sql.fetch(conn, "ANALYZE", timeout=7 * 86400.0)
