@@ -755,6 +755,20 @@ paths:
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
+  /pgregent/probes:
+    post:
+      tags: [signed]
+      summary: try a start and logins for `pgregent doctor` on this member; changes nothing
+      security: [{signature: []}]
+      responses:
+        "200":
+          description: the results; internal to pgregent
+          content:
+            application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
   /pgregent/upgrade-check:
     post:
       tags: [signed]

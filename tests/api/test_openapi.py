@@ -74,6 +74,7 @@ def test_the_document_lists_the_agents_routes(document: Any) -> None:
         read_wal=read_wal,
         gather_facts=reload,
         find_unlogged=cast(Any, None),
+        run_probes=reload,
     )
     found = {(route.method, route.path.rstrip("/") or "/") for route in routes}
     assert {entry for entry in found if entry[0] not in IMPLIED_METHODS} == operations(

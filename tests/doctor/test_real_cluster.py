@@ -8,33 +8,27 @@ import signal
 import subprocess
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 import psycopg
 import pytest
-import yaml
-from psycopg import sql as compose
 
 from pgregent.adapters.faults import frozen
 from pgregent.agent.facts import gather_facts
 from pgregent.agent.settings import build_server_config
 from pgregent.api.access import Access
-from pgregent.api.examine import examine
-from pgregent.cli.agent_requests import call_agent
-from pgregent.cli.target import find_target
 from pgregent.config.load import load
 from pgregent.core.doctor.facts import Cluster as Examined
-from pgregent.core.doctor.findings import Finding
 from pgregent.core.doctor.maintenance import check_versions
 from tests.api import members
 from tests.api.certificates import Authority
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import some
-from tests.cluster.processes import wait_for
 from tests.cluster.servers import bin_dir_of
+from tests.doctor.conditions import altered, configure, edited, expect, run
 
 pytestmark = pytest.mark.needs("root", "openssl")
 
@@ -43,59 +37,6 @@ pytestmark = pytest.mark.needs("root", "openssl")
 def cluster(bin_dir: Path) -> Iterator[Cluster]:
     with Cluster(bin_dir) as found:
         yield found
-
-
-def expect(cluster: Cluster, *wanted: tuple[str, str | None, str]) -> list[Finding]:
-    """Wait for findings with these kinds, members and parts of their texts, and return them."""
-    target, seen = find_target(str(cluster.dir), None), list[Finding]()
-
-    def matches() -> list[Finding] | None:
-        seen[:] = asyncio.run(examine(target.agents, target.key(), None))
-        found = [
-            next((f for f in seen if (f.kind, f.member) == (kind, name) and text in f.text), None)
-            for kind, name, text in wanted
-        ]
-        return None if None in found else [f for f in found if f]
-
-    try:
-        return wait_for(f"the findings {wanted}", matches, timeout=30, every=0.1)
-    except AssertionError as error:
-        raise AssertionError(f"{error}; found {seen}") from None
-
-
-def run(cluster: Cluster, name: str, *statements: Any) -> None:
-    with psycopg.connect(cluster.superuser(name), autocommit=True) as conn:
-        for statement in statements:
-            conn.execute(statement)
-
-
-@contextmanager
-def altered(cluster: Cluster, name: str, **settings: str) -> Iterator[None]:
-    alter = compose.SQL("ALTER SYSTEM SET {} = {}")
-    changes = (alter.format(compose.Identifier(key), value) for key, value in settings.items())
-    run(cluster, name, *changes, "SELECT pg_reload_conf()")
-    yield
-    run(
-        cluster, name, *(f"ALTER SYSTEM RESET {key}" for key in settings), "SELECT pg_reload_conf()"
-    )
-
-
-@contextmanager
-def edited(cluster: Cluster, name: str, change: Callable[[Any], object]) -> Iterator[None]:
-    """Change the member's file, and reload it."""
-    file, target = cluster.dir / "nodes" / name / "agent.yml", find_target(str(cluster.dir), None)
-    before = file.read_text()
-    change(document := yaml.safe_load(before))
-    file.write_text(yaml.safe_dump(document))
-    call_agent(target, name, "/pgregent/reload", {}, 30)
-    yield
-    file.write_text(before)
-    call_agent(target, name, "/pgregent/reload", {}, 30)
-
-
-def configure(cluster: Cluster, *changes: str) -> None:
-    done = cluster.cli("edit-config", "--force", *changes)
-    assert done.code == 0, done.message
 
 
 def get(url: str, data: bytes | None = None) -> Any:

@@ -31,9 +31,9 @@ from pgregent.core.doctor.facts import (
     DcsFacts,
     Facts,
     ServerFacts,
-    Unchecked,
 )
 from pgregent.core.doctor.maintenance import UNSAFE
+from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.state import State
 
@@ -62,25 +62,17 @@ async def gather_facts(
     """Return the facts within DCS_S. `config` is the one that the agent started with."""
     unchecked: list[Unchecked] = []
 
-    async def attempt(what: str, work: Awaitable[T], limit: float) -> T | None:
-        try:
-            async with asyncio.timeout(limit):
-                return await work
-        except TimeoutError:
-            unchecked.append(Unchecked(what, f"no answer within {limit:g} s"))
-        except (Refused, Unavailable) as error:
-            unchecked.append(Unchecked(what, str(error)))
-        return None
-
     async def on_this_host() -> Facts:
         what = "PostgreSQL's settings, certificates, slots and archive"
-        running = await attempt(what, _ask_server(server), SERVER_S)
-        reading = _in_own_thread(lambda: _read_files(config, server, running, load_config))
-        files = await attempt("disks, certificates and installed programs", reading, FILES_S)
+        running = await attempt(what, _ask_server(server), SERVER_S, unchecked)
+        reading = in_own_thread(lambda: _read_files(config, server, running, load_config), _THREAD)
+        files = await attempt(
+            "disks, certificates and installed programs", reading, FILES_S, unchecked
+        )
         return replace(files or Facts(), server=running)
 
     facts, dcs = await asyncio.gather(
-        on_this_host(), attempt("the DCS's servers", _ask_dcs(config), DCS_S)
+        on_this_host(), attempt("the DCS's servers", _ask_dcs(config), DCS_S, unchecked)
     )
     settings = state.settings
     return replace(
@@ -92,6 +84,20 @@ async def gather_facts(
         failover_without_short_lease=settings.suspect_after + settings.lease + _ELECTION_S,
         unchecked=(*unchecked, *facts.unchecked),
     )
+
+
+async def attempt(
+    what: str, work: Awaitable[T], limit: float, unchecked: list[Unchecked]
+) -> T | None:
+    """Return the result of `work`, or add to `unchecked` why there is none."""
+    try:
+        async with asyncio.timeout(limit):
+            return await work
+    except TimeoutError:
+        unchecked.append(Unchecked(what, f"no answer within {limit:g} s"))
+    except (OSError, Refused, Unavailable) as error:
+        unchecked.append(Unchecked(what, str(error)))
+    return None
 
 
 async def _ask_server(config: ServerConfig) -> ServerFacts:
@@ -154,10 +160,11 @@ def _dcs_access(config: AgentConfig) -> tuple[tuple[str, ...], bool]:
     return (), config.kubernetes is not None
 
 
-async def _in_own_thread(work: Callable[[], T]) -> T:
-    """Run `work`, which a disk may block permanently, in at most one thread. It must not use up the
-    threads that monitor the server, or keep the agent from exiting. Raises Refused."""
-    if any(thread.name == _THREAD for thread in threading.enumerate()):
+async def in_own_thread(work: Callable[[], T], name: str) -> T:
+    """Run `work`, which a disk may block permanently, in at most one thread of this name. It must
+    not use up the threads that monitor the server, or keep the agent from exiting. Raises Refused.
+    """
+    if any(thread.name == name for thread in threading.enumerate()):
         raise Refused("a disk has not answered since an earlier check")
     result = Future[T]()
     result.set_running_or_notify_cancel()
@@ -168,7 +175,7 @@ async def _in_own_thread(work: Callable[[], T]) -> T:
         except Exception as error:
             result.set_exception(error)
 
-    threading.Thread(target=run, name=_THREAD, daemon=True).start()
+    threading.Thread(target=run, name=name, daemon=True).start()
     return await asyncio.wrap_future(result)
 
 

@@ -57,6 +57,26 @@ async def open_dcs(config: AgentConfig, client: str, *, skip_dns: bool = False) 
     return await LocalDcs.open(config.local.path)
 
 
+def check_tls_files(config: AgentConfig) -> None:
+    """Raise Refused if the certificates or keys for the DCS cannot be loaded. Blocks."""
+    if config.zookeeper is not None:
+        from pgregent.adapters.dcs.zookeeper import options as zookeeper
+
+        zookeeper.tls(zookeeper_options(config.zookeeper))
+    if config.etcd3 is not None:
+        from pgregent.adapters.dcs.etcd import options as etcd
+
+        etcd.tls(etcd_options(config.etcd3))
+    if config.consul is not None:
+        from pgregent.adapters.dcs.consul import options as consul
+
+        consul.tls_context(consul_options(config.consul))
+    if config.kubernetes is not None:
+        from pgregent.adapters.dcs.kubernetes import options as kubernetes
+
+        kubernetes.tls_context(kubernetes_options(config.kubernetes))
+
+
 def keys(config: AgentConfig) -> Keys:
     """Return the cluster's keys in the DCS."""
     return Keys(f"{config.namespace}/{config.scope}/pgregent")

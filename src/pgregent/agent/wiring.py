@@ -135,6 +135,7 @@ async def serve(
         read_wal=server.read_wal,
         gather_facts=partial(_gather_facts, config, server, state, access, load_config),
         find_unlogged=lambda: find_unlogged_tables(server.config),
+        run_probes=partial(_run_probes, reload, dynamic_config, server, state, load_config),
     )
     runner = rest.runner(rest.application([*channel.routes(), *routes], access))
     await runner.setup()
@@ -184,6 +185,18 @@ async def _gather_facts(
     from pgregent.agent.facts import gather_facts  # Not at the start: most agents never need it.
 
     return await gather_facts(config, server.config, state, access, load_config)
+
+
+async def _run_probes(
+    reload: Reload,
+    dynamic: DynamicConfig,
+    server: LocalServer,
+    state: State,
+    load_config: Callable[[], Loaded],
+) -> object:
+    from pgregent.agent.probes import run_probes  # As above.
+
+    return await run_probes(reload.config, dynamic.current, server.config, state, load_config)
 
 
 def _start_task(work: Coroutine[None, None, None]) -> asyncio.Task[None]:

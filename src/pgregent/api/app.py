@@ -27,6 +27,7 @@ def routes(
     read_wal: wal.ReadWal,
     gather_facts: Callable[[], Coroutine[None, None, object]],
     find_unlogged: unlogged.FindUnlogged,
+    run_probes: Callable[[], Coroutine[None, None, object]],
 ) -> list[web.RouteDef]:
     """Return all routes."""
     node, key = operations.node, operations.key
@@ -44,6 +45,6 @@ def routes(
         *unlogged.routes(key, find_unlogged),
         *upgrade.routes(),
         *site.routes(),
-        *Doctor(node, key, tls, gather_facts).routes(),
+        *Doctor(node, key, tls, gather_facts, run_probes).routes(),
         *Drill(node, key, processes).routes(),
     ]

@@ -4,6 +4,7 @@ import asyncio
 import ssl
 import time
 from collections.abc import Callable, Coroutine
+from functools import partial
 from typing import Any
 
 from aiohttp import web
@@ -11,7 +12,7 @@ from aiohttp import web
 from pgregent.api.body import read_signed
 from pgregent.api.node import Node
 from pgregent.api.server import json_errors
-from pgregent.api.signing import FACTS
+from pgregent.api.signing import FACTS, PROBES
 from pgregent.core import codec, explain
 from pgregent.core.heartbeat import record_of
 from pgregent.ports.keyring import Key
@@ -42,7 +43,7 @@ class Shared:
 
 
 class Doctor:
-    """`gather` returns this member's `core.doctor.facts.Facts`."""
+    """`gather` returns this member's `core.doctor.facts.Facts`, and `probe` its `Probes`."""
 
     def __init__(
         self,
@@ -50,22 +51,23 @@ class Doctor:
         key: Key,
         tls: ssl.SSLContext | None,
         gather: Callable[[], Coroutine[Any, Any, object]],
+        probe: Callable[[], Coroutine[Any, Any, object]],
     ) -> None:
         self._node, self._key, self._tls = node, key, tls
         self._facts = Shared(gather, FACTS_FRESH_S)
+        self._probes = Shared(probe, 0.0)
         self._page = Shared(self._public_report, PAGE_FRESH_S)
 
     def routes(self) -> list[web.RouteDef]:
         return [
-            web.post(FACTS, self._post_facts),
+            web.post(FACTS, partial(self._post, self._facts)),
+            web.post(PROBES, partial(self._post, self._probes)),
             web.get("/pgregent/doctor", json_errors(self._get_report), allow_head=False),
         ]
 
-    async def _post_facts(self, request: web.Request) -> web.Response:
+    async def _post(self, work: Shared, request: web.Request) -> web.Response:
         await read_signed(request, self._key)
-        return web.Response(
-            body=codec.encode(await self._facts.get()), content_type="application/json"
-        )
+        return web.Response(body=codec.encode(await work.get()), content_type="application/json")
 
     async def _get_report(self, _: web.Request) -> web.Response:
         return web.json_response(await self._page.get())
@@ -78,6 +80,7 @@ class Doctor:
         state = self._node.state
         records = explain.all_records(state, record_of(state))
         agents = {n: at for n, r in records.items() if (at := codec.api_address(r.api_url))}
-        findings = await examine(agents, self._key, self._tls)
+        # Anyone may request this report, so it starts no server and tries no login.
+        findings = await examine(agents, self._key, self._tls, probe=False)
         private = (name for name, kind in KINDS.items() if kind.private)
         return {**report(self._node.scope, findings, private), "at": round(state.epoch, 1)}

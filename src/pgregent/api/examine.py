@@ -4,19 +4,29 @@ import asyncio
 import json
 import ssl
 from collections.abc import Mapping
+from typing import TypeVar
 
 from pgregent.api.client import fetch_statuses, request
-from pgregent.api.signing import FACTS, HEADER, sign
+from pgregent.api.signing import FACTS, HEADER, PROBES, sign
 from pgregent.core import codec
-from pgregent.core.doctor.facts import Cluster, Facts, Unchecked, has_facts
+from pgregent.core.doctor.facts import Cluster, Facts, has_facts
 from pgregent.core.doctor.findings import Finding, finding
+from pgregent.core.doctor.probes import Probes
 from pgregent.core.doctor.report import run_checks
+from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Refused
 from pgregent.core.types import Register
 from pgregent.ports.keyring import Key
 
-TIMEOUT_S = 7.0
-"""Longer than an agent takes to give up on all its facts."""
+T = TypeVar("T", Facts, Probes)
+
+_REQUESTS = {
+    Facts: (FACTS, 7.0, "more than its status"),
+    Probes: (PROBES, 35.0, "starts and logins"),
+}
+"""The path, more seconds than an agent takes to give up, and what the answer is about."""
+_UNKNOWN_ROUTE = (401, 403, 404, 405)
+"""How an agent that has accepted the request for facts answers one that it does not know."""
 _REJECTED = {
     401: "its agent has another key: use a current configuration file of this cluster",
     403: "its agent denies access: see restapi.allowlist and restapi.verify_client",
@@ -24,7 +34,11 @@ _REJECTED = {
 
 
 async def examine(
-    agents: Mapping[str, tuple[str, int]], key: Key, tls: ssl.SSLContext | None
+    agents: Mapping[str, tuple[str, int]],
+    key: Key,
+    tls: ssl.SSLContext | None,
+    *,
+    probe: bool = True,
 ) -> list[Finding]:
     """Return the findings about the cluster of these agents. Raises Refused if its register is of
     an unknown format."""
@@ -33,28 +47,34 @@ async def examine(
         names = ", ".join(f"{name} at {host}:{port}" for name, (host, port) in agents.items())
         return [finding("no_agent", None, f"nothing was checked: no answer from {names}")]
     able = [name for name, one in sorted(statuses.by_node.items()) if one and has_facts(one)]
-    answers = await asyncio.gather(*(_fetch_facts(*agents[name], key, tls) for name in able))
+    answers = await asyncio.gather(*(_fetch(Facts, agents[name], key, tls) for name in able))
     register = None
     if fields := best.get("register"):
         stored = json.dumps({"v": codec.VERSION, **fields}).encode()
         register = codec.decode(Register, stored, f"the register of {statuses.best_name}")
     facts = dict(zip(able, answers, strict=True))
-    return run_checks(Cluster(best, register, statuses.by_node, statuses.problems, facts))
+    # Only now: the probes' load and connections would distort the facts.
+    probed = [name for name in able if probe and facts[name].access is not None]
+    results = await asyncio.gather(*(_fetch(Probes, agents[name], key, tls) for name in probed))
+    probes = dict(zip(probed, results, strict=True))
+    return run_checks(Cluster(best, register, statuses.by_node, statuses.problems, facts, probes))
 
 
-async def _fetch_facts(host: str, port: int, key: Key, tls: ssl.SSLContext | None) -> Facts:
+async def _fetch(cls: type[T], address: tuple[str, int], key: Key, tls: ssl.SSLContext | None) -> T:
+    """Return an agent's answer, or one that says why there is none."""
+    path, limit, what = _REQUESTS[cls]
     body = b"{}"
-    header = f"{HEADER}: {sign(key, FACTS, body)}\r\n"
+    header = f"{HEADER}: {sign(key, path, body)}\r\n"
     try:
-        async with asyncio.timeout(TIMEOUT_S):
-            code, answer = await request(
-                host, port, "POST", FACTS, body=body, headers=header, tls=tls
-            )
+        async with asyncio.timeout(limit):
+            code, answer = await request(*address, "POST", path, body=body, headers=header, tls=tls)
         if code == 200:
-            return codec.decode(Facts, answer, "its agent's answer")
+            return codec.decode(cls, answer, "its agent's answer")
         why = _REJECTED.get(code, f"its agent returned HTTP status {code}; see its log")
+        if cls is Probes and code in _UNKNOWN_ROUTE:
+            why = "its agent is of an older release"
     except TimeoutError:
-        why = f"its agent did not answer within {TIMEOUT_S:g} s"
+        why = f"its agent did not answer within {limit:g} s"
     except (OSError, ValueError, asyncio.IncompleteReadError, Refused) as error:
         why = str(error)
-    return Facts(unchecked=(Unchecked("more than its status", why),))
+    return cls(unchecked=(Unchecked(what, why),))

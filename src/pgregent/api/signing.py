@@ -23,13 +23,14 @@ WAL = "/pgregent/wal"
 DRILL = "/pgregent/drill"
 FACTS = "/pgregent/facts"
 UNLOGGED_TABLES = "/pgregent/unlogged-tables"
+PROBES = "/pgregent/probes"
 UPGRADE = "/pgregent/upgrade"
 UPGRADE_CHECK = "/pgregent/upgrade-check"
 UPGRADE_FILES = "/pgregent/upgrade-files"
 BIN_DIR = "/pgregent/bin-dir"
 SIGNED = frozenset(
     {SWITCHOVER, ACCEPT_LOSS, REMOVE, RESTORE_DCS, SHOW_CONFIG, EDIT_CONFIG, RELOAD, RESTART}
-    | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, UNLOGGED_TABLES}
+    | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, PROBES, UNLOGGED_TABLES}
     | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR}
 )
 """The paths of all signed requests."""

@@ -51,7 +51,8 @@ def command(target: Target, form: str, ignore: tuple[str, ...]) -> None:
     """Check whether the cluster would survive the night.
 
     Checks redundancy, lag, the archive, slots, disks, certificates, the DCS, versions, pending
-    restarts, settings and access, and gives a remedy for each finding. Changes nothing.
+    restarts, settings, access, databases and poolers, and tries whether each member could start
+    again and log in to the others. Gives a remedy for each finding. Changes nothing.
 
     The exit code is that of a monitoring plugin: 0 OK, 1 warning, 2 critical, 3 unknown (a check
     could not run, or the command's input is invalid).

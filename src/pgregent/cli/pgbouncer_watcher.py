@@ -14,6 +14,7 @@ import uvloop
 from pgregent.adapters.entry.pgbouncer_console import Console
 from pgregent.adapters.entry.pgbouncer_pause import NOT_RUNNING, ChangesFile, PgBouncerPause
 from pgregent.adapters.entry.pgbouncer_resumer import Resumer
+from pgregent.adapters.entry.pgbouncer_state import why_blocked
 from pgregent.adapters.entry.route_feed import RouteFeed, stop_signal
 from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.cli.watcher_log import UnreachableAgents, configure_log
@@ -56,6 +57,8 @@ class _Watcher:
         self._reached = False
         """Whether PgBouncer has ever answered. Until then, a missing socket may be a wrong path."""
         self._problem = ""
+        self._checked, self._blocked = 0, ""
+        """See PoolerReport."""
         self._reported: object = None
         self._reported_at = 0.0
         self._outdated: set[str] = set()
@@ -77,7 +80,12 @@ class _Watcher:
                 draining = bool(wanted and obstacle)
                 early = draining and time.monotonic() - self._wanted_at < _SLOW_DRAIN_S
                 drained = 0 if obstacle else wanted
-                report = PoolerReport(self._name, drained, "" if early else obstacle, process)
+                if not wanted:
+                    await self._answer_check()
+                said = "" if early else obstacle
+                report = PoolerReport(
+                    self._name, drained, said, process, self._checked, self._blocked
+                )
                 self._report(channel, report)
                 unreachable.log(channel.reasons())
                 wait = _DRAIN_POLL_S if early else _POLL_S if wanted else REPORT_EVERY / 2
@@ -122,15 +130,30 @@ class _Watcher:
                 else:
                     await self._pause.resume()
         except OSError as error:
-            why = error.strerror or str(error) or "no answer"
-            problem = f"could not use PgBouncer's admin console at {self._socket}: {why}"
-            problem += "; start PgBouncer, or stop this watcher"
+            problem = f"{self._console_problem(error)}; start PgBouncer, or stop this watcher"
             # A PgBouncer that has stopped has no transactions to wait for.
             obstacle = "" if self._reached and isinstance(error, NOT_RUNNING) else problem
         if problem and problem != self._problem:
             log.warning("%s", problem)
         self._problem = problem
         return obstacle
+
+    async def _answer_check(self) -> None:
+        """Look at PgBouncer only on request, because it logs each session of its console."""
+        primary = self._feed.primary()
+        number = primary.record.pooler_check if primary is not None else 0
+        if number in (0, self._checked):
+            return
+        try:
+            async with asyncio.timeout(_CONSOLE_TIMEOUT_S):
+                self._blocked = await why_blocked(self._socket)
+        except OSError as error:
+            self._blocked = self._console_problem(error)
+        self._checked = number
+
+    def _console_problem(self, error: OSError) -> str:
+        why = error.strerror or str(error) or "no answer"
+        return f"could not use PgBouncer's admin console at {self._socket}: {why}"
 
     def _report(self, channel: PeerChannel, report: PoolerReport) -> None:
         """Send the report if it has changed or is due. An older agent would hang up on it."""

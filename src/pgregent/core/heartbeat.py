@@ -121,6 +121,7 @@ def record_of(state: State) -> Record:
         suspended=has_short_lease_expired(state),
         poolers=tuple(sorted(state.poolers)),
         pause=pause_request(state),
+        pooler_check=state.pooler_check,
         upgrade=state.upgrade_work.report,
     )
 

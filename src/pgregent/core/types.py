@@ -474,6 +474,9 @@ class PoolerReport:
     """What keeps it from that."""
     process: str = ""
     """Distinguishes watchers that have the same name."""
+    checked: int = 0
+    blocked: str = ""
+    """The last `Record.pooler_check` that it has answered, and why clients were not served then."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -560,6 +563,8 @@ class Record:
     poolers: tuple[str, ...] | None = None
     """The poolers whose watchers report to it; None: its release accepts no such reports."""
     pause: PauseRequest | None = None
+    pooler_check: int = 0
+    """A new number asks the watchers whether their poolers serve clients."""
     upgrade: UpgradeReport | None = None
 
 

@@ -188,7 +188,8 @@ async def _log_in(
         except psycopg.OperationalError as error:
             failures.append(error)
         else:
-            await _disable_transaction_timeout(conn)
+            if "replication" not in parameters:  # Such a connection accepts no SQL.
+                await _disable_transaction_timeout(conn)
             return conn
     raise failures[0]
 

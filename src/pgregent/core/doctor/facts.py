@@ -7,18 +7,12 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from pgregent.core.doctor.probes import Probes
+from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.types import Register
 
 Status = Mapping[str, Any]
 """An agent's /pgregent/status, or a member in it. Older releases lack some keys."""
-
-
-@dataclass(frozen=True, slots=True)
-class Unchecked:
-    """Something that could not be examined, and why."""
-
-    what: str
-    why: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,6 +143,7 @@ class Cluster:
     """Each agent's own status; None if it did not answer."""
     problems: Mapping[str, list[dict[str, str]]]
     facts: Mapping[str, Facts] = field(default_factory=dict[str, Facts])
+    probes: Mapping[str, Probes] = field(default_factory=dict[str, Probes])
 
     @property
     def members(self) -> list[Status]:
@@ -162,6 +157,11 @@ class Cluster:
     def answers(self) -> Iterator[tuple[str, Status]]:
         """Yield the name and the own status of each agent that answered."""
         return ((name, one) for name, one in self.statuses.items() if one is not None)
+
+    def is_never_promoted(self, name: str) -> bool:
+        """Whether this member has the tag nofailover."""
+        own = self.statuses.get(name) or dict[str, Any]()
+        return bool((own.get("tags") or dict[str, bool]()).get("nofailover"))
 
     def servers(self) -> dict[str, ServerFacts]:
         """Return the facts about each PostgreSQL that answered."""

@@ -1,5 +1,6 @@
 """The kinds of findings, with their severities and remedies. Users' programs read the kinds."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from pgregent.core import types
@@ -7,6 +8,8 @@ from pgregent.core import types
 OK, NOTE, UNKNOWN, WARNING, CRITICAL = "ok", "note", "unknown", "warning", "critical"
 SEVERITIES = (CRITICAL, WARNING, UNKNOWN, NOTE)
 """The worst first, as monitoring plugins rank them. A note needs no action."""
+DAY = 86400.0
+_LISTED = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +99,35 @@ KINDS = {
     "config_warnings": Kind(
         NOTE, "run `pgregent config check` on this member's file", private=True
     ),
+    "start_would_fail": Kind(CRITICAL, "correct this before PostgreSQL stops"),
+    "reload_would_fail": Kind(WARNING, "correct the line, then run `pgregent reload`"),
+    "file_not_loaded": Kind(WARNING, "run `pgregent reload`, then `pgregent doctor` again"),
+    "program_missing": Kind(WARNING, "install it on this member, or correct the setting"),
+    "library_missing": Kind(WARNING, "install the same packages on all members"),
+    "locale_missing": Kind(WARNING, "install the same locales on all members"),
+    "tablespace_missing": Kind(CRITICAL, "mount its disk, or `pgregent reinit` the member"),
+    "login_failed": Kind(
+        CRITICAL, "correct the role, pg_hba or postgresql.authentication, while connections last"
+    ),
+    "role_expiry": Kind(WARNING, "run `ALTER ROLE … VALID UNTIL` on the primary"),
+    "database_unusable": Kind(CRITICAL, "install what is missing, or correct the setting"),
+    "checksum_failure": Kind(
+        CRITICAL,
+        "check the disk, and `pgregent reinit` the member, after a switchover if it is the "
+        "primary; pg_stat_reset() in the database clears the count",
+    ),
+    "collation_mismatch": Kind(
+        WARNING,
+        "use the same C and ICU libraries on all members; REINDEX, then run `ALTER DATABASE … "
+        "REFRESH COLLATION VERSION` or `ALTER COLLATION … REFRESH VERSION`",
+    ),
+    "read_only": Kind(CRITICAL, "unless that is intended, reset the parameter where it is set"),
+    "slot_plugin_refused": Kind(
+        WARNING, "install the plugin on all members, and list it in output_plugin_libraries"
+    ),
+    "pooler_blocked": Kind(
+        CRITICAL, "run RESUME or ENABLE in PgBouncer's admin console, or start PgBouncer"
+    ),
     "hba_invalid": Kind(WARNING, "correct the line, then run `pgregent reload`"),
     "unsafe_setting": Kind(
         WARNING, "change it with `pgregent edit-config --pg`, or where else it is set"
@@ -139,3 +171,14 @@ def finding(
 
 def format_size(size: int) -> str:
     return f"{size / (1 << 30):.1f} GB" if size >= 1 << 30 else f"{size >> 20} MB"
+
+
+def format_expiry(left: float) -> str:
+    span = f"{abs(left) / DAY:.0f} days" if abs(left) >= 2 * DAY else f"{abs(left) / 3600:.0f} h"
+    return f"expires in {span}" if left > 0 else f"expired {span} ago"
+
+
+def format_list(items: Sequence[str]) -> str:
+    """Join the first few items, and count the others."""
+    more = f" and {len(items) - _LISTED} more" if len(items) > _LISTED else ""
+    return ", ".join(items[:_LISTED]) + more

@@ -3,10 +3,17 @@
 from collections.abc import Iterator, Mapping
 
 from pgregent.core.doctor.facts import CertificateFile, Cluster, has_facts
-from pgregent.core.doctor.findings import CRITICAL, NOTE, WARNING, Finding, finding
+from pgregent.core.doctor.findings import (
+    CRITICAL,
+    DAY,
+    NOTE,
+    WARNING,
+    Finding,
+    finding,
+    format_expiry,
+)
 from pgregent.core.types import FINISHED
 
-DAY = 86400.0
 RENEW_WITHIN = 30 * DAY
 
 UNSAFE = {
@@ -41,11 +48,8 @@ def _check_expiry(name: str, file: CertificateFile) -> Iterator[Finding]:
     else:
         left = max(due) if file.is_ca else min(due)
         which, severity = "the certificate", CRITICAL if left < DAY else WARNING
-    span = f"{abs(left) / DAY:.0f} days" if abs(left) >= 2 * DAY else f"{abs(left) / 3600:.0f} h"
-    when = f"expires in {span}" if left > 0 else f"expired {span} ago"
-    yield finding(
-        "certificate_expiry", name, f"{which} in {file.key} ({file.path}) {when}", severity
-    )
+    text = f"{which} in {file.key} ({file.path}) {format_expiry(left)}"
+    yield finding("certificate_expiry", name, text, severity)
 
 
 def check_versions(cluster: Cluster) -> Iterator[Finding]:

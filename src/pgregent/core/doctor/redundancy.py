@@ -85,7 +85,7 @@ def _check_standby(cluster: Cluster, member: Status, own: Status) -> Iterator[Fi
     server = cluster.servers().get(name)
     delayed = server is not None and server.settings.get("recovery_min_apply_delay", "0") != "0"
     # A delayed standby lags on purpose, and streams only once it has replayed what it has.
-    severity = NOTE if delayed and (own.get("tags") or dict[str, bool]()).get("nofailover") else ""
+    severity = NOTE if delayed and cluster.is_never_promoted(name) else ""
     if member["state"] != "streaming" and not own.get("reads_archive"):
         yield finding(
             "not_streaming", name, f"this standby does not stream: {member['why']}", severity

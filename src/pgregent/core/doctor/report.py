@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import asdict
 from typing import Any
 
-from pgregent.core.doctor import access, dcs, maintenance, redundancy, storage
+from pgregent.core.doctor import access, dcs, maintenance, readiness, redundancy, storage
 from pgregent.core.doctor.facts import Cluster
 from pgregent.core.doctor.findings import NOTE, OK, SEVERITIES, Finding, finding
 
@@ -17,7 +17,7 @@ def _reported(cluster: Cluster) -> Iterator[Finding]:
     """Yield the problems that the agents watch for all the time, and the gaps in their facts."""
     for name, problems in cluster.problems.items():
         yield from (finding(problem["kind"], name, problem["text"]) for problem in problems)
-    for name, facts in cluster.facts.items():
+    for name, facts in (*cluster.facts.items(), *cluster.probes.items()):
         for one in facts.unchecked:
             yield finding("not_checked", name, f"could not check {one.what}: {one.why}")
 
@@ -37,6 +37,13 @@ CHECKS: dict[str, Callable[[Cluster], Iterable[Finding]]] = {
     "upgrades": maintenance.check_upgrade,
     "restarts": maintenance.check_restarts,
     "settings": maintenance.check_settings,
+    "starts": readiness.check_starts,
+    "logins": readiness.check_logins,
+    "databases": readiness.check_databases,
+    "read-only defaults": readiness.check_read_only,
+    "output plugins": readiness.check_plugins,
+    "archivers": readiness.check_archivers,
+    "poolers": readiness.check_poolers,
     "access": access.check_access,
 }
 

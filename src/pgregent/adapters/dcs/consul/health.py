@@ -6,7 +6,8 @@ from typing import Any
 from pgregent.adapters.dcs.consul.connection import Link
 from pgregent.adapters.dcs.consul.options import ConsulOptions, tls_context
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
-from pgregent.core.doctor.facts import DcsFacts, DcsServer, Unchecked
+from pgregent.core.doctor.facts import DcsFacts, DcsServer
+from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Unavailable
 
 

@@ -12,7 +12,8 @@ from pgregent.adapters import http
 from pgregent.adapters.dcs.etcd import options as etcd_options
 from pgregent.adapters.dcs.etcd.connection import ALARMS, Link
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
-from pgregent.core.doctor.facts import DcsFacts, DcsServer, Unchecked
+from pgregent.core.doctor.facts import DcsFacts, DcsServer
+from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Unavailable
 
 _SIZE, _QUOTA = "etcd_mvcc_db_total_size_in_bytes", "etcd_server_quota_backend_bytes"

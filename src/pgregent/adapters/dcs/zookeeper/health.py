@@ -9,7 +9,8 @@ from pgregent.adapters import dns
 from pgregent.adapters.dcs.address import host_of
 from pgregent.adapters.dcs.network import CONNECT_TIMEOUT_S
 from pgregent.adapters.dcs.zookeeper import options as zookeeper_options
-from pgregent.core.doctor.facts import DcsFacts, DcsServer, Unchecked
+from pgregent.core.doctor.facts import DcsFacts, DcsServer
+from pgregent.core.doctor.unchecked import Unchecked
 
 _MODE = re.compile(r"^Mode: (\S+)", re.MULTILINE)
 _BYTES_MAX = 1 << 16

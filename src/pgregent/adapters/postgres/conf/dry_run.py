@@ -68,7 +68,7 @@ async def find_start_error(config: ServerConfig, *, server_stopped: bool = False
     Otherwise it uses little, and the configured size is only compared with the machine's memory.
     """
     try:
-        return await _run_trial(config, server_stopped)
+        return await run_trial(config, server_stopped=server_stopped)
     except (OSError, Refused, Unavailable):
         return ""
 
@@ -87,7 +87,8 @@ async def effective_values(config: ServerConfig, names: Iterable[str]) -> Mappin
     return found
 
 
-async def _run_trial(config: ServerConfig, server_stopped: bool) -> str:
+async def run_trial(config: ServerConfig, *, server_stopped: bool = False) -> str:
+    """Like `find_start_error`, but raise OSError, Refused or Unavailable if it cannot tell."""
     async with _temporary_data_dir(config) as folder:
         major = (await asyncio.to_thread(installation.postgres_version, config.bin_dir)).major
         size = await asyncio.to_thread(wal_sizes.segment_size, config)

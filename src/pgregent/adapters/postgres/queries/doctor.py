@@ -12,7 +12,7 @@ TIMEOUT = 2.0
 _SERVER: LiteralString = """
 SELECT CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false END AS replay_paused,
        (SELECT json_object_agg(name, setting) FROM pg_settings WHERE name = ANY(%s)) AS settings,
-       (SELECT count(*) FROM pg_stat_replication) AS walsenders,
+       (SELECT count(*) FROM pg_stat_replication WHERE application_name <> %s) AS walsenders,
        count(*) AS unarchived_files,
        coalesce(extract(epoch FROM now() - min(modification)), 0)::float8 AS unarchived_for,
        current_setting('archive_command') ~ '^\\s*((/usr)?(/bin/)?true|:|exit 0|cd \\.)\\s*(#.*)?$'
@@ -38,7 +38,9 @@ FROM pg_hba_file_rules WHERE auth_method = 'trust' OR type IS NULL
 async def server_facts(config: ServerConfig, parameters: Iterable[str]) -> ServerFacts:
     """Return the facts, with the values of these parameters. Raises Refused, Unavailable."""
     async with config.local_session() as conn:
-        (server,) = await sql.fetch(conn, _SERVER, (list(parameters),), timeout=TIMEOUT)
+        (server,) = await sql.fetch(
+            conn, _SERVER, (list(parameters), sql.APPLICATION_NAME), timeout=TIMEOUT
+        )
         slots = await sql.fetch(conn, _SLOTS, (ARCHIVE_SLOT,), timeout=TIMEOUT)
         hba = await sql.fetch(conn, _HBA, timeout=TIMEOUT)
     return ServerFacts(

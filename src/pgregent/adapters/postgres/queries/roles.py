@@ -50,7 +50,7 @@ async def grant_rewind(conn: Connection, user: str, *, timeout: float = 5.0) -> 
     other agents connect as this role, so also allow checkpoints and WAL monitoring. Waits for
     synchronous standbys like any commit. Raises Refused, Unavailable."""
     grantee, grant = sql.Identifier(user), sql.SQL("GRANT EXECUTE ON FUNCTION pg_catalog.{} TO {}")
-    for function in _REWIND_FUNCTIONS:
+    for function in REWIND_FUNCTIONS:
         await fetch(conn, grant.format(sql.SQL(function), grantee), timeout=timeout)
     for row in await fetch(conn, _REMOTE_ROLE_GROUPS, timeout=timeout):
         statement = sql.SQL("GRANT {} TO {}").format(sql.Identifier(row["rolname"]), grantee)
@@ -61,7 +61,7 @@ _REMOTE_ROLE_GROUPS: LiteralString = """
 SELECT rolname::text FROM pg_roles WHERE rolname IN ('pg_monitor', 'pg_checkpoint')
 AND (SELECT rolpassword IS NULL FROM pg_authid WHERE rolname = current_user)
 """
-_REWIND_FUNCTIONS: tuple[LiteralString, ...] = (
+REWIND_FUNCTIONS: tuple[LiteralString, ...] = (
     "pg_ls_dir(text, boolean, boolean)",
     "pg_stat_file(text, boolean)",
     "pg_read_binary_file(text)",

@@ -22,7 +22,7 @@ async function refresh() {
     if (!answer.ok) throw new Error(report.error);
     show("findings", report.findings, (list) => grouped(list).map(item));
     const result = report.status === "ok" ? "Nothing needs attention. " : "";
-    summary.textContent = `${result}Checked at ${clock(report.at)}. Only the command pgregent doctor also checks for open access.`;
+    summary.textContent = `${result}Checked at ${clock(report.at)}. Only the command pgregent doctor also tries starts and logins, and checks the databases, the poolers and open access.`;
   } catch (error) {
     show("findings", [], () => []);
     summary.textContent = `The checks could not run: ${error.message}`;

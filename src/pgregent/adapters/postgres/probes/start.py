@@ -1,0 +1,89 @@
+"""Finds what would keep a running server from starting again, or from using all its files."""
+
+import asyncio
+import os
+import shutil
+import socket
+from pathlib import Path
+
+from pgregent.adapters.postgres.conf import dry_run
+from pgregent.adapters.postgres.process import installation
+from pgregent.adapters.postgres.process.environment import may_write
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Refused, Unavailable
+
+_MIN_FREE = 128 << 20
+"""Bytes that a disk must have left for a trial, which writes a WAL segment."""
+
+
+async def find_obstacle(config: ServerConfig) -> str:
+    """Return why the server would not start again; empty if it would. Raises Refused or Unavailable
+    if that cannot be tested. What the agent repairs by itself, such as the data directory's mode,
+    is no obstacle."""
+    try:
+        return await asyncio.to_thread(_host_problem, config) or await dry_run.run_trial(config)
+    except OSError as error:
+        raise Unavailable("disk", f"{error.filename}: {error.strerror}") from error
+
+
+def _host_problem(config: ServerConfig) -> str:
+    """Check what the trial replaces with its own: the data directory and the addresses."""
+    found = _data_problem(config) or _socket_problem(config) or _address_problem(config)
+    if not found and shutil.disk_usage(config.data_dir.parent).free < _MIN_FREE:
+        raise Unavailable("disk", f"{config.data_dir.parent} is too full for a trial start")
+    return found
+
+
+def _data_problem(config: ServerConfig) -> str:
+    data, uid = config.data_dir, os.geteuid() if config.owner is None else config.owner.uid
+    for path in (data / "PG_VERSION", data / "global" / "pg_control", data / "pg_wal"):
+        if not path.exists():
+            return f"{os.path.realpath(path)} does not exist"
+    if (found := data.stat().st_uid) != uid:
+        return f"{data} is owned by uid {found}, but PostgreSQL runs as {uid}"
+    try:
+        installed = installation.postgres_version(config.bin_dir, config.owner)
+    except Refused as refused:
+        return str(refused)
+    if installed.major != config.major:
+        return f"{config.bin_dir} has version {installed}, but the data has version {config.major}"
+    return ""
+
+
+def _socket_problem(config: ServerConfig) -> str:
+    """The agent creates a missing directory, and leaves out an unusable one that is a default."""
+    for directory in map(Path, config.socket_directories.split(", ")):
+        if directory.is_absolute():
+            nearest = next(path for path in (directory, *directory.parents) if path.exists())
+            user = config.owner if nearest == directory else None
+            if not nearest.is_dir() or not may_write(nearest, user):
+                return f"unix_socket_directories: {nearest} is not a writable directory"
+    return ""
+
+
+def _address_problem(config: ServerConfig) -> str:
+    """PostgreSQL starts if it can listen on one of its addresses."""
+    problem = ""
+    for host in map(str.strip, config.listen_host.split(",")):
+        if host in ("*", ""):
+            return ""
+        try:
+            addresses = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
+        except OSError as error:
+            problem, addresses = f"could not resolve {host}: {error.strerror}", []
+        for family, kind, _, _, address in addresses:
+            try:
+                with socket.socket(family, kind) as sock:
+                    sock.bind(address)
+            except OSError as error:
+                problem = f"could not listen on {host}: {error.strerror}"
+            else:
+                return ""
+    return problem
+
+
+def missing_tablespaces(config: ServerConfig) -> tuple[str, ...]:
+    """Return the locations that lack this version's directory. Blocks. Raises OSError."""
+    links = sorted((config.data_dir / "pg_tblspc").iterdir())
+    pattern = f"PG_{config.major}_*"
+    return tuple(os.path.realpath(link) for link in links if not any(link.glob(pattern)))

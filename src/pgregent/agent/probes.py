@@ -1,0 +1,175 @@
+"""Runs this member's probes for `pgregent doctor`. The first request imports this module."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import replace
+from typing import TypeVar
+
+from pgregent.adapters.postgres import preflight
+from pgregent.adapters.postgres.probes import start
+from pgregent.adapters.postgres.probes.catalog import read_catalog
+from pgregent.adapters.postgres.probes.databases import visit_databases
+from pgregent.adapters.postgres.probes.logins import Login, needed_logins, try_logins
+from pgregent.adapters.postgres.probes.programs import missing_programs
+from pgregent.adapters.postgres.process import upgraded_bin_dir
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.sql import Server
+from pgregent.agent.facts import attempt, in_own_thread
+from pgregent.agent.open_dcs import check_tls_files
+from pgregent.agent.settings import build_server_config, load_custom_conf
+from pgregent.api.tls import client_context, server_context
+from pgregent.config.dynamic import Dcs
+from pgregent.config.load import Loaded
+from pgregent.config.schema import AgentConfig
+from pgregent.core.doctor.probes import Catalog, Probes
+from pgregent.core.doctor.unchecked import Unchecked
+from pgregent.core.errors import Refused
+from pgregent.core.state import State
+from pgregent.core.types import PgState
+
+FILES_S, STEP_S, POOLERS_S = 5.0, 20.0, 5.0
+"""Time limits: for reading files, for each of the other steps, and for the poolers' watchers."""
+_POLL_S = 0.05
+_RUNNING = (PgState.PRIMARY, PgState.STANDBY)
+_THREAD = "probes"
+
+T = TypeVar("T")
+
+
+async def run_probes(
+    config: AgentConfig,
+    dynamic: Dcs,
+    server: ServerConfig,
+    state: State,
+    load_config: Callable[[], Loaded],
+) -> Probes:
+    """Return the results within STEP_S and twice FILES_S. `config` is the one in force."""
+    if not state.running:
+        return Probes(unchecked=(Unchecked("starts and logins", "PostgreSQL is not running"),))
+    if state.register is not None and state.register.pending_upgrade is not None:
+        return Probes(unchecked=(Unchecked("starts and logins", "an upgrade is in progress"),))
+    unchecked: list[Unchecked] = []
+
+    def step(what: str, work: Awaitable[T], limit: float = STEP_S) -> Awaitable[T | None]:
+        return attempt(what, work, limit, unchecked)
+
+    def read_files(what: str, work: Callable[[], T]) -> Awaitable[T | None]:
+        return step(what, in_own_thread(work, _THREAD), FILES_S)
+
+    def read_disks() -> tuple[tuple[str, ...], ServerConfig | None, str]:
+        return start.missing_tablespaces(server), *_next_start(load_config, dynamic, server)
+
+    read = await read_files("whether PostgreSQL and the agent would start", read_disks)
+    tablespaces, from_file, agent_error = read or ((), None, "")
+    logins = _logins(server, from_file, state)
+
+    async def try_starts() -> tuple[str, str]:
+        if read is None:  # Leave a disk that hangs alone.
+            return "", ""
+        error = await start.find_obstacle(server)
+        return error, "" if error or not from_file else await _refusal(from_file, server)
+
+    starts, failed, shared, databases, poolers = await asyncio.gather(
+        step("whether PostgreSQL would start", try_starts()),
+        step("logins", try_logins(logins, unchecked)),
+        step("roles, checksums, defaults and plugins", read_catalog(server)),
+        step("the databases", visit_databases(server, unchecked)),
+        _ask_poolers(state, unchecked),
+    )
+    catalog: Catalog | None
+    catalog, archive_command = shared or (None, "")
+    callbacks = config.postgresql.callbacks.commands
+    programs = await read_files(
+        "the programs of commands", lambda: missing_programs(server, archive_command, callbacks)
+    )
+    start_error, refusal = starts or ("", "")
+    return Probes(
+        start_error=start_error,
+        agent_error=agent_error or refusal,
+        missing_programs=programs or {},
+        missing_tablespaces=tablespaces,
+        failed_logins=failed or (),
+        catalog=catalog,
+        databases=databases,
+        blocked_poolers=poolers,
+        unchecked=tuple(unchecked),
+    )
+
+
+def _next_start(
+    load_config: Callable[[], Loaded], dynamic: Dcs, server: ServerConfig
+) -> tuple[ServerConfig | None, str]:
+    """Return the server's settings as a new agent would read them, or why it could not. Blocks."""
+    try:
+        config = load_config().config
+    except Refused:
+        return None, ""  # The facts say so, without the message, which may quote a secret.
+    try:
+        server_context(config.restapi)
+        client_context(config.restapi, config.ctl)
+        check_tls_files(config)
+        data_dir = config.postgresql.data_dir
+        bin_dir = upgraded_bin_dir.find(config.postgresql.bin_dir, data_dir)
+        if data_dir != server.data_dir or bin_dir != server.bin_dir:
+            preflight.check_data_dir(data_dir, bin_dir, "")
+        found = build_server_config(config, dynamic, bin_dir, load_custom_conf(config))
+    except Refused as refused:
+        return None, str(refused)
+    return preflight.without_parameters(found, server.unknown_parameters), ""
+
+
+async def _refusal(from_file: ServerConfig, server: ServerConfig) -> str:
+    try:
+        await preflight.check_files(from_file)
+        await preflight.check_configuration(from_file, server)
+    except Refused as refused:
+        return "; ".join(str(refused).splitlines())
+    return ""
+
+
+def _logins(server: ServerConfig, from_file: ServerConfig | None, state: State) -> list[Login]:
+    """Return the logins with the credentials in force, and with those that a new agent would have:
+    it knows no previous password."""
+    upstreams, rewinds = dict(_possible_upstreams(state)), state.settings.use_pg_rewind
+    logins = list(needed_logins(server, upstreams, rewinds=rewinds))
+    if from_file is None:
+        return logins
+    changed = replace(
+        server,
+        superuser=from_file.superuser,
+        replication=from_file.replication,
+        rewind=from_file.rewind,
+    )
+    later = needed_logins(changed, upstreams, rewinds=rewinds)
+    return logins + [replace(login, from_file=True) for login in later if login not in logins]
+
+
+def _possible_upstreams(state: State) -> Iterator[tuple[str, Server]]:
+    leader = state.register.primary.name if state.register is not None else ""
+    for name in sorted(state.peers):
+        if (record := state.recent_record_or_dcs(name)) and record.state in _RUNNING:
+            is_chosen = name in (leader, state.settings.replicate_from)
+            if is_chosen or record.eligible or record.clone_source:
+                yield name, Server(record.host, record.port)
+
+
+async def _ask_poolers(state: State, unchecked: list[Unchecked]) -> dict[str, str]:
+    """Have the watchers look at their poolers, and return why any does not serve."""
+    if not state.poolers or state.register is None or state.register.primary != state.me:
+        return {}
+    # Heartbeat numbers never repeat, so no answer to an earlier question counts for this one.
+    number = state.pooler_check = state.beat + 1
+
+    def silent() -> list[str]:
+        return [name for name, (report, _) in state.poolers.items() if report.checked != number]
+
+    loop = asyncio.get_running_loop()
+    until = loop.time() + POOLERS_S
+    while loop.time() < until:
+        await asyncio.sleep(_POLL_S)
+        if not silent():
+            break
+    why = "its watcher does not answer, or is of an older release"
+    unchecked += [Unchecked(f"pooler {name}", why) for name in silent()]
+    reports = (report for report, _ in state.poolers.values() if report.checked == number)
+    return {report.name: report.blocked for report in reports if report.blocked}

@@ -1,0 +1,11 @@
+"""A gap in what `pgregent doctor` knows."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Unchecked:
+    """Something that could not be examined, and why."""
+
+    what: str
+    why: str
