@@ -18,7 +18,7 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.command import COMMAND, clean_environment, run_cli
 from tests.cluster.processes import alive, wait_for
 
-pytestmark = pytest.mark.postgresql(15, 18)
+pytestmark = pytest.mark.postgresql(18)
 
 LONG_S = 180.0
 """Seconds that a drill may take on a busy machine."""

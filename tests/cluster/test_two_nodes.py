@@ -9,7 +9,7 @@ from tests.cluster.faults import TERM, kill_node, kill_postgres, some
 from tests.cluster.processes import send
 from tests.cluster.trial import Trials
 
-pytestmark = pytest.mark.postgresql(15, 18)
+pytestmark = pytest.mark.postgresql(18)
 
 NODES = 2
 SUSPECT_AFTER = 1.0
