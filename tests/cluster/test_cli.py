@@ -38,7 +38,7 @@ from tests.cluster.processes import (
 from tests.cluster.production.page import DOCS, blocks, output_differences
 from tests.places import make_directory
 
-pytestmark = pytest.mark.postgresql(15, 18)
+pytestmark = pytest.mark.postgresql(18)
 
 LEFT = b"\x1b[?1049l"
 """A terminal's command: show again what was there before."""

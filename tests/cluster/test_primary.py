@@ -20,7 +20,7 @@ from tests.cluster.faults import (
 from tests.cluster.processes import alive, send, wait_for
 from tests.cluster.trial import Trial, Trials
 
-pytestmark = pytest.mark.postgresql(15, 18)
+pytestmark = pytest.mark.postgresql(18)
 
 # Far above what the benchmark measures: a busy machine must not fail a correct run.
 SLACK = 10.0

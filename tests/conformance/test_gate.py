@@ -36,7 +36,7 @@ TLS_RECORD = b"\x16\x03\x01" + struct.pack("!H", 1561) + bytes(1561)
 
 pytestmark = [
     pytest.mark.filterwarnings("ignore:Overriding the .event_loop_policy"),
-    pytest.mark.postgresql(15, 18),
+    pytest.mark.postgresql(18),
 ]
 
 

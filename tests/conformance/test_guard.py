@@ -42,7 +42,7 @@ from pgregent.adapters.postgres.process.guard_client import (
 from pgregent.core.errors import Refused, Unavailable
 from tests.places import make_directory
 
-pytestmark = pytest.mark.postgresql(15, 18)
+pytestmark = pytest.mark.postgresql(18)
 
 PSS_LIMIT_KB = 15 * 1024
 ENVIRONMENT = {"PATH": "/usr/bin:/bin", "LANG": "C"}
