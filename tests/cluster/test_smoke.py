@@ -1,4 +1,4 @@
-"""Failovers on the embedded servers: killed, asked to leave, rewound."""
+"""Failovers on each version: killed, asked to leave, rewound."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,7 +10,7 @@ from tests.cluster.faults import TERM, diverge, kill_postgres, some
 from tests.cluster.processes import send
 from tests.cluster.trial import Trials
 
-pytestmark = pytest.mark.postgresql(16, 18)
+pytestmark = [pytest.mark.postgresql(14, 16, 17), pytest.mark.every_version]
 
 
 @pytest.fixture

@@ -28,7 +28,7 @@ from tests.conformance.pg import Pg, Servers, eventually, servers_of, streams
 from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.trio import end
 
-pytestmark = pytest.mark.postgresql(15, 18)
+pytestmark = [pytest.mark.postgresql(14, 18), pytest.mark.every_version]
 
 MESSAGE = 0x20000
 """Bytes: a walsender sends no more at once, and a walreceiver may be stopped after each."""

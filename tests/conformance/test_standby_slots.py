@@ -225,7 +225,8 @@ async def problems(server: LocalServer) -> set[str]:
     return {problem.kind for problem in (await server.observe()).problems}
 
 
-@pytest.mark.postgresql(15, 18)
+@pytest.mark.postgresql(14, 17)
+@pytest.mark.every_version
 @pytest.mark.slow
 async def test_a_paused_consumers_slot_survives_two_switchovers(trio: RealTrio) -> None:
     n1, n2 = await with_a_consumers_slot(trio)

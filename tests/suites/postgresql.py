@@ -2,7 +2,7 @@
 
 `@pytest.mark.postgresql(15, 18)` runs a test once for each version. A run on the embedded 16 or 18
 can be a basic test. One on Debian's 15, or on conda-forge's 14 or 17, is extended without a further
-mark.
+mark. `@pytest.mark.every_version` adds the other versions, in the suite `exhaustive`.
 `--bin-dir` replaces Debian's by another installation.
 """
 
@@ -17,12 +17,14 @@ from tests import places
 from tests.cluster import servers
 
 _UNMARKED = (servers.DEBIAN,)
+_EVERY = range(installation.MAJOR_MIN, installation.MAJOR_MAX + 1)
 
 
-def on(version: int, value: object, name: str = "") -> Any:
+def on(version: int, value: object, name: str = "", *, exhaustive: bool = False) -> Any:
     """Return a parameter for a test that uses this version."""
     marks = [pytest.mark.needs("postgresql-15")] if version == servers.DEBIAN else []
     marks += [pytest.mark.needs("micromamba")] if version in servers.FROM_CONDA else []
+    marks += [pytest.mark.exhaustive] if exhaustive else []
     return pytest.param(value, id=f"{name}pg{version}", marks=marks)
 
 
@@ -32,12 +34,16 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "postgresql(*versions): those of `bin_dir`; default: 15")
+    config.addinivalue_line("markers", "every_version: `make test-release` runs it on each version")
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "bin_dir" in metafunc.fixturenames:
         mark = metafunc.definition.get_closest_marker("postgresql")
-        versions = [on(version, version) for version in (mark.args if mark else _UNMARKED)]
+        chosen = mark.args if mark else _UNMARKED
+        versions = [on(version, version) for version in chosen]
+        if metafunc.definition.get_closest_marker("every_version"):
+            versions += [on(one, one, exhaustive=True) for one in _EVERY if one not in chosen]
         metafunc.parametrize("bin_dir", versions, indirect=True, scope="module")
 
 
