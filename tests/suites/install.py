@@ -1,5 +1,5 @@
-"""python -m tests.suites.install [--without SUITE]: install the Debian packages that the extended
-tests lack. Other options, which are meant for pytest, are ignored."""
+"""python -m tests.suites.install [--without SUITE]: install the packages of Debian and of
+conda-forge that the extended tests lack. Other options, which are meant for pytest, are ignored."""
 
 import argparse
 import os
@@ -8,7 +8,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.suites.needs import NEEDS, missing_packages
+from tests import conda
+from tests.scenario import versions
+from tests.suites.needs import NEEDS, missing_packages, why_unmet
 
 _CREATECLUSTER = Path("/etc/postgresql-common/createcluster.conf")
 _SERVICES = {
@@ -49,10 +51,22 @@ def install(packages: list[str]) -> None:
         subprocess.run(["systemctl", "disable", "--now", *services], check=True)
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
-    parser.add_argument("--without", action="append", default=[])
-    packages = missing_packages(NEEDS.keys() - set(parser.parse_known_args()[0].without))
+def install_from_conda() -> int:
+    """A test would install these, too, but within its time limit."""
+    try:
+        for major in versions.RELEASES:
+            versions.bin_dir_of(major)
+        conda.bin_dir(conda.CONSUL)
+        conda.bin_dir(conda.KUBERNETES)
+    except subprocess.SubprocessError as error:
+        print(
+            f'{error} To do without: make test-all PYTEST="--without micromamba"', file=sys.stderr
+        )
+        return 1
+    return 0
+
+
+def install_from_debian(packages: list[str]) -> int:
     names = " ".join(packages)
     if not packages:
         return 0
@@ -70,6 +84,16 @@ def main() -> int:
         )
         return 1
     return 0
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
+    parser.add_argument("--without", action="append", default=[])
+    wanted = NEEDS.keys() - set(parser.parse_known_args()[0].without)
+    if code := install_from_debian(missing_packages(wanted)):
+        return code
+    # Without the program, the tests that need it fail and say so.
+    return install_from_conda() if "micromamba" in wanted and not why_unmet("micromamba") else 0
 
 
 if __name__ == "__main__":
