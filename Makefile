@@ -3,13 +3,14 @@ VENV = .venv
 BIN = $(VENV)/bin
 
 .PHONY: help install dev up deb check bench race chaos scenario sim sim-nightly mutants
-.PHONY: test test-all test-sim test-pure test-parts test-cluster test-compose
+.PHONY: test test-all test-release test-sim test-pure test-parts test-cluster test-compose
 .NOTPARALLEL:
 
 help:
 	@echo "make up             run a three-node cluster on this machine (Ctrl-C stops it)"
 	@echo "make test           run the tests that need no system packages"
 	@echo "make test-all       install the Debian packages for all tests, and run them (needs root or sudo)"
+	@echo "make test-release   run all tests and the mutants, as root; resumes where it was stopped"
 	@echo "make deb            build the Debian packages into dist/"
 	@echo "make check          check lint, types, import rules, and the manual's links, commands and words"
 	@echo "make bench          measure failover times beside those of a script (ROUNDS=10; BENCH=--help)"
@@ -53,6 +54,14 @@ test: dev
 
 test-all: dev
 	@.ci/test-all $(PYTEST)
+
+# What the journal has as passed with the same inputs, also from .ci/run, does not run again.
+test-release: export TEST_JOURNAL ?= /var/tmp/pgregent-tests-0/journal.jsonl
+test-release: dev
+	@[ "$$(id -u)" = 0 ] || { echo "make test-release needs root: use sudo" >&2; exit 2; }
+	@install -d -m 755 /var/tmp/pgregent-tests-0
+	@.ci/test-all --resume $(PYTEST)
+	$(BIN)/python -m tests.mutants.run --jobs 2 --resume --tests-passed $(MUTANTS)
 
 # The following run some folders each, and install no packages.
 

@@ -10,6 +10,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 pytest_plugins = [
     "tests.suites.selection",  # Before those that import it.
     "tests.suites.isolation",
+    "tests.suites.journal",
     "tests.suites.postgresql",
     "tests.suites.programs",
     "tests.suites.time_limits",

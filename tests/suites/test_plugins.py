@@ -1,6 +1,7 @@
 """The plugins of this folder, each time in a pytest of its own on a small file of tests."""
 
 import os
+import re
 import subprocess
 import sys
 import textwrap
@@ -14,6 +15,7 @@ from tests.conftest import pytest_plugins as plugins
 
 ROOT = Path(__file__).resolve().parents[2]
 HEAD = "import os, signal, subprocess, sys, time, pytest\nfrom pathlib import Path\n"
+NOT_INHERITED = {"PYTEST_ADDOPTS": "", "TEST_JOURNAL": ""}
 Run = Callable[..., tuple[int, str]]
 
 
@@ -28,7 +30,7 @@ def run(tmp_path: Path) -> Run:
         done = subprocess.run(
             ["sh", "-c", f'{before}\nexec "$@"', "sh", *command, "--basetemp=temp"],
             cwd=tmp_path,
-            env={**os.environ, "PYTHONPATH": str(ROOT), "PYTEST_ADDOPTS": "", **variables},
+            env={**os.environ, "PYTHONPATH": str(ROOT), **NOT_INHERITED, **variables},
             capture_output=True,
             text=True,
             timeout=80,
@@ -70,6 +72,30 @@ def test_the_last_lines_name_the_suites_left_out_and_the_total(run: Run) -> None
     assert suites.endswith(": etcd (1), postgresql-15 (1), root (1), slow (1)")
     assert "make test-all" in remedy
     assert " 2 passed in " in total
+
+
+def test_a_resumed_run_has_the_tests_that_failed_or_changed(run: Run, tmp_path: Path) -> None:
+    text = """
+        @pytest.fixture
+        def fails_at_its_end():
+            yield
+            assert False
+
+        def test_passes(): pass
+
+        def test_fails(): assert False
+
+        def test_fails_later(fails_at_its_end): pass
+    """
+
+    def ran(text: str) -> set[str]:
+        _, output = run(text, "--resume", "-v", TEST_JOURNAL=str(tmp_path / "journal"))
+        return set(re.findall(r"^test_inner\.py::(\w+)", output, re.MULTILINE))
+
+    every = {"test_passes", "test_fails", "test_fails_later"}
+    assert ran(text) == every
+    assert ran(text) == every - {"test_passes"}
+    assert ran(text.replace("pass\n", "assert True\n")) == every
 
 
 def test_a_missing_program_is_a_failure_that_names_its_package(run: Run) -> None:
