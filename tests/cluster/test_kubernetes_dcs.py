@@ -16,7 +16,6 @@ from tests.conformance import kubernetes_servers
 pytestmark = pytest.mark.needs(*kubernetes_servers.NEEDS, "haproxy")
 
 
-@pytest.mark.exhaustive
 def test_a_failover_then_an_outage_of_the_api_server(bin_dir: Path) -> None:
     server = kubernetes_servers.shared()
 

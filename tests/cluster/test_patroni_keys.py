@@ -116,7 +116,7 @@ def _run(*command: str) -> Finished:
     return Finished(done.returncode, done.stdout, done.stderr)
 
 
-@pytest.fixture(scope="module", params=each_store(["zookeeper", "etcd"], exhaustive="etcd"))
+@pytest.fixture(scope="module", params=each_store(["zookeeper", "etcd"]))
 def patronis(request: pytest.FixtureRequest, bin_dir: Path) -> Iterator[Patronis]:
     with ExitStack() as stack:
         if request.param == "zookeeper":
@@ -169,7 +169,6 @@ def test_patronictl_edits_the_configuration(patronis: Patronis) -> None:
         )
 
 
-@pytest.mark.exhaustive
 def test_patronictl_restarts_pauses_and_reinitializes(patronis: Patronis) -> None:
     primary, standby = patronis.primary_and_standby()
     mark = patronis.cluster.events.mark()
@@ -249,7 +248,6 @@ def started_at(pair: Pair, name: str) -> datetime:
     return row[0]
 
 
-@pytest.mark.exhaustive
 def test_patronictl_schedules_and_flushes(patronis: Patronis) -> None:
     primary, standby = patronis.primary_and_standby()
     far = "2130-01-01T00:00:00+00:00"

@@ -105,14 +105,8 @@ def demo(built: packages.Packages, tmp_path: Path) -> Iterator[Demo]:
 
 
 @pytest.mark.needs(*NEEDS, "pgbackrest", "pgbouncer", "zookeeper")
-@pytest.mark.timeout(900)
-@pytest.mark.parametrize("whole", [False, pytest.param(True, marks=pytest.mark.exhaustive)])
-def test_the_pages(demo: Demo, whole: bool) -> None:
-    """The short variant has the installation, the packages, a backup and a power cut."""
-    short = (
-        *(planned_switchover, packages.release_is_changed_and_changed_back),
-        *(packages.package_is_removed, backup_outlives_a_power_cut, postgres_is_killed),
-    )
+@pytest.mark.timeout(1500)
+def test_the_pages(demo: Demo) -> None:
     demo.wait_healthy()
     check_hosts(demo)
     check_security(demo)
@@ -139,8 +133,6 @@ def test_the_pages(demo: Demo, whole: bool) -> None:
             dcs_is_changed,
             postgres_is_killed,
         ):
-            if not whole and drill not in short:
-                continue
             began = time.monotonic()
             drill(demo, applications)
             demo.wait_healthy()
@@ -149,8 +141,7 @@ def test_the_pages(demo: Demo, whole: bool) -> None:
     assert len(acknowledged(applications.history)) > 100
     violations = applications.violations()
     assert not violations, "\n".join(violations[:20])
-    if whole:
-        assert {block.text.strip() for block in demo.not_run} == {*chain(*ELSEWHERE.values())}
+    assert {block.text.strip() for block in demo.not_run} == {*chain(*ELSEWHERE.values())}
 
 
 def backup_outlives_a_power_cut(demo: Demo, applications: Applications) -> None:

@@ -127,7 +127,6 @@ def fill(directory: Path) -> Path:
 
 
 @pytest.mark.needs("root")
-@pytest.mark.exhaustive
 def test_j_the_disk_of_the_dcs_full(bin_dir: Path) -> None:
     with Cluster(bin_dir) as cluster:
         cluster.wait_healthy()

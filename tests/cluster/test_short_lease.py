@@ -105,7 +105,6 @@ def test_a_blackout_of_half_a_second(clusters: SideBySide) -> None:
     clusters.each(run)
 
 
-@pytest.mark.exhaustive
 def test_a_dcs_outage_of_a_minute(clusters: SideBySide) -> None:
     def run(cluster: ChaosCluster) -> None:
         with (

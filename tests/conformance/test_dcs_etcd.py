@@ -699,10 +699,7 @@ async def partition_leader(servers: list[EtcdServer], peers: Peers, writers: lis
     peers.heal()
 
 
-@pytest.mark.parametrize(
-    "fault",
-    [kill_leader, pytest.param(freeze_leader, marks=pytest.mark.exhaustive), partition_leader],
-)
+@pytest.mark.parametrize("fault", [kill_leader, freeze_leader, partition_leader])
 async def test_outcomes_are_true_whatever_happens_to_the_leader(
     fault: Callable[[list[EtcdServer], Peers, list[Writer]], Awaitable[None]],
 ) -> None:

@@ -98,7 +98,6 @@ def test_an_update_stops_at_a_broken_pod_and_the_next_takes_one_switchover(pg: R
     assert pg.healthy()["term"] == term + 1
 
 
-@pytest.mark.exhaustive
 def test_parameters_take_effect_without_new_pods(pg: Release) -> None:
     text = "it's $(POD_IP) $$ {{ . }} \"#: "
     with pg.checked_writes():
@@ -127,7 +126,6 @@ def test_the_gates_follow_when_all_members_are_replaced(pg: Release) -> None:
     assert pg.uids("gate") == gates
 
 
-@pytest.mark.exhaustive
 def test_scaling_adds_and_removes_a_member_and_replaces_no_pod(pg: Release) -> None:
     with pg.checked_writes() as writers:
         pods = pg.uids() | pg.uids("gate")
@@ -144,7 +142,6 @@ def test_writes_go_on_while_the_api_server_is_stopped(pg: Release) -> None:
     assert {attempt.outcome for attempt in writers.history} == {"ok"}
 
 
-@pytest.mark.exhaustive
 def test_a_backup_is_restored_to_a_point_in_time_and_survives_a_reinstall(pg: Release) -> None:
     pg.kubectl("create", "job", "backup", "--from", "cronjob/pg-backup-full")
     with pg.checked_writes():

@@ -166,7 +166,6 @@ def test_a_failover_with_the_lower_bounds(wheel: Path, place: Path) -> None:
 
 
 @pytest.mark.needs("micromamba")
-@pytest.mark.exhaustive
 def test_a_failover_on_the_newest_python(wheel: Path, place: Path) -> None:
     """conda-forge builds for an old C library, so its Python also lacks some functions of `os`."""
     create = ("micromamba", "create", "--quiet", "--yes", "--prefix", place)

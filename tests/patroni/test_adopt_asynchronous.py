@@ -65,7 +65,6 @@ def beside_a_patroni(site: Site, etcd: EtcdServer, primary: str) -> str:
     return other
 
 
-@pytest.mark.exhaustive
 def test_adopt_and_release(bin_dir: Path, tmp_path: Path) -> None:
     etcd = EtcdServer(tmp_path / "etcd")
     with Site(bin_dir, HOSTS, {"ttl": 20, "loop_wait": 1}) as site:

@@ -21,7 +21,7 @@ from tests.patroni.test_adopt_asynchronous import done
 from tests.ports import free_port
 from tests.suites.stores import each_store
 
-pytestmark = [pytest.mark.needs("haproxy"), pytest.mark.exhaustive]
+pytestmark = pytest.mark.needs("haproxy")
 
 NAMES = ("pg-1", "pg-2", "pg-3", "pg-4", "pg-5")
 TAGS = {

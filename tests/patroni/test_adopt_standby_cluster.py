@@ -40,7 +40,6 @@ def done(second: Site, command: str, name: str) -> str:
     return ended.out
 
 
-@pytest.mark.exhaustive
 def test_patroni_promoted_it_meanwhile(bin_dir: Path, tmp_path: Path) -> None:
     """Its agents do not start again: only the new primary has its commits."""
     etcd = EtcdServer(tmp_path / "etcd")

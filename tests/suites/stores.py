@@ -14,15 +14,9 @@ _NEEDS = {
 }
 
 
-def each_store(names: Iterable[str], exhaustive: str = "") -> list[Any]:
+def each_store(names: Iterable[str]) -> list[Any]:
     """Return the names as parameters; those of real servers are marked with their need."""
     return [
-        pytest.param(
-            name,
-            marks=[
-                *([pytest.mark.needs(*_NEEDS[name])] if name in _NEEDS else []),
-                *([pytest.mark.exhaustive] if name == exhaustive else []),
-            ],
-        )
+        pytest.param(name, marks=[pytest.mark.needs(*_NEEDS[name])] if name in _NEEDS else [])
         for name in names
     ]
