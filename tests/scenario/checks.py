@@ -11,6 +11,7 @@ import psycopg
 from pgregent.drill.verdict import LOST, lost_or_repeated
 from pgregent.drill.writers import Writers
 from tests.scenario.consumers import TABLE, Consumers, Decoder, Subscriber, segment_number
+from tests.scenario.contents import INTACT_KEYS, amcheck, stored_keys
 from tests.scenario.system import WITHIN_S, System, eventually, say
 
 _KEYS = f"SELECT key FROM {TABLE}"
@@ -74,6 +75,7 @@ class Checks:
         self._note_excuses()
         self._history()
         self._members(mark)
+        self._contents(mark, catalogs=restore)
         for consumer in (self._consumers.subscriber, self._consumers.decoder):
             if not consumer.paused:
                 self._consumer(consumer, mark)
@@ -173,6 +175,16 @@ class Checks:
         for name in self._system.running():
             self._until(f"{name} replays the marker", lambda n=name: self._system.sql(n, query))
 
+    def _contents(self, mark: _Mark, catalogs: bool) -> None:
+        """Every member has the rows of the primary, which has all that were acknowledged."""
+        system = self._system
+        for name in system.running():
+            got = stored_keys(system, name)
+            assert not (missing := mark.before - got), f"{name} lacks {_some(missing)}"
+            extra = self._not_on_primary(got)
+            assert not extra, f"{name} has what a failover discarded: {_some(extra)}"
+            amcheck(system, name, system.machine.bin_dir, catalogs)
+
     def _consumer(self, consumer: Subscriber | Decoder, mark: _Mark) -> None:
         self._until(f"{consumer.slot} receives the marker", lambda: consumer.keys()[mark.key])
         got = consumer.keys()
@@ -244,7 +256,7 @@ class Checks:
         backups = self._system.backups
         # A former primary may still be archiving its last segments.
         deadline = time.monotonic() + WITHIN_S / 4
-        while (missing := mark.before - (got := backups.restored(_KEYS))) and (
+        while (missing := mark.before - (got := backups.restored(INTACT_KEYS))) and (
             time.monotonic() < deadline
         ):
             self._stir()
@@ -256,7 +268,7 @@ class Checks:
         assert not extra, f"the restore has what a failover discarded: {_some(extra)}"
 
         target = self._random.choice([*self._marks, mark])
-        got = backups.restored(_KEYS, target.time)
+        got = backups.restored(INTACT_KEYS, target.time)
         missing = (target.before & mark.before) - got
         assert not missing, f"the restore to {target.time} lacks {_some(missing)}"
         assert target.key not in got, f"the restore to {target.time} went past that time"

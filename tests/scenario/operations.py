@@ -35,10 +35,6 @@ class Operations:
         self._system.note_warnings()
         OPERATIONS[name][0](self)
 
-    def end_absences(self) -> None:
-        self._start_absent()
-        self._resume()
-
     def _start_absent(self) -> None:
         system = self._system
         names = sorted(system.down)
@@ -127,6 +123,72 @@ class Operations:
             say(f"    {name}")
             site.command("reinit", site.scope, name, "--wait")
 
+    def rewind(self) -> None:
+        """The primary's host dies with WAL that no standby has, and comes back."""
+        self._start_absent()
+        self._diverge(self._random.choice(self._candidates(self._system.active)))
+
+    def rewind_twice(self) -> None:
+        """A new clone is rewound from the primary, and later the primary from that clone.
+
+        Before --finish, the primary's files are hard links of the old version's, and the clone's
+        are not. If pg_rewind copied old files to the clone and back, it would undo commits."""
+        self._start_absent()
+        system, site = self._system, self._system.active
+        linked, clone = system.primary(), self._random.choice(self._candidates(site))
+        say(f"    {clone} is cloned")
+        site.insist("reinit", site.scope, clone, "--wait")
+        self._switch_to(clone)
+        self._diverge(linked)
+        self._insert_rows()
+        system.execute("VACUUM copies")  # Later WAL has no images of these pages.
+        system.execute("CHECKPOINT")
+        self._diverge(clone)
+
+    def _switch_to(self, name: str) -> None:
+        system = self._system
+
+        def leads() -> bool:
+            if system.primary() != name:
+                system.active.command("switchover", "--candidate", name)
+            return system.primary() == name
+
+        eventually(f"a switchover to {name}", leads)
+
+    def _diverge(self, source: str) -> None:
+        """Have the primary die with WAL of its own, and rejoin when `source` is the primary."""
+        system, site = self._system, self._system.active
+        standbys = self._candidates(site)
+        system.wait_replayed(*standbys)
+
+        def is_redundant() -> bool:
+            warnings = site.warnings()
+            candidates = site.get(system.primary(), "/pgregent/status")[1].get("candidates")
+            return bool(candidates) and all(
+                "slot_missing" not in warnings.get(n, ()) for n in standbys
+            )
+
+        eventually("the standbys could take over, with all slots", is_redundant)
+        system.note_warnings()
+        name = system.primary()
+        say(f"    {name} dies with WAL of its own, and rejoins {source}")
+        senders = [pid for (pid,) in site.sql(name, "SELECT pid FROM pg_stat_replication")]
+        unsent = "SET synchronous_commit = local; INSERT INTO spaced VALUES ('unsent')"
+        psql = [system.machine.bin_dir / "psql", "-c", unsent, site.conninfo(name)]
+        with faults.frozen(senders):
+            system.machine.run(site.base / name, psql)
+            self._kill(site, name)
+        self._switch_to(source)
+        site.start(name)
+        system.wait_replayed(name)
+        assert not site.sql(name, "SELECT 1 FROM spaced WHERE token = 'unsent'")
+
+    def _insert_rows(self) -> None:
+        first = -self._count * 10_000
+        self._system.execute(
+            f"INSERT INTO {TABLE} SELECT {first} - i, 'bulk' FROM generate_series(1, 1000) i"
+        )
+
     def mode(self) -> None:
         """Change the replication mode, and change it back after a switchover."""
         system = self._system
@@ -148,12 +210,10 @@ class Operations:
 
     def load(self) -> None:
         """A bulk load, and at once a change of primary."""
-        first = -self._count * 10_000
         self._system.execute(
-            "TRUNCATE bulk;"
-            "INSERT INTO bulk SELECT repeat('x', 1000) FROM generate_series(1, 20000);"
-            f"INSERT INTO {TABLE} SELECT {first} - i, 'bulk' FROM generate_series(1, 1000) i"
+            "TRUNCATE bulk;INSERT INTO bulk SELECT repeat('x', 1000) FROM generate_series(1, 20000)"
         )
+        self._insert_rows()
         self._system.note_warnings()
         self._random.choice([self.switchover, self.kill])()
 
@@ -249,16 +309,22 @@ class Operations:
         self._upgrades.minor()
 
     def upgrade(self) -> None:
-        self.end_absences()
+        self.finish()
         self._upgrades.major()
 
     def upgrade_back(self) -> None:
-        self.end_absences()
+        self.finish()
         self._upgrades.go_back(self._random)
 
     def upgrade_on(self) -> None:
-        self.end_absences()
+        self.finish()
         self._upgrades.go_on(self._random)
+
+    def finish(self) -> None:
+        """Bring back members and consumers, and finish the last upgrade."""
+        self._start_absent()
+        self._resume()
+        self._upgrades.finish()
 
 
 OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
@@ -268,6 +334,8 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "freeze": (Operations.freeze, 2),
     "restart": (Operations.restart, 2),
     "reinit": (Operations.reinit, 2),
+    "rewind": (Operations.rewind, 2),
+    "rewind-twice": (Operations.rewind_twice, 0),
     "mode": (Operations.mode, 1),
     "parameters": (Operations.parameters, 1),
     "load": (Operations.load, 2),
@@ -280,9 +348,13 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "upgrade": (Operations.upgrade, 0),
     "upgrade-back": (Operations.upgrade_back, 0),
     "upgrade-on": (Operations.upgrade_on, 0),
+    "finish": (Operations.finish, 0),
 }
 """Each with its weight."""
 MAJOR_UPGRADES = ("upgrade", "upgrade-back", "upgrade-back", "upgrade-back", "upgrade-on")
 """There are few versions, so these are spread over a run, in this order."""
+COMMITTING = ("upgrade", "upgrade-on")
+BEFORE_FINISH = ("reinit", "rewind", "switchover", "kill")
+"""These come in a random order between each upgrade that is not cancelled and its `finish`."""
 PLANNED = frozenset({"switchover", "stop", "restart", "mode", "parameters", "minor", "upgrade"})
 """The operations that may fail no transaction behind the pooler."""

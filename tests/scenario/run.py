@@ -14,11 +14,19 @@ from pgregent.drill.writers import Client, Pace, Writers, create_table
 from tests.cluster.plain import reap
 from tests.cluster.processes import kill_all_of
 from tests.places import make_directory
+from tests.scenario import contents
 from tests.scenario.backups import BaseBackup, PgBackRest
 from tests.scenario.checks import Checks
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.hosts import Machine
-from tests.scenario.operations import MAJOR_UPGRADES, OPERATIONS, PLANNED, Operations
+from tests.scenario.operations import (
+    BEFORE_FINISH,
+    COMMITTING,
+    MAJOR_UPGRADES,
+    OPERATIONS,
+    PLANNED,
+    Operations,
+)
 from tests.scenario.pooled import PooledEntry
 from tests.scenario.stores import STORES, Store
 from tests.scenario.system import SITE_SLOT, Cluster, System, eventually, say
@@ -48,10 +56,16 @@ class Plan:
 def draw(seed: int, count: int, names: Sequence[str]) -> list[str]:
     """A random sequence of these operations."""
     weights = [OPERATIONS[name][1] for name in names]
-    drawn = random.Random(seed).choices(names, weights, k=count) if any(weights) else []
+    chance = random.Random(seed)
+    drawn = chance.choices(names, weights, k=count) if any(weights) else []
     upgrades = [name for name in MAJOR_UPGRADES if name in names]
     for number, name in reversed(list(enumerate(upgrades, 1))):
-        drawn.insert(number * count // (len(upgrades) + 1), name)
+        place, faults = number * count // (len(upgrades) + 1), list[str]()
+        if name in COMMITTING:
+            # `rewind-twice` needs members that have not been cloned since the upgrade.
+            faults = ["rewind-twice", *chance.sample(BEFORE_FINISH, len(BEFORE_FINISH))]
+            faults = [*(fault for fault in faults if fault in names), "finish"]
+        drawn[place:place] = [name, *faults]
     return drawn
 
 
@@ -120,6 +134,7 @@ def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -
     for statement in (
         f"CREATE TABLESPACE space LOCATION '{machine.tablespace}'",
         create_table(TABLE),
+        *contents.SCHEMA,
         "CREATE TABLE spaced (token text) TABLESPACE space",
         "CREATE TABLE bulk (filler text) TABLESPACE space",
         "CREATE UNLOGGED TABLE scratch (i int)",
@@ -178,7 +193,7 @@ def _operate(
             pooled.follow_active_site()
         checks.run(restore=number % _RESTORE_EVERY == 0 and number < len(plan.operations))
     say("the last check")
-    operations.end_absences()
+    operations.finish()
     checks.run(restore=True, last=True)
     say("passed")
 

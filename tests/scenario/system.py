@@ -71,7 +71,7 @@ class Cluster(Site):
         postgresql = {"parameters": _PARAMETERS, "use_pg_rewind": True}
         super().__init__(machine.bin_dir, names, {**dcs, "postgresql": postgresql}, TAGS)
         self.store = store
-        self._machine, self._backups = machine, backups
+        self.machine, self._backups = machine, backups
         self.scope = f"site-{names[0][0]}"
         self._in_why: dict[str, set[str]] = {}
         """The last result of `warnings`: `why` is run only for what is new."""
@@ -102,7 +102,7 @@ class Cluster(Site):
     ) -> None:
         host = self.base / name
         variables = {**variables, **self._backups.variables(host / "data")}
-        super()._launch(name, log_name, [*self._machine.on(host), *command], variables)
+        super()._launch(name, log_name, [*self.machine.on(host), *command], variables)
 
     @property
     def address(self) -> dict[str, str]:
@@ -168,7 +168,7 @@ class System:
 
     def __init__(self, first: Cluster, second: Cluster, by_archive: bool, backups: Backups) -> None:
         self.active, self.passive = first, second
-        self.by_archive, self.backups = by_archive, backups
+        self.by_archive, self.backups, self.machine = by_archive, backups, first.machine
         self.backups_replaced = 0
         """How often a new backup has replaced the oldest one."""
         self.synchronous = False

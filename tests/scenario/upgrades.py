@@ -14,8 +14,9 @@ from tests.cluster.command import COMMAND, clean_environment
 from tests.cluster.processes import belonging_to, wait_for
 from tests.scenario.backups import BaseBackup, PgBackRest
 from tests.scenario.consumers import TABLE, Consumers
+from tests.scenario.contents import INTACT_KEYS
 from tests.scenario.hosts import Machine
-from tests.scenario.system import SITE_SLOT, WITHIN_S, System, eventually, say
+from tests.scenario.system import SITE_SLOT, WITHIN_S, Cluster, System, eventually, say
 from tests.scenario.versions import LAST_FOR_PGBACKREST
 
 _KEYS = f"SELECT key FROM {TABLE}"
@@ -32,6 +33,8 @@ class Upgrades:
         self._versions = list(versions)
         self._moments = itertools.cycle(BEFORE_COMMIT)
         self._minors = itertools.count()
+        self._unfinished: tuple[Cluster, int] | None = None
+        """The site that still has the files of an old major version, and that version."""
         self._command: subprocess.Popen[bytes]
 
     @property
@@ -60,6 +63,17 @@ class Upgrades:
             self._kill_at("analyzing", chance)
 
         self._attempt(strike)
+
+    def finish(self) -> None:
+        """Finish the last upgrade, if that is still to do. No file of the old version may stay."""
+        if self._unfinished is None:
+            return
+        (site, old), self._unfinished = self._unfinished, None
+        self._system.wait_replayed(*self._system.running(site))
+        assert site.command("upgrade", "--finish").code == 0
+        patterns = ("data.upgrade-*", f"tablespace/**/PG_{old}_*")
+        left = [path for pattern in patterns for path in site.base.glob(f"*/{pattern}")]
+        assert not left, f"--finish has left {', '.join(map(str, left))}"
 
     def _attempt(self, strike: Callable[[], None]) -> None:
         if not self._versions:
@@ -139,14 +153,14 @@ class Upgrades:
 
     def _after_upgrade(self, rows: set[int]) -> None:
         system, receiver = self._system, self._consumers.receiver
-        missing = rows - system.backups.restored(_KEYS)
+        missing = rows - system.backups.restored(INTACT_KEYS)
         assert not missing or system.was_asynchronous, f"the old backup lacks {len(missing)} rows"
+        self._unfinished = system.active, postgres_version(self.bin_dir).major
         self._machine.bin_dir = self._versions.pop(0)
         system.wait_replayed(*system.running(system.active))
         self._take_backup()
         receiver.start_afresh()
         self._create_second_site_again()
-        assert system.active.command("upgrade", "--finish").code == 0
 
     def _create_second_site_again(self) -> None:
         system = self._system
