@@ -66,6 +66,7 @@ class Checks:
                 say(f"    checking again: {str(error).splitlines()[0]}")
             else:
                 system.warned.clear()
+                system.rolled_back = False
                 system.loss_accepted, system.was_asynchronous = False, not system.synchronous
                 return
         raise AssertionError("the primary does not stay for the length of a check")
@@ -83,7 +84,7 @@ class Checks:
         # Slots get the time of one operation to move.
         if last or self._marks:
             self._slots(mark if last else self._marks[-1])
-        if not (self._system.down or self._consumers.decoder.paused or self._unchecked):
+        if not (self._system.absent or self._consumers.decoder.paused or self._unchecked):
             self._wal_shrinks(mark)
         self._until(f"the archive has {mark.segment}", lambda: self._is_archived(mark))
         if last:
@@ -192,7 +193,7 @@ class Checks:
         assert not twice, f"{consumer.slot} has applied twice: {_some(twice)}"
         missing, extra = mark.before - got.keys(), self._not_on_primary(set(got))
         excuses = self._excuses.pop(consumer.slot)
-        if missing:
+        if missing and not self._system.rolled_back:
             assert "slot_missing" in excuses, f"{consumer.slot} misses {_some(missing)}"
             lost = any("slot_lost" in k for s in self._system.sites for k in s.warnings().values())
             assert lost, f"{consumer.slot} misses {_some(missing)}, and no slot is reported lost"
@@ -219,7 +220,7 @@ class Checks:
 
     def _slots(self, mark: _Mark) -> None:
         system = self._system
-        idle = system.down | {c.slot for c in self._consumers.all if c.paused}
+        idle = system.absent | {c.slot for c in self._consumers.all if c.paused}
         query = (
             "SELECT slot_name, restart_lsn::text FROM pg_replication_slots"
             f" WHERE restart_lsn < '{mark.lsn}' OR wal_status = 'lost'"

@@ -64,7 +64,7 @@ class Operations:
         """Mostly a leader."""
         site, leads = self._site(), self._random.random() < 0.7
         anyone = self._random.choice(site.names)
-        use_leader = leads or anyone in self._system.down
+        use_leader = leads or anyone in self._system.absent
         return site, self._system.leader(site) if use_leader else anyone
 
     def _wait_for_successor(self, site: Cluster, name: str) -> None:
@@ -312,6 +312,14 @@ class Operations:
         self.finish()
         self._upgrades.major()
 
+    def upgrade_keep(self) -> None:
+        self.finish()
+        self._upgrades.major(keep=self._candidates(self._system.active)[-1])
+
+    def upgrade_rollback(self) -> None:
+        self.finish()
+        self._upgrades.roll_back(keep=self._candidates(self._system.active)[-1])
+
     def upgrade_back(self) -> None:
         self.finish()
         self._upgrades.go_back(self._random)
@@ -348,6 +356,8 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "upgrade": (Operations.upgrade, 0),
     "upgrade-back": (Operations.upgrade_back, 0),
     "upgrade-on": (Operations.upgrade_on, 0),
+    "upgrade-keep": (Operations.upgrade_keep, 0),
+    "upgrade-rollback": (Operations.upgrade_rollback, 0),
     "finish": (Operations.finish, 0),
 }
 """Each with its weight."""

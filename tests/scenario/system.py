@@ -174,11 +174,14 @@ class System:
         self.synchronous = False
         self.down: set[str] = set()
         """The members that the operator has taken down."""
+        self.kept: set[str] = set()
+        """The member that stays stopped on the old version until the upgrade is finished."""
         self.warned: dict[str, set[str]] = {}
         """What each member reported before the current operation's faults."""
         self.loss_accepted = False
+        self.rolled_back = False
         self.was_asynchronous = False
-        """Both: at some time since the last check."""
+        """All three: at some time since the last check."""
 
     @property
     def sites(self) -> tuple[Cluster, Cluster]:
@@ -191,12 +194,16 @@ class System:
         login = f"user=postgres password='{PASSWORD}' dbname=postgres connect_timeout=3"
         return f"host={hosts} port={ports} {login} target_session_attrs=primary"
 
+    @property
+    def absent(self) -> set[str]:
+        return self.down | self.kept
+
     def site_of(self, name: str) -> Cluster:
         return self.active if name in self.active.names else self.passive
 
     def running(self, *sites: Cluster) -> list[str]:
         """The members of these sites, or of both, that are meant to run."""
-        return sorted(n for site in sites or self.sites for n in site.names if n not in self.down)
+        return sorted({n for site in sites or self.sites for n in site.names} - self.absent)
 
     def primary(self) -> str:
         return self.active.wait_for("/primary", timeout=WITHIN_S)

@@ -14,7 +14,7 @@ from tests.cluster.command import COMMAND, clean_environment
 from tests.cluster.processes import belonging_to, wait_for
 from tests.scenario.backups import BaseBackup, PgBackRest
 from tests.scenario.consumers import TABLE, Consumers
-from tests.scenario.contents import INTACT_KEYS
+from tests.scenario.contents import INTACT_KEYS, stored_keys
 from tests.scenario.hosts import Machine
 from tests.scenario.system import SITE_SLOT, WITHIN_S, Cluster, System, eventually, say
 from tests.scenario.versions import LAST_FOR_PGBACKREST
@@ -48,12 +48,36 @@ class Upgrades:
         for site in reversed(self._system.sites):
             site.insist("upgrade", "--to", str(copy))
 
-    def major(self) -> None:
-        self._attempt(lambda: None)
+    def major(self, keep: str = "") -> None:
+        if (rows := self._attempt(lambda: None, keep)) is not None:
+            self._after_upgrade(rows)
+
+    def roll_back(self, keep: str) -> None:
+        """Upgrade with a kept member, commit with the new version, and go back."""
+        if (rows := self._attempt(lambda: None, keep)) is None:
+            return
+        system, site = self._system, self._system.active
+        system.wait_replayed(*system.running(site))
+        system.execute("INSERT INTO spaced VALUES ('given up')")
+        ((end,),) = system.execute("SELECT (pg_current_wal_lsn() + 2 * 16 * 1024 * 1024)::text")
+        done = site.command("upgrade", "--rollback")
+        assert done.code == 0 and system.primary() == keep, done.message
+        system.kept.clear()
+        system.loss_accepted = system.rolled_back = True
+        missing = rows - stored_keys(system, keep)
+        assert not missing, f"the rollback has lost {len(missing)} rows from before the upgrade"
+        assert not system.execute("SELECT 1 FROM spaced WHERE token = 'given up'")
+        ((version,),) = system.execute("SHOW server_version_num")
+        assert int(version) // 10000 == postgres_version(self.bin_dir).major
+        # Logical consumers skip all changes up to their positions. The checks repair their rows.
+        past = f"SELECT 1 WHERE pg_switch_wal() > '{end}'"
+        eventually("the WAL passes the consumers' positions", lambda: system.execute(past))
+        self._follow_other_version()
 
     def go_back(self, chance: random.Random) -> None:
         """Kill the primary's host or agent at the next of the moments before the commit."""
-        self._attempt(lambda: self._kill_at(next(self._moments), chance))
+        if (rows := self._attempt(lambda: self._kill_at(next(self._moments), chance))) is not None:
+            self._after_upgrade(rows)
 
     def go_on(self, chance: random.Random) -> None:
         """Kill the primary's host or agent after the commit, and again while it analyzes."""
@@ -62,7 +86,8 @@ class Upgrades:
             self._kill_at("committed", chance)
             self._kill_at("analyzing", chance)
 
-        self._attempt(strike)
+        if (rows := self._attempt(strike)) is not None:
+            self._after_upgrade(rows)
 
     def finish(self) -> None:
         """Finish the last upgrade, if that is still to do. No file of the old version may stay."""
@@ -71,14 +96,17 @@ class Upgrades:
         (site, old), self._unfinished = self._unfinished, None
         self._system.wait_replayed(*self._system.running(site))
         assert site.command("upgrade", "--finish").code == 0
+        self._system.kept.clear()
+        self._system.wait_replayed(*self._system.running(site))
         patterns = ("data.upgrade-*", f"tablespace/**/PG_{old}_*")
         left = [path for pattern in patterns for path in site.base.glob(f"*/{pattern}")]
         assert not left, f"--finish has left {', '.join(map(str, left))}"
 
-    def _attempt(self, strike: Callable[[], None]) -> None:
+    def _attempt(self, strike: Callable[[], None], keep: str = "") -> set[int] | None:
+        """Return the rows from before the upgrade, or None if there was none."""
         if not self._versions:
             say("    no newer version is left")
-            return
+            return None
         system, new = self._system, self._versions[0]
         site = system.active
         self._replace_old_backup_tool(new)
@@ -87,6 +115,7 @@ class Upgrades:
         with (self._machine.base / "backup" / "upgrade.log").open("a+") as log:
             begin = log.tell()
             words = [*COMMAND, "upgrade", "-c", file, "--to", new, "--force"]
+            words += ["--keep", keep] if keep else []
             command = subprocess.Popen(words, env=clean_environment(), stdout=log, stderr=log)
             self._command = command
             strike()
@@ -96,9 +125,12 @@ class Upgrades:
         assert code != 2, said
         outcome = eventually("the end of the upgrade", self._outcome)
         say(f"    {outcome['phase']} {outcome['why']}")
-        if outcome["phase"] == "upgraded":
-            assert not outcome["why"] and "physical replication to" in said, said
-            self._after_upgrade(rows)
+        if outcome["phase"] != "upgraded":
+            assert not keep, said
+            return None
+        assert not outcome["why"] and "physical replication to" in said, said
+        system.kept = {keep} if keep else set()
+        return rows
 
     def _outcome(self) -> dict | None:
         status = self._system.active.get(self._system.primary(), "/pgregent/status")[1]
@@ -152,14 +184,18 @@ class Upgrades:
         system.backups_replaced += 1
 
     def _after_upgrade(self, rows: set[int]) -> None:
-        system, receiver = self._system, self._consumers.receiver
+        system = self._system
         missing = rows - system.backups.restored(INTACT_KEYS)
         assert not missing or system.was_asynchronous, f"the old backup lacks {len(missing)} rows"
         self._unfinished = system.active, postgres_version(self.bin_dir).major
         self._machine.bin_dir = self._versions.pop(0)
+        self._follow_other_version()
+
+    def _follow_other_version(self) -> None:
+        system = self._system
         system.wait_replayed(*system.running(system.active))
         self._take_backup()
-        receiver.start_afresh()
+        self._consumers.receiver.start_afresh()
         self._create_second_site_again()
 
     def _create_second_site_again(self) -> None:
