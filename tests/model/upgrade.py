@@ -81,7 +81,8 @@ def put(s: State, i: int, **changes: Any) -> State:
 def broken(s: State) -> str | None:
     r = s.register
     for i, m in enumerate(s.members):
-        if m.server is Server.PRIMARY and m.seen == r and m.rows < s.acknowledged:
+        is_primary = m.server is Server.PRIMARY and m.seen == r and i == r.primary
+        if is_primary and m.rows < s.acknowledged:
             return f"n{i} serves without an acknowledged commit"
         if m.server is not Server.STOPPED and m.data is not (Data.NEW if m.upgraded else Data.OLD):
             return f"the server of n{i} runs on files of another version"
