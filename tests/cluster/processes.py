@@ -26,17 +26,22 @@ class Process:
 
 
 def wait_for(
-    what: str, condition: Callable[[], T | None], *, timeout: float, every: float = 0.05
+    what: str, condition: Callable[[], T | None], *, timeout: float, every: float | None = None
 ) -> T:
-    """Return the first true result of `condition`; AssertionError after `timeout` seconds."""
-    deadline = time.monotonic() + timeout
+    """Return the first true result of `condition`; AssertionError after `timeout` seconds.
+
+    Without `every`, the pauses grow with the wait and with the cost of `condition`: polling takes
+    CPU time from the servers that it waits for."""
+    began = time.monotonic()
     while True:
+        asked = time.monotonic()
         result = condition()
         if result:
             return result
-        if time.monotonic() > deadline:
+        now = time.monotonic()
+        if now - began > timeout:
             raise AssertionError(f"not within {timeout:g} s: {what}")
-        time.sleep(every)
+        time.sleep(every or min(max(0.05, (now - began) / 10, 2 * (now - asked)), 0.3))
 
 
 def read_process(pid: int) -> Process | None:

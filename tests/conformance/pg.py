@@ -47,14 +47,14 @@ async def eventually(
     what: str, check: Callable[[], Awaitable[T]], timeout: float = 15.0, every: float = 0.01
 ) -> T:
     """The first true result of `check`; fails after `timeout` seconds."""
-    deadline, last = time.monotonic() + timeout, None
-    while time.monotonic() < deadline:
+    began, last = time.monotonic(), None
+    while (waited := time.monotonic() - began) < timeout:
         try:
             if result := await check():
                 return result
         except Unavailable as error:
             last = error
-        await asyncio.sleep(every)
+        await asyncio.sleep(max(every, min(waited / 10, 0.2)))
     raise AssertionError(f"{what}: not within {timeout:g} s ({last})")
 
 
