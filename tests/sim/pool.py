@@ -6,8 +6,9 @@ import os
 import signal
 import time
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from concurrent.futures import Future, ProcessPoolExecutor
+from contextlib import contextmanager
 from itertools import count
 
 from tests.sim.schedule import play
@@ -41,6 +42,17 @@ def _begin() -> None:
     gc.set_threshold(50_000, 50, 50)
 
 
+@contextmanager
+def _deferred_interrupts() -> Generator[list[int]]:
+    """Note each Ctrl-C in a list. Raised inside the pool's code, it can leave a lock held."""
+    interrupts: list[int] = []
+    before = signal.signal(signal.SIGINT, lambda number, _: interrupts.append(number))
+    try:
+        yield interrupts
+    finally:
+        signal.signal(signal.SIGINT, before)
+
+
 def _chunks(first: int, last: int | None) -> Iterator[range]:
     for start in count(first, CHUNK):
         if last is not None and start > last:
@@ -57,10 +69,10 @@ def play_on_all_cores(
     until = None if seconds is None else time.monotonic() + seconds
     chunks = _chunks(first, last)
     spawn = multiprocessing.get_context("spawn")
-    with ProcessPoolExecutor(jobs, spawn, _begin) as pool:
+    with _deferred_interrupts() as interrupts, ProcessPoolExecutor(jobs, spawn, _begin) as pool:
         playing: deque[tuple[range, Future[Tally]]] = deque()
         try:
-            while True:
+            while not interrupts:
                 while len(playing) < 2 * jobs and (until is None or time.monotonic() < until):
                     chunk = next(chunks, None)
                     if chunk is None:
@@ -70,5 +82,6 @@ def play_on_all_cores(
                     return
                 chunk, future = playing.popleft()
                 yield chunk, future.result()
+            raise KeyboardInterrupt
         finally:
             pool.shutdown(cancel_futures=True)
