@@ -17,9 +17,9 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.faults import kill_node, kill_postgres
 from tests.cluster.plain import PlainCluster
 from tests.cluster.processes import wait_for
+from tests.suites.postgresql import on
 
-FAILOVERS = {15: 4, 18: 2, 16: 2}
-"""By the publisher's version."""
+FAILOVERS = 2
 SLOTS = "slots.cdc.type=logical", "slots.cdc.database=app", "slots.cdc.plugin=pgoutput"
 
 
@@ -83,11 +83,11 @@ def publisher(bin_dir: Path) -> Iterator[Cluster]:
 
 
 @pytest.mark.parametrize(
-    "version", [15, 18, pytest.param(16, marks=pytest.mark.exhaustive)], ids="publisher{}".format
+    "version", [on(v, v, "publisher-", exhaustive=v in (14, 17)) for v in range(14, 19)]
 )
 def test_a_subscriber_misses_nothing(version: int, plain: PlainCluster) -> None:
     with publisher(servers.bin_dir_of(version)) as cluster:
-        follow(cluster, plain, FAILOVERS[version])
+        follow(cluster, plain, FAILOVERS)
 
 
 @pytest.mark.parametrize("version", [15, 18], ids="publisher{}".format)
@@ -158,7 +158,7 @@ def follow(cluster: Cluster, plain: PlainCluster, failovers: int) -> None:
         with writer.writing():
             for number in range(failovers):
                 writer.more(100)
-                (kill_node if number % 4 == 1 else kill_postgres)(cluster, cluster.primary())
+                (kill_node if number % 2 else kill_postgres)(cluster, cluster.primary())
                 writer.more(1)
                 cluster.wait_healthy()
                 for name in cluster.members:

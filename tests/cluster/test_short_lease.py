@@ -205,7 +205,6 @@ FAULTS: dict[str, tuple[Fault, float]] = {
     "icmp_error": (firewall(ICMP, ICMP), LONG_LEASE),
     "agent_and_guard_killed": (agent_and_guard_killed, LONG_LEASE),
 }
-VARIANTS = ("only_sends_to_standbys", "tcp_reset", "icmp_error")
 
 
 def commit_if_promoted(conns: dict[str, psycopg.Connection[Any]]) -> str:
@@ -223,9 +222,7 @@ def rows(cluster: ChaosCluster, name: str) -> list[Row]:
         return conn.execute(f"SELECT client, n FROM {TABLE} ORDER BY 1, 2").fetchall()
 
 
-@pytest.mark.parametrize(
-    "name", [pytest.param(n, marks=[pytest.mark.exhaustive] * (n in VARIANTS)) for n in FAULTS]
-)
+@pytest.mark.parametrize("name", FAULTS)
 def test_the_old_primary_stops_first(clusters: SideBySide, name: str) -> None:
     fault, lease = FAULTS[name]
 

@@ -10,7 +10,7 @@ from tests.cluster.faults import TERM, diverge, kill_postgres, some
 from tests.cluster.processes import send
 from tests.cluster.trial import Trials
 
-pytestmark = [pytest.mark.postgresql(14, 16, 17), pytest.mark.every_version]
+pytestmark = [pytest.mark.postgresql(16), pytest.mark.every_version]
 
 
 @pytest.fixture

@@ -16,6 +16,7 @@ import pytest
 
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.process import tools
+from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
@@ -195,7 +196,10 @@ async def test_recovery_after_a_rewind_has_the_wal_that_its_source_has_removed(
     new = await servers.standby("b", old, wal_keep_size=0)
     await old.execute("CREATE TABLE many AS SELECT n FROM generate_series(1, 10000) n")
     async with asyncio.TaskGroup() as tasks:
-        tasks.create_task(old.execute("SELECT pg_backup_start('a slow checkpoint')"))
+        if postgres_version(servers.bin_dir).major >= 15:
+            tasks.create_task(old.execute("SELECT pg_backup_start('a slow checkpoint')"))
+        else:
+            tasks.create_task(old.execute("SELECT pg_start_backup('slow', exclusive => false)"))
         writes = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'CheckpointWriteDelay'"
         await eventually("the checkpoint has begun", lambda: old.execute(writes))
         for _ in range(3):
