@@ -79,6 +79,8 @@ def finish(target: Target, force: bool) -> None:
             for name in statuses.unreachable:
                 click.echo(f"{name} does not answer, and will remove its own when it is back")
             click.echo("The old version's data directories are removed")
+            if kept := upgrade.get("kept"):
+                click.echo(f"{kept} sets its old data aside as <data_dir>.aside-…, and is cloned")
             return
         steps.show(f"waiting for {', '.join(waiting)}")
 
