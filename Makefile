@@ -20,7 +20,7 @@ help:
 	@echo "make mutants        insert bugs into a copy of the source, and check that the tests catch each"
 	@echo "make chaos          inject real faults into clusters in network namespaces, as root (ROUNDS=20)"
 	@echo "make scenario       run random operations with backups, subscribers and a standby cluster, as root"
-	@echo "                    (POSTGRESQL=15,16,18 MODE=sync DCS=etcd SEED=1 OPERATIONS=100)"
+	@echo "                    (POSTGRESQL=15,16,17,18 MODE=sync DCS=etcd SEED=1 OPERATIONS=100)"
 
 install: $(VENV)/.installed
 $(VENV)/.installed: pyproject.toml
@@ -120,7 +120,7 @@ chaos: dev
 	$(BIN)/python -m tests.cluster.chaos --rounds $(ROUNDS) $(CHAOS)
 	$(BIN)/python -m tests.cluster.chaos --report
 
-POSTGRESQL = 15,16,18
+POSTGRESQL = 15,16,17,18
 MODE = sync
 DCS = etcd
 SEED = 1

@@ -12,6 +12,8 @@ from tests.cluster.faults import kill_node, kill_postgres
 from tests.cluster.leases import short_lease_standbys
 from tests.cluster.processes import titled, wait_for
 
+pytestmark = pytest.mark.postgresql(14)
+
 FILL = (
     "SELECT pg_logical_emit_message(false, 'test', repeat(md5(n::text), 32768))"
     " FROM generate_series(1, 48) n"

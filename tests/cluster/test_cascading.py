@@ -9,6 +9,8 @@ import pytest
 from tests.cluster.plain import own
 from tests.cluster.site import Site
 
+pytestmark = pytest.mark.postgresql(14)
+
 TAGS = {"n2": {"clonefrom": True}, "n3": {"replicatefrom": "n2"}, "n4": {"nostream": True}}
 UPSTREAM = "SELECT sender_port FROM pg_stat_wal_receiver"
 

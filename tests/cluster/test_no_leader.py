@@ -8,6 +8,8 @@ from tests.cluster.plain import own
 from tests.cluster.site import Site
 from tests.cluster.test_standby_cluster import _back_up  # pyright: ignore[reportPrivateUsage]
 
+pytestmark = pytest.mark.postgresql(14)
+
 
 @pytest.mark.slow
 def test_a_new_member_starts_from_the_archive_and_follows_the_returning_primary(

@@ -13,6 +13,8 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.command import COMMAND, clean_environment
 from tests.cluster.processes import kill_all_of, wait_for
 
+pytestmark = pytest.mark.postgresql(14)
+
 
 @pytest.fixture
 def cluster(bin_dir: Path) -> Iterator[Cluster]:

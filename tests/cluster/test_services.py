@@ -16,6 +16,8 @@ from tests.cluster.faults import HeldSession
 from tests.cluster.processes import belonging_to, wait_for
 from tests.cluster.trial import Trial, Trials
 
+pytestmark = pytest.mark.postgresql(17)
+
 # The 30 s, shortened: far above every timeout of the protocol (the lease is 5 s).
 DCS_OUTAGE = float(os.environ.get("TEST_DCS_OUTAGE", "12"))
 

@@ -2,10 +2,15 @@
 
 import time
 
+import pytest
+
 from pgregent.adapters.faults import frozen
 from tests.cluster.faults import TERM, kill_node, kill_postgres, some
 from tests.cluster.processes import send
 from tests.cluster.trial import Trial, Trials
+
+pytestmark = pytest.mark.postgresql(17)
+
 
 # With three nodes the other standby acknowledges: this is the noise of a busy machine.
 NOISE = 1.0

@@ -14,6 +14,8 @@ from tests.cluster.processes import wait_for
 from tests.cluster.site import HOST, PASSWORD, Site
 from tests.conformance.etcd_servers import EtcdServer
 
+pytestmark = pytest.mark.postgresql(17)
+
 SYNC = {"synchronous_mode": True}
 SLOT = {"slots": {"second": {"type": "physical"}}}
 

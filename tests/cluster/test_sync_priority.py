@@ -2,7 +2,12 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.cluster.site import Site
+
+pytestmark = pytest.mark.postgresql(17)
+
 
 CONFIRMS = """SELECT slot_name::text FROM pg_stat_replication
 JOIN pg_replication_slots ON pid = active_pid WHERE sync_state <> 'async'"""

@@ -20,6 +20,8 @@ from pgregent.core.synchronous_standbys import placeholder_names
 from tests.conformance import pg
 from tests.conformance.trio import RealTrio, label, real_trio
 
+pytestmark = pytest.mark.postgresql(14)
+
 NOBODY = placeholder_names()
 
 

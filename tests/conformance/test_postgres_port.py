@@ -17,6 +17,8 @@ from tests.cluster.servers import bin_dir_of
 from tests.conformance.trio import Trio, Write, any_of, fake_trio, label, real_trio
 from tests.suites.postgresql import on
 
+pytestmark = pytest.mark.postgresql(14)
+
 SEEDS = range(8)
 NOBODY = placeholder_names()
 Maker = Callable[[], AbstractAsyncContextManager[Trio]]

@@ -7,6 +7,8 @@ or after the end of a segment. The new primary's timeline forks before that segm
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server import LocalServer
@@ -20,6 +22,9 @@ from pgregent.core.types import PgState
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.trio import Trio, any_of, label, real_standbys, real_trio
+
+pytestmark = pytest.mark.postgresql(14)
+
 
 NOBODY = placeholder_names()
 BULK = {"wal_writer_delay": "10s", "wal_writer_flush_after": "1GB", "wal_buffers": "64kB"}

@@ -21,6 +21,8 @@ from tests.conformance.test_restore_command import add, archived, recycle_wal, r
 from tests.conformance.test_settings import NOBODY, Members, members, upstream
 from tests.conformance.trio import label
 
+pytestmark = pytest.mark.postgresql(17)
+
 __all__ = ["members"]
 
 

@@ -39,7 +39,7 @@ def _bin_dir(word: str) -> Path:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.scenario")
     add = parser.add_argument
-    add("--postgresql", type=_versions, default="15,16,18", metavar="VERSION,…",
+    add("--postgresql", type=_versions, default="15,16,17,18", metavar="VERSION,…",
         help="the first version, and those to upgrade to: 14 to 18, or directories")  # fmt: skip
     add("--mode", choices=("sync", "async"), default="sync")
     add("--dcs", choices=STORES, default="etcd")

@@ -361,10 +361,18 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "finish": (Operations.finish, 0),
 }
 """Each with its weight."""
-MAJOR_UPGRADES = ("upgrade", "upgrade-back", "upgrade-back", "upgrade-back", "upgrade-on")
+MAJOR_UPGRADES = (
+    "upgrade",
+    *["upgrade-back"] * 3,
+    "upgrade-rollback",
+    "upgrade-on",
+    "upgrade-keep",
+)
 """There are few versions, so these are spread over a run, in this order."""
 COMMITTING = ("upgrade", "upgrade-on")
 BEFORE_FINISH = ("reinit", "rewind", "switchover", "kill")
 """These come in a random order between each upgrade that is not cancelled and its `finish`."""
-PLANNED = frozenset({"switchover", "stop", "restart", "mode", "parameters", "minor", "upgrade"})
+PLANNED = frozenset(
+    {"switchover", "stop", "restart", "mode", "parameters", "minor", "upgrade", "upgrade-keep"}
+)
 """The operations that may fail no transaction behind the pooler."""

@@ -67,7 +67,7 @@ class PooledEntry(ExitStack):
         attempts = [a for a in writers.since(began) if a.path == _PATH]
         failed = [attempt for attempt in attempts if attempt.outcome != "ok"]
         causes = [entry["why"] for entry in self._status()["history"] if entry["term"] > term]
-        if failed and not all(why.startswith("switchover") for why in causes):
+        if failed and not all(why.startswith(("switchover", "upgraded")) for why in causes):
             say(f"    {len(failed)} transactions failed in a failover to {system.primary()}")
         else:
             assert not failed, f"{len(failed)} pooled transactions failed, such as {failed[0]}"

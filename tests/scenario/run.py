@@ -65,6 +65,8 @@ def draw(seed: int, count: int, names: Sequence[str]) -> list[str]:
             # `rewind-twice` needs members that have not been cloned since the upgrade.
             faults = ["rewind-twice", *chance.sample(BEFORE_FINISH, len(BEFORE_FINISH))]
             faults = [*(fault for fault in faults if fault in names), "finish"]
+        elif name == "upgrade-keep":
+            faults = [*(fault for fault in ("switchover", "kill") if fault in names), "finish"]
         drawn[place:place] = [name, *faults]
     return drawn
 

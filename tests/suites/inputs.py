@@ -67,6 +67,8 @@ def _hash(files: Iterable[Path], root: Path) -> str:
 def _kind(file: Path) -> str:
     if file.suffix == ".md" or file.parts[0] == "docs":
         return "page"
+    if file.name == "durations.txt":
+        return "order"
     return "test" if file.match("test_*.py") else "shared"
 
 
