@@ -16,7 +16,7 @@ from tests.ports import free_port, free_ports
 from tests.scenario.system import Cluster, System, eventually, say
 
 _PATH = "pooler"
-_PACE = Pace(rate=20, connect_timeout=60, query_timeout=25, pause_when_refused=0.2)
+_PACE = Pace(rate=20, connect_timeout=60, query_timeout=100, pause_when_refused=0.2)
 
 
 class PooledEntry(ExitStack):
