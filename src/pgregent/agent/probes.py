@@ -24,6 +24,7 @@ from pgregent.config.schema import AgentConfig
 from pgregent.core.doctor.probes import Catalog, Probes
 from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Refused
+from pgregent.core.events import CheckPoolers, Event
 from pgregent.core.state import State
 from pgregent.core.types import PgState
 
@@ -42,6 +43,8 @@ async def run_probes(
     server: ServerConfig,
     state: State,
     load_config: Callable[[], Loaded],
+    *,
+    post: Callable[[Event], None],
 ) -> Probes:
     """Return the results within STEP_S and twice FILES_S. `config` is the one in force."""
     if not state.running:
@@ -74,7 +77,7 @@ async def run_probes(
         step("logins", try_logins(logins, unchecked)),
         step("roles, checksums, defaults and plugins", read_catalog(server)),
         step("the databases", visit_databases(server, unchecked)),
-        _ask_poolers(state, unchecked),
+        _ask_poolers(state, post, unchecked),
     )
     catalog: Catalog | None
     catalog, archive_command = shared or (None, "")
@@ -153,12 +156,15 @@ def _possible_upstreams(state: State) -> Iterator[tuple[str, Server]]:
                 yield name, Server(record.host, record.port)
 
 
-async def _ask_poolers(state: State, unchecked: list[Unchecked]) -> dict[str, str]:
+async def _ask_poolers(
+    state: State, post: Callable[[Event], None], unchecked: list[Unchecked]
+) -> dict[str, str]:
     """Have the watchers look at their poolers, and return why any does not serve."""
     if not state.poolers or state.register is None or state.register.primary != state.me:
         return {}
     # Heartbeat numbers never repeat, so no answer to an earlier question counts for this one.
-    number = state.pooler_check = state.beat + 1
+    number = state.beat + 1
+    post(CheckPoolers(number))
 
     def silent() -> list[str]:
         return [name for name, (report, _) in state.poolers.items() if report.checked != number]

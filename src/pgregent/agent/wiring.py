@@ -135,7 +135,7 @@ async def serve(
         read_wal=server.read_wal,
         gather_facts=partial(_gather_facts, config, server, state, access, load_config),
         find_unlogged=lambda: find_unlogged_tables(server.config),
-        run_probes=partial(_run_probes, reload, dynamic_config, server, state, load_config),
+        run_probes=partial(_run_probes, reload, dynamic_config, server, agent, load_config),
     )
     runner = rest.runner(rest.application([*channel.routes(), *routes], access))
     await runner.setup()
@@ -191,12 +191,14 @@ async def _run_probes(
     reload: Reload,
     dynamic: DynamicConfig,
     server: LocalServer,
-    state: State,
+    agent: Agent,
     load_config: Callable[[], Loaded],
 ) -> object:
     from pgregent.agent.probes import run_probes  # As above.
 
-    return await run_probes(reload.config, dynamic.current, server.config, state, load_config)
+    return await run_probes(
+        reload.config, dynamic.current, server.config, agent.state, load_config, post=agent.post
+    )
 
 
 def _start_task(work: Coroutine[None, None, None]) -> asyncio.Task[None]:

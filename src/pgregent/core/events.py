@@ -75,6 +75,14 @@ class PoolerHeard:
 
 
 @dataclass(frozen=True, slots=True)
+class CheckPoolers:
+    """`pgregent doctor` asks the watchers whether their poolers serve clients. Their answers carry
+    `number`."""
+
+    number: int
+
+
+@dataclass(frozen=True, slots=True)
 class Probed:
     """How a new connection to a peer's PostgreSQL, begun at `asked_at`, ended. `refused`: the
     peer's kernel said that nobody listens. If it neither answered nor refused, it was silent."""
@@ -303,6 +311,7 @@ Request = (
     | RestoreDcs
     | AcceptLoss
     | Remove
+    | CheckPoolers
     | StartUpgrade
     | AbortUpgrade
     | FinishUpgrade

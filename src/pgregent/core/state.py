@@ -223,7 +223,7 @@ class State:
     )
     """Each pooler's last report, and when it came."""
     pooler_check: int = 0
-    """See Record. `pgregent doctor` sets it; no decision depends on it."""
+    """See Record. No decision depends on it."""
     poolers_replaced_at: dict[str, float] = field(default_factory=dict[str, float])
     """When a report last came from another process than the one just before it."""
 

@@ -33,6 +33,7 @@ from pgregent.core.events import (
     AbortUpgrade,
     AcceptLoss,
     CasAnswer,
+    CheckPoolers,
     DcsFailed,
     DeadlineConfirmed,
     Done,
@@ -233,6 +234,8 @@ def _apply_request(state: State, event: Request) -> None:
             begin_restart(state, event)
         case Reinitialize(from_leader):
             begin_reinitialize(state, from_leader)
+        case CheckPoolers(number):
+            state.pooler_check = number
 
 
 def _apply_observation(state: State, postgres: Postgres, effects_done: int) -> None:
