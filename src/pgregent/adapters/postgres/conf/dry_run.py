@@ -108,7 +108,7 @@ async def _temporary_data_dir(config: ServerConfig) -> AsyncGenerator[Path]:
     data = config.data_dir
     prefix = f".{data.name}.trial-"
     await asyncio.to_thread(_remove_stale, data.parent, prefix)
-    folder = Path(tempfile.mkdtemp(prefix=prefix, dir=data.parent))
+    folder = Path(await asyncio.to_thread(tempfile.mkdtemp, prefix=prefix, dir=data.parent))
     try:
         major = (await asyncio.to_thread(installation.postgres_version, config.bin_dir)).major
         await asyncio.to_thread(_make_skeleton, folder, config.owner, major)

@@ -26,7 +26,7 @@ _PATIENCE = {"lock_timeout": "1s", "statement_timeout": f"{TIMEOUT_S:g}s"}
 # A session in a template would hold up CREATE DATABASE. A limit of -2 marks a half-dropped one.
 _NAMES: LiteralString = """
 SELECT datname AS name FROM pg_database
-WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2 ORDER BY 1
+WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2 ORDER BY random()
 """
 _DATABASE_VERSIONS: LiteralString = """
 SELECT format('database "%s" (version %s, now %s)', datname, datcollversion, actual) AS text
@@ -48,7 +48,8 @@ _PRELOADED = ("session_preload_libraries", "local_preload_libraries")
 
 
 async def visit_databases(config: ServerConfig, unchecked: list[Unchecked]) -> Databases:
-    """Visit one database at a time, for at most BUDGET_S. Raises Refused, Unavailable."""
+    """Visit one database at a time, for at most BUDGET_S. The order is random, so that repeated
+    runs reach all of them. Raises Refused, Unavailable."""
     until = time.monotonic() + BUDGET_S
     async with config.local_session() as conn:
         visits = _Visits(config, await Libraries.of(conn))
@@ -60,10 +61,12 @@ async def visit_databases(config: ServerConfig, unchecked: list[Unchecked]) -> D
                 visits.skipped[f"not reached within {BUDGET_S:g} s"].append(row["name"])
         remaining = {row["name"] for row in await sql.fetch(conn, _NAMES, timeout=TIMEOUT_S)}
     for why, names in visits.skipped.items():
-        if quoted := [f'"{name}"' for name in names if name in remaining]:
+        if quoted := [f'"{name}"' for name in sorted(names) if name in remaining]:
             unchecked.append(Unchecked(f"database {format_list(quoted)}", why))
-    errors = {name: error for name, error in visits.errors.items() if name in remaining}
-    return Databases(errors, visits.missing, tuple(visits.changed), tuple(visits.unusable))
+    errors = {name: error for name, error in sorted(visits.errors.items()) if name in remaining}
+    return Databases(
+        errors, visits.missing, tuple(sorted(visits.changed)), tuple(sorted(visits.unusable))
+    )
 
 
 class _Visits:
