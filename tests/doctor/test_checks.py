@@ -25,7 +25,7 @@ from pgregent.core.doctor.facts import Cluster, Facts, ServerFacts
 from pgregent.core.doctor.findings import KINDS, finding
 from pgregent.core.doctor.report import report, run_checks
 from pgregent.core.state import State
-from pgregent.core.types import PgState, Problem, SyncSet
+from pgregent.core.types import FINISHED, UPGRADED, PgState, Problem, SyncSet, Upgrade
 from pgregent.ports.keyring import Keyring
 from tests.api.members import (
     N1,
@@ -72,6 +72,16 @@ def test_redundancy() -> None:
         ("commits_blocked", "n1"),
         ("no_candidate", None),
     }
+
+
+def test_a_kept_member_is_not_down_until_the_upgrade_is_finished() -> None:
+    state = primary()
+    state.peers["n3"].record = record(N3, replace(STANDBY, state=PgState.STOPPED, streaming=False))
+    upgrade = Upgrade(5, UPGRADED, "/new", 18, 3, 1, 1, "1", kept="n3")
+    found = kinds(with_register(state, upgrade=upgrade))
+    assert found == {("member_kept", "n3"), ("upgrade_unfinished", None)}
+    found = kinds(with_register(state, upgrade=replace(upgrade, phase=FINISHED)))
+    assert found == {("postgres_down", "n3")}
 
 
 def test_the_agents_view_of_the_dcs() -> None:

@@ -64,7 +64,9 @@ async def gather_facts(
 
     async def on_this_host() -> Facts:
         what = "PostgreSQL's settings, certificates, slots and archive"
-        running = await attempt(what, _ask_server(server), SERVER_S, unchecked)
+        running = None
+        if not state.is_kept:
+            running = await attempt(what, _ask_server(server), SERVER_S, unchecked)
         reading = in_own_thread(lambda: _read_files(config, server, running, load_config), _THREAD)
         files = await attempt(
             "disks, certificates and installed programs", reading, FILES_S, unchecked

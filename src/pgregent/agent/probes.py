@@ -47,6 +47,8 @@ async def run_probes(
     post: Callable[[Event], None],
 ) -> Probes:
     """Return the results within STEP_S and twice FILES_S. `config` is the one in force."""
+    if state.is_kept:
+        return Probes()
     if not state.running:
         return Probes(unchecked=(Unchecked("starts and logins", "PostgreSQL is not running"),))
     if state.register is not None and state.register.pending_upgrade is not None:

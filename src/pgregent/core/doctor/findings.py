@@ -94,6 +94,9 @@ KINDS = {
     ),
     "postgres_outdated": Kind(WARNING, "run `pgregent upgrade --to BIN_DIR`"),
     "upgrade_unfinished": Kind(NOTE, "take a base backup, then run `pgregent upgrade --finish`"),
+    "member_kept": Kind(
+        WARNING, "once you no longer need a rollback, run `pgregent upgrade --finish`"
+    ),
     "pending_restart": Kind(WARNING, "run `pgregent restart --pending`"),
     "config_invalid": Kind(WARNING, "run `pgregent config check` on this member's file"),
     "config_warnings": Kind(

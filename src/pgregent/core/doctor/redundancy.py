@@ -74,6 +74,12 @@ def check_members(cluster: Cluster) -> Iterator[Finding]:
                 text,
                 remedy="check that the agents reach each other's REST ports, and have the same key",
             )
+        elif cluster.register is not None and name == cluster.register.kept_member:
+            text = (
+                "it is kept on the old version for a rollback, and stopped: it receives no "
+                "commits, serves no reads, and cannot take over"
+            )
+            yield finding("member_kept", name, text)
         elif member["state"] not in ("running", "streaming"):
             yield finding("postgres_down", name, f"PostgreSQL is not running: {member['why']}")
         elif name != cluster.status.get("primary"):
