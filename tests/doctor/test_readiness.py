@@ -186,6 +186,8 @@ def test_databases(cluster: Cluster) -> None:
     primary, standby = pair(cluster)
     library = cluster.base / "extension.so"
     shutil.copy(next(cluster.bin_dir.parent.glob("lib/**/fuzzystrmatch.so")), library)
+    # A library, but not one for this PostgreSQL.
+    foreign = shutil.copy(cluster.bin_dir.parent / "lib" / "libpq.so", cluster.base / "foreign.so")
     run(
         cluster,
         primary,
@@ -195,7 +197,7 @@ def test_databases(cluster: Cluster) -> None:
         # As if another host had created them, which has this locale.
         "UPDATE pg_database SET datctype = 'xx_XX' WHERE datname = 'foreign_locale'",
         "CREATE ROLE audited",
-        "ALTER ROLE audited SET session_preload_libraries = 'absent_audit'",
+        f"ALTER ROLE audited SET session_preload_libraries = 'absent_audit', '{foreign}'",
     )
     with psycopg.connect(cluster.superuser(primary), dbname="shop", autocommit=True) as shop:
         statements = f"""
@@ -223,6 +225,7 @@ def test_databases(cluster: Cluster) -> None:
         ("database_unusable", standby, '"foreign_locale"'),
         ("library_missing", standby, str(library)),
         ("library_missing", standby, "absent_audit"),
+        ("library_missing", standby, f'incompatible library "{foreign}"'),
     )
     drops = ("DROP DATABASE shop", "DROP DATABASE foreign_locale", "DROP ROLE audited")
     run(cluster, primary, *drops)

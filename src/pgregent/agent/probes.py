@@ -9,6 +9,7 @@ from pgregent.adapters.postgres import preflight
 from pgregent.adapters.postgres.probes import start
 from pgregent.adapters.postgres.probes.catalog import read_catalog
 from pgregent.adapters.postgres.probes.databases import visit_databases
+from pgregent.adapters.postgres.probes.loading import find_load_error
 from pgregent.adapters.postgres.probes.logins import Login, needed_logins, try_logins
 from pgregent.adapters.postgres.probes.programs import missing_programs
 from pgregent.adapters.postgres.process import upgraded_bin_dir
@@ -68,11 +69,13 @@ async def run_probes(
     tablespaces, from_file, agent_error = read or ((), None, "")
     logins = _logins(server, from_file, state)
 
-    async def try_starts() -> tuple[str, str]:
+    async def try_starts() -> tuple[str, str, str]:
         if read is None:  # Leave a disk that hangs alone.
-            return "", ""
-        error = await start.find_obstacle(server)
-        return error, "" if error or not from_file else await _refusal(from_file, server)
+            return "", "", ""
+        if error := await start.find_obstacle(server):
+            return error, "", ""
+        refusal = await _refusal(from_file, server) if from_file else ""
+        return "", refusal, await step("whether libraries load", find_load_error(server)) or ""
 
     starts, failed, shared, databases, poolers = await asyncio.gather(
         step("whether PostgreSQL would start", try_starts()),
@@ -87,10 +90,11 @@ async def run_probes(
     programs = await read_files(
         "the programs of commands", lambda: missing_programs(server, archive_command, callbacks)
     )
-    start_error, refusal = starts or ("", "")
+    start_error, refusal, load_error = starts or ("", "", "")
     return Probes(
         start_error=start_error,
         agent_error=agent_error or refusal,
+        load_error=load_error,
         missing_programs=programs or {},
         missing_tablespaces=tablespaces,
         failed_logins=failed or (),

@@ -69,6 +69,8 @@ class Probes:
     """Why PostgreSQL would not start again."""
     agent_error: str = ""
     """Why the agent would not start again, although its file is valid."""
+    load_error: str = ""
+    """Why an installed library of a role, a database, the archiver or a slot cannot be loaded."""
     missing_programs: Mapping[str, str] = field(default_factory=dict[str, str])
     """Each program that cannot be run, and the setting that names it."""
     missing_tablespaces: tuple[str, ...] = ()

@@ -26,6 +26,9 @@ def check_starts(cluster: Cluster) -> Iterator[Finding]:
         elif probes.agent_error:
             text = f"its agent would not start again: {probes.agent_error}"
             yield finding("config_invalid", name, text)
+        if probes.load_error:
+            text = f"a library of a setting or a slot cannot be used: {probes.load_error}"
+            yield finding("library_missing", name, text)
         for program, setting in probes.missing_programs.items():
             text = f"{setting} needs {program}, which is missing or not executable"
             yield finding("program_missing", name, text)

@@ -14,7 +14,7 @@ import re
 import shutil
 import tempfile
 import time
-from collections.abc import AsyncGenerator, Iterable, Mapping
+from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -87,15 +87,19 @@ async def effective_values(config: ServerConfig, names: Iterable[str]) -> Mappin
     return found
 
 
-async def run_trial(config: ServerConfig, *, server_stopped: bool = False) -> str:
-    """Like `find_start_error`, but raise OSError, Refused or Unavailable if it cannot tell."""
+async def run_trial(
+    config: ServerConfig, *, server_stopped: bool = False, also_preload: Sequence[str] = ()
+) -> str:
+    """Like `find_start_error`, but raise OSError, Refused or Unavailable if it cannot tell.
+    `also_preload`: libraries to load after the configured ones."""
     async with _temporary_data_dir(config) as folder:
         major = (await asyncio.to_thread(installation.postgres_version, config.bin_dir)).major
         size = await asyncio.to_thread(wal_sizes.segment_size, config)
         # Each trial writes a segment, so keep it small: the real size can be 1 GB.
         await _write_control_file(folder, config, major, min(size, wal_sizes.INITDB_DEFAULT))
         trial = await asyncio.to_thread(_configure, folder, config)
-        error = await _start(trial, major, server_stopped)
+        options = await _preload_options(trial, also_preload)
+        error = await _start(trial, major, server_stopped, options)
     if error or size <= wal_sizes.INITDB_DEFAULT:
         return error
     return wal_sizes.size_problem(await effective_values(config, wal_sizes.BUILT_IN_MB), size)
@@ -185,10 +189,22 @@ def _read_base(config: ServerConfig) -> bytes:
     return b""
 
 
-async def _start(trial: ServerConfig, major: int, server_stopped: bool) -> str:
+async def _preload_options(trial: ServerConfig, libraries: Sequence[str]) -> tuple[str, ...]:
+    if not libraries:
+        return ()
+    name = "shared_preload_libraries"
+    code, output = await _run_postgres(trial, ("-C", name, *trial.path_arguments))
+    quoted = ('"' + library.replace('"', '""') + '"' for library in libraries)
+    names = filter(None, (*(() if code else output[-1:]), *quoted))
+    return (f"--{name}={','.join(names)}",)
+
+
+async def _start(
+    trial: ServerConfig, major: int, server_stopped: bool, options: tuple[str, ...]
+) -> str:
     small = () if server_stopped else _SMALL_MEMORY
     old = ("--stats_temp_directory=pg_stat_tmp",) if major < MEMORY_SIZE_SINCE else ()
-    arguments = (*trial.path_arguments, *_OPTIONS, *small, *old)
+    arguments = (*trial.path_arguments, *_OPTIONS, *small, *old, *options)
     _, output = await _run_postgres(trial, arguments)
     if any(os.strerror(errno.ENOSPC) in line for line in output):
         raise Unavailable("postgres", _summarize(output, trial.data_dir))

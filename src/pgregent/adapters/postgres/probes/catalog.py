@@ -95,13 +95,19 @@ async def read_catalog(config: ServerConfig) -> tuple[Catalog, str]:
             read_only=tuple(read_only),
             file_errors=tuple(row["error"] for row in errors),
             unloaded_files=tuple(row["file"] for row in await rows(_UNLOADED)),
-            slot_plugins={name: slot.plugin for name, slot in config.logical_slots.items()}
-            | {row["slot_name"]: row["plugin"] for row in await rows(_PLUGINS)},
+            slot_plugins=await slot_plugins(conn, config),
             installed_libraries=tuple(sorted(await (await Libraries.of(conn)).installed())),
             allowed_plugins=allowed,
             has_archiver=settings["archives"] and bool(settings["command"] or settings["library"]),
         )
     return catalog, settings["command"] if settings["archives"] else ""
+
+
+async def slot_plugins(conn: sql.Connection, config: ServerConfig) -> dict[str, str]:
+    """Return the output plugin of each logical slot that exists or is configured."""
+    rows = await sql.fetch(conn, _PLUGINS, timeout=TIMEOUT_S)
+    configured = {name: slot.plugin for name, slot in config.logical_slots.items()}
+    return configured | {row["slot_name"]: row["plugin"] for row in rows}
 
 
 def _is_on(value: str) -> bool:

@@ -69,6 +69,22 @@ async def visit_databases(config: ServerConfig, unchecked: list[Unchecked]) -> D
     )
 
 
+async def configured_libraries(conn: sql.Connection) -> dict[str, str]:
+    """Return the libraries that roles, databases and the archiver load, each with one user."""
+    found: dict[str, str] = {}
+    for key in _PRELOADED:
+        for row in await sql.fetch(conn, DEFAULTS, (key,), timeout=TIMEOUT_S):
+            user = f'role "{row["role"]}"' if row["role"] else f'database "{row["database"]}"'
+            for name in split_list(row["value"]):
+                in_plugins = key.startswith("local") and "/" not in name
+                library = f"$libdir/plugins/{name}" if in_plugins else name
+                found.setdefault(library, f"{key} of {user}")
+    query = "SELECT setting FROM pg_settings WHERE name = 'archive_library' AND setting <> ''"
+    for row in await sql.fetch(conn, query, timeout=TIMEOUT_S):
+        found.setdefault(row["setting"], "archive_library")
+    return found
+
+
 class _Visits:
     def __init__(self, config: ServerConfig, libraries: Libraries) -> None:
         self._config, self._libraries = config, libraries
@@ -83,17 +99,8 @@ class _Visits:
         if conn.info.server_version >= _DATABASE_VERSION_SINCE:
             rows = await sql.fetch(conn, _DATABASE_VERSIONS, timeout=TIMEOUT_S)
             self.changed += [row["text"] for row in rows]
-        for key in _PRELOADED:
-            for row in await sql.fetch(conn, DEFAULTS, (key,), timeout=TIMEOUT_S):
-                user = f'role "{row["role"]}"' if row["role"] else f'database "{row["database"]}"'
-                for name in split_list(row["value"]):
-                    in_plugins = key.startswith("local") and "/" not in name
-                    await self._need(
-                        f"$libdir/plugins/{name}" if in_plugins else name, f"{key} of {user}"
-                    )
-        query = "SELECT setting FROM pg_settings WHERE name = 'archive_library' AND setting <> ''"
-        for row in await sql.fetch(conn, query, timeout=TIMEOUT_S):
-            await self._need(row["setting"], "archive_library")
+        for library, user in (await configured_libraries(conn)).items():
+            await self._need(library, user)
 
     async def _need(self, library: str, user: str) -> None:
         if not await self._libraries.has(library):
