@@ -574,6 +574,7 @@ paths:
               properties:
                 started_at: {type: string, description: "this member's `started_at` in /pgregent/status"}
                 terminate: {type: boolean, description: end the sessions that keep a pooler from pausing}
+                trial: {type: boolean, description: refuse if the running server fails a trial start}
       responses:
         "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}

@@ -88,7 +88,7 @@ def console(cluster: Cluster, command: str) -> None:
     asyncio.run(send())
 
 
-def test_a_server_that_would_not_start_is_reported(cluster: Cluster) -> None:
+def test_a_server_that_would_not_start_is_not_restarted(cluster: Cluster) -> None:
     primary, standby = pair(cluster)
     certificate, key = Authority(cluster.base).issue("server", days=90)
     os.chown(key, cluster.members[standby].data_dir.stat().st_uid, -1)
@@ -102,11 +102,17 @@ def test_a_server_that_would_not_start_is_reported(cluster: Cluster) -> None:
     postmaster = cluster.postmaster(standby)
     with altered(cluster, standby, **files), edited(cluster, primary, add_socket), moved_away(key):
         sockets.chmod(0o755)
-        assert expect(
-            cluster,
-            ("start_would_fail", standby, str(key)),
-            ("start_would_fail", primary, str(sockets)),
-        ) == ["critical", "critical"]
+        with rewritten(
+            cluster.members[primary].data_dir / "postgresql.auto.conf", "work_mem = x\n"
+        ):
+            assert expect(
+                cluster,
+                ("start_would_fail", standby, str(key)),
+                ("start_would_fail", primary, str(sockets)),
+                ("reload_would_fail", primary, "line 1 of"),
+            ) == ["critical", "critical", "warning"]
+        done = cluster.cli("restart", standby, "--force")
+        assert (done.code, str(key) in done.message) == (2, True), done.message
         sockets.chmod(0o777)
     assert cluster.postmaster(standby) == postmaster
     assert not list(cluster.dir.glob("nodes/*/.*trial*"))
@@ -121,7 +127,7 @@ def test_files_that_have_changed_since_they_were_read(cluster: Cluster) -> None:
     documents[standby]["postgresql"]["authentication"]["superuser"]["password"] = "mistyped"
     documents[standby]["postgresql"]["parameters"]["shared_preload_libraries"] = "absent"
     data = cluster.members[primary].data_dir
-    ident, auto = data / "pg_ident.conf", data / "postgresql.auto.conf"
+    ident = data / "pg_ident.conf"
     (link := data / "pg_tblspc" / "99999").symlink_to(unmounted := cluster.base / "unmounted")
     unmounted.mkdir()
     target = find_target(str(cluster.dir), None)
@@ -144,8 +150,6 @@ def test_files_that_have_changed_since_they_were_read(cluster: Cluster) -> None:
             target=target,
         )
     link.unlink()
-    with rewritten(auto, "work_mem = 'plenty'\n"):
-        expect(cluster, ("reload_would_fail", primary, "line 1 of"))
     run(cluster, primary, "SELECT pg_reload_conf()")
 
 
@@ -263,7 +267,7 @@ def test_what_a_standby_lacks_as_a_primary(cluster: Cluster) -> None:
     archiver = cluster.base / "archive"
     shutil.copy("/bin/true", archiver)
     run(cluster, primary, f"ALTER SYSTEM SET archive_command = 'test -f %p && {archiver} %p'")
-    done = cluster.cli("restart", "--pending", "--force", timeout=120)
+    done = cluster.cli("restart", "--pending", "--no-trial", "--force", timeout=120)
     assert done.code == 0, done.message
     assert cluster.wait_healthy() == primary
     run(cluster, primary, "SELECT pg_create_logical_replication_slot('feed', 'test_decoding')")

@@ -193,7 +193,7 @@ def test_the_archive(cluster: Cluster) -> None:
     primary = cluster.primary()
     run(cluster, primary, "ALTER SYSTEM SET archive_mode = on")
     with altered(cluster, primary, archive_command="false"):
-        done = cluster.cli("restart", primary, "--force")
+        done = cluster.cli("restart", primary, "--no-trial", "--force")
         assert done.code == 0, done.message
         assert cluster.wait_healthy() == primary
         run(cluster, primary, "SELECT pg_logical_emit_message(false, '', ''), pg_switch_wal()")

@@ -13,6 +13,7 @@ from aiohttp import web
 from pgregent.adapters import dns
 from pgregent.adapters.clock import BoottimeClock
 from pgregent.adapters.peers.channel import PeerChannel
+from pgregent.adapters.postgres.probes.start import find_obstacle
 from pgregent.adapters.postgres.queries.unlogged import find_unlogged_tables
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -120,7 +121,7 @@ async def serve(
         post=agent.post,
         announce=events.announce,
     )
-    forward, restarts = SignedClient(key, tls), RestartService(node, agent.post)
+    forward, restarts = SignedClient(key, tls), _restart_service(node, agent, server)
     switchovers = SwitchoverService(state, agent.post, forward.switchover, failover)
     keeper = patroni_key_writer(dcs, keys(config), node)
     site = Site(node, Events(node, events.recent, tls), forward)
@@ -173,6 +174,10 @@ async def serve(
         await server.close()
         await runner.cleanup()
         await callbacks.close()
+
+
+def _restart_service(node: Node, agent: Agent, server: LocalServer) -> RestartService:
+    return RestartService(node, agent.post, lambda: find_obstacle(server.config))
 
 
 async def _gather_facts(

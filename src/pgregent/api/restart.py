@@ -5,7 +5,7 @@ As in Patroni, a scheduled restart is lost when the agent exits, and any other r
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -22,13 +22,15 @@ from pgregent.api.schedule import (
 )
 from pgregent.api.server import text_response, with_slash
 from pgregent.core.effects import Clone
-from pgregent.core.errors import Refused
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Reinitialize, Restart
 from pgregent.core.operations.reinitialize import reinitialize_refusal
 from pgregent.core.operations.restart import restart_refusal
 
 log = logging.getLogger("pgregent")
 
+TRIAL_S = 15.0
+"""Seconds for which a restart waits for its trial start."""
 _SCHEDULE_POLL_S = 0.1
 _NO_SCHEDULE_POLL_S = 1.0
 _POLL_S = 0.05
@@ -38,10 +40,30 @@ _BEGIN_S = 10.0
 
 @dataclass(frozen=True, slots=True)
 class RestartService:
-    """Checks, starts and schedules the operations. `post` sends an event to this member's core."""
+    """Checks, starts and schedules the operations. `post` sends an event to this member's core.
+    `find_obstacle` returns why the running server would not start again."""
 
     node: Node
     post: Callable[[Event], None]
+    find_obstacle: Callable[[], Awaitable[str]] | None = None
+
+    async def try_start(self) -> None:
+        """Raise Refused if the running server would not start again. A trial that cannot run
+        prevents nothing."""
+        state = self.node.state
+        if self.find_obstacle is None or not state.running or restart_refusal(state):
+            return
+        try:
+            async with asyncio.timeout(TRIAL_S):
+                obstacle = await self.find_obstacle()
+        except (Refused, TimeoutError, Unavailable) as error:
+            log.warning("restarting without a trial start: %s", str(error) or "it took too long")
+            return
+        if obstacle:
+            raise Refused(
+                f"PostgreSQL would not start again, so it keeps running: {obstacle}; correct "
+                "that, or use --no-trial"
+            )
 
     def restart(self, *, ends_sessions: bool = False) -> None:
         """Start a restart of PostgreSQL. Raises Refused."""

@@ -31,6 +31,8 @@ from pgregent.core.errors import Refused, Unavailable
 _TIMEOUT = "86400"
 _APPLY_TIMEOUT_S = 30.0
 """Seconds to wait for an agent that is still applying a changed configuration."""
+_ACCEPT_TIMEOUT_S = 20.0
+"""Seconds to wait for an agent to accept a restart, which it may do after a trial start."""
 _LOWER_ON_PRIMARY_FIRST = frozenset(
     {"max_connections", "max_locks_per_transaction", "max_prepared_transactions"}
     | {"max_wal_senders", "max_worker_processes"}
@@ -57,6 +59,7 @@ Pending = Mapping[str, Sequence[str]]
     default=_TIMEOUT,
     help=f"Seconds to wait for each member [default: {_TIMEOUT}].",
 )
+@click.option("--no-trial", is_flag=True, help="Do not make a trial start first.")
 @terminate_option
 @force_option
 def command(
@@ -69,6 +72,7 @@ def command(
     pg_version: str | None,
     scheduled: str | None,
     timeout: str,
+    no_trial: bool,
     terminate: bool,
     force: bool,
 ) -> None:
@@ -80,10 +84,13 @@ def command(
     back. There is no failover unless the start fails or takes longer than primary_start_timeout.
     Poolers are paused first, as in `switchover`.
 
-    Exit code 1 if a member fails to restart; the remaining members are then not restarted.
+    A server that fails a trial start, as in `doctor`, is not stopped (exit code 2). Exit code 1 if
+    a member fails to restart. In both cases, the remaining members are not restarted. The trial
+    needs a file with the agents' key.
 
-    With --scheduled, all selected members restart at the same time, and --pending and --pg-version
-    are evaluated then. A member can have one scheduled restart; --force replaces it.
+    With --scheduled, all selected members restart at the same time, without a trial start, and
+    --pending and --pg-version are evaluated then. A member can have one scheduled restart; --force
+    replaces it.
     """
     check_terminate(terminate, scheduled)
     at, limit = parse_scheduled(scheduled), _parse("--timeout", timeout, duration)
@@ -113,9 +120,12 @@ def command(
     after_primary = [name for name in standbys if _lowered(waiting[name])]
     for name in members:
         if name not in after_primary or _lowered(waiting[name]) != set(waiting[name]):
-            restart_member(target, name, status_of[name], limit, terminate=terminate)
+            restart_member(
+                target, name, status_of[name], limit, terminate=terminate, trial=not no_trial
+            )
     for name in after_primary:
-        restart_member(target, name, _wait_for_replay(target, name, members[-1], limit), limit)
+        status = _wait_for_replay(target, name, members[-1], limit)
+        restart_member(target, name, status, limit, trial=not no_trial)
 
 
 def _parse(option: str, text: str, parser: Callable[[str], float]) -> float:
@@ -184,10 +194,12 @@ def restart_member(
     limit: float,
     *,
     terminate: bool = False,
+    trial: bool = False,
 ) -> None:
     """Restart a member's PostgreSQL, and wait for it. `before` is the member's status."""
     before = require_status(name, before)
-    call_agent(target, name, RESTART, {"started_at": before["started_at"], "terminate": terminate})
+    request = {"started_at": before["started_at"], "terminate": terminate, "trial": trial}
+    call_agent(target, name, RESTART, request, _ACCEPT_TIMEOUT_S)
     old = before["processes"]["postmaster"]
     click.echo(f"{name}: restart requested")
 

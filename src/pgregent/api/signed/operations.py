@@ -54,7 +54,10 @@ class SignedOperations:
 
     async def _restart(self, request: web.Request) -> web.Response:
         body = await read_signed(request, self.key, started_at=str)
-        terminate = is_set(await read_object(request), "terminate")
+        options = await read_object(request)
+        terminate = is_set(options, "terminate")
+        if is_set(options, "trial"):
+            await self.restarts.try_start()
         if body["started_at"] != run_id(self.node.state):
             raise Refused("the agent or PostgreSQL has restarted in the meantime")
         self.restarts.restart(ends_sessions=terminate)

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import re
 import shutil
 import socket
 from pathlib import Path
@@ -21,9 +22,12 @@ async def find_obstacle(config: ServerConfig) -> str:
     if that cannot be tested. What the agent repairs by itself, such as the data directory's mode,
     is no obstacle."""
     try:
-        return await asyncio.to_thread(_host_problem, config) or await dry_run.run_trial(config)
+        found = await asyncio.to_thread(_host_problem, config) or await dry_run.run_trial(config)
     except OSError as error:
         raise Unavailable("disk", f"{error.filename}: {error.strerror}") from error
+    found = re.sub(r"/\.([^/]+)\.trial-\w+/", r"/\1/", found)
+    # PostgreSQL quotes the text near a syntax error, which may be a secret.
+    return re.sub(r", near [^;]*", "", found)
 
 
 def _host_problem(config: ServerConfig) -> str:
