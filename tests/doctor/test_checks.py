@@ -76,12 +76,13 @@ def test_redundancy() -> None:
 
 def test_a_kept_member_is_not_down_until_the_upgrade_is_finished() -> None:
     state = primary()
-    state.peers["n3"].record = record(N3, replace(STANDBY, state=PgState.STOPPED, streaming=False))
-    upgrade = Upgrade(5, UPGRADED, "/new", 18, 3, 1, 1, "1", kept="n3")
-    found = kinds(with_register(state, upgrade=upgrade))
-    assert found == {("member_kept", "n3"), ("upgrade_unfinished", None)}
+    state.peers["n2"].record = record(N2, replace(STANDBY, state=PgState.STOPPED, streaming=False))
+    without_n2 = {("commits_blocked", "n1"), ("no_candidate", None)}
+    upgrade = Upgrade(5, UPGRADED, "/new", 18, 3, 1, 1, "1", kept="n2")
+    found = kinds(with_register(state, upgrade=upgrade), server_version=140020)
+    assert found - without_n2 == {("member_kept", "n2"), ("upgrade_unfinished", None)}
     found = kinds(with_register(state, upgrade=replace(upgrade, phase=FINISHED)))
-    assert found == {("postgres_down", "n3")}
+    assert found - without_n2 == {("postgres_down", "n2")}
 
 
 def test_the_agents_view_of_the_dcs() -> None:

@@ -60,6 +60,8 @@ def check_versions(cluster: Cluster) -> Iterator[Finding]:
     for name in (name for name, status in answers.items() if not has_facts(status)):
         text = "its agent is of an older release, so only its status was checked"
         yield finding("agent_version_skew", name, text)
+    if cluster.register is not None:
+        answers.pop(cluster.register.kept_member, None)
     running = {name: v for name, status in answers.items() if (v := status.get("server_version"))}
     if len(set(running.values())) > 1:
         versions = _list({name: _version(number) for name, number in running.items()})
