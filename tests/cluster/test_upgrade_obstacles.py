@@ -1,13 +1,16 @@
-"""A major upgrade with a long query on a standby, a table that cannot be analyzed,
-and an index that pg_upgrade warns of."""
+"""A major upgrade with a long query on a standby, a table that cannot be analyzed, an index that
+pg_upgrade warns of, a login trigger, a third-party plugin, and what pg_dumpall leaves out."""
 
+import subprocess
+from collections.abc import Generator
+from contextlib import contextmanager
 from pathlib import Path
 
 import psycopg
 import pytest
 
-from tests.cluster.upgrades import UpgradeSite
-from tests.suites.postgresql import reachable
+from tests.cluster.upgrades import THIRD_PARTY, UpgradeSite
+from tests.scenario.versions import bin_dir_of
 
 pytestmark = pytest.mark.postgresql(17)
 
@@ -19,13 +22,38 @@ _CONTENT = (
     "CREATE TABLE broken AS SELECT generate_series(1, 10) AS i",
     "CREATE INDEX ON broken (fails_later(i))",
     "CREATE TABLE later AS SELECT generate_series(1, 10) AS i",
+    "CREATE TABLE parts (i int) PARTITION BY RANGE (i)",
+    "CREATE TABLE part PARTITION OF parts DEFAULT",
+    "INSERT INTO parts VALUES (1)",
+    "CREATE FUNCTION pg_catalog.forgotten() RETURNS int RETURN 1",
+    """ALTER ROLE ALL SET search_path = public, "it's, odd" """,
+    "CREATE FUNCTION admit() RETURNS event_trigger LANGUAGE plpgsql"
+    " AS $$BEGIN ASSERT EXISTS (SELECT FROM public.parts); END$$",
+    "CREATE EVENT TRIGGER admit ON login EXECUTE FUNCTION admit()",
+    "ALTER EVENT TRIGGER admit ENABLE ALWAYS",
+    f"SELECT pg_create_logical_replication_slot('feed', '{THIRD_PARTY}')",
 )
 _REPLAY_WAITS = "SELECT wait_event_type FROM pg_stat_activity WHERE backend_type = 'startup'"
 
 
+@contextmanager
+def _consumer(site: UpgradeSite, primary: str) -> Generator[None]:
+    """Read the slot until the old primary stops."""
+    program = (site.bin_dir / "pg_recvlogical", "--start", "--no-loop", "--slot=feed", "--file=-")
+    options = ("--status-interval=1", "--fsync-interval=1", "--dbname", site.conninfo(primary))
+    with subprocess.Popen([*program, *options], stdout=subprocess.DEVNULL) as process:
+        try:
+            active = "SELECT active FROM pg_replication_slots WHERE slot_name = 'feed'"
+            site.wait_sql(primary, active, [(True,)])
+            yield
+        finally:
+            process.kill()
+
+
 def test_nothing_is_cloned_and_nothing_is_kept_from_the_operator(bin_dir: Path) -> None:
     with UpgradeSite(bin_dir) as site:
-        site.postgresql = {"parameters": {"max_standby_streaming_delay": "15min"}}
+        parameters = {"max_standby_streaming_delay": "15min", "autovacuum": "off"}
+        site.postgresql = {"parameters": parameters | {"output_plugin_libraries": THIRD_PARTY}}
         primary = site.start().wait_healthy()
         standby = next(name for name in site.names if name != primary)
         for statement in _CONTENT:
@@ -37,13 +65,23 @@ def test_nothing_is_cloned_and_nothing_is_kept_from_the_operator(bin_dir: Path) 
             site.sql(primary, "ALTER TABLE later ADD note text")
             site.wait_sql(standby, _REPLAY_WAITS, [("Lock",)])
 
-            done = site.cli("upgrade", "--to", str(reachable(18)), "--force", timeout=200)
+            with _consumer(site, primary):
+                done = site.cli("upgrade", "--to", str(bin_dir_of(18)), "--force", timeout=200)
         finally:
             report.close()
 
         assert done.code == 1 and "public.broken" in done.message, done.message + site.tail()
-        assert "names_lower" in done.out
+        assert "names_lower" in done.out and "pg_catalog.forgotten()" in done.out
         assert site.wait_healthy() == primary and site.versions() == {18}
         assert not list(site.base.glob("*/data.aside-*"))
         analyzed = "SELECT count(*) FROM pg_stats WHERE tablename = 'later'"
         assert site.sql(primary, analyzed) == [(2,)]
+        counts = "SELECT analyze_count FROM pg_stat_user_tables WHERE relname ~ 'later|part'"
+        assert site.sql(primary, counts) == [(1,)] * 3
+        for name in site.names:
+            assert site.sql(name, "SHOW search_path") == [("""public, "it's, odd\"""",)]
+        site.sql(primary, "INSERT INTO later VALUES (4711)")
+        changes = "SELECT data FROM pg_logical_slot_peek_changes('feed', NULL, NULL)"
+        assert [data for (data,) in site.sql(primary, changes) if "INSERT" in data] == [
+            "table public.later: INSERT: i[integer]:4711 note[text]:null"
+        ]

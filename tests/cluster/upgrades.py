@@ -16,6 +16,8 @@ from tests.cluster.site import HOST, PASSWORD, WITHIN_S, Site
 from tests.cluster.writers import CREATE, TABLE
 
 ODD_DATABASE = 'it\'s "odd" = \\ é'
+THIRD_PARTY = "test_decoding.so"
+"""An output plugin that output_plugin_libraries does not allow by default, under this name."""
 _CONTENT = (
     CREATE,
     "CREATE TABLE items (id serial PRIMARY KEY, body text)",

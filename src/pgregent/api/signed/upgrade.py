@@ -10,7 +10,8 @@ from aiohttp import web
 
 from pgregent.adapters.postgres.process.installation import check_new_bin_dir, postgres_version
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.adapters.postgres.upgrade.check import Report, check
+from pgregent.adapters.postgres.upgrade.check import check
+from pgregent.adapters.postgres.upgrade.report import Report
 from pgregent.api import signing
 from pgregent.api.body import is_set, read_object, read_signed
 from pgregent.api.forward import SignedClient

@@ -4,32 +4,28 @@ is written; on the primary, a copy of the schema is upgraded in it."""
 import asyncio
 import contextlib
 import os
-import re
 import shutil
-import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format, preflight, slot_files, sql, tablespaces
 from pgregent.adapters.postgres.archive import archive_status
 from pgregent.adapters.postgres.conf import dry_run
-from pgregent.adapters.postgres.conf.passfile import prepare_tools_login
 from pgregent.adapters.postgres.process import installation
-from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, ServerConfig
-from pgregent.adapters.postgres.upgrade import directories, facts, logins, pgbackrest
+from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, LogicalSlotConfig, ServerConfig
+from pgregent.adapters.postgres.upgrade import directories, facts, logins, pgbackrest, rehearsal
 from pgregent.adapters.postgres.upgrade.consumers import KEPT_BY_PG_UPGRADE_SINCE
 from pgregent.adapters.postgres.upgrade.programs import (
     ORIGINS,
     ORIGINS_DEFAULT,
     ORIGINS_SINCE,
-    PORT,
     Installed,
     Programs,
     workspace,
 )
+from pgregent.adapters.postgres.upgrade.report import Report
 from pgregent.core.errors import Bug, Refused, Unavailable
-from pgregent.ports.postgres import Upstream
 
 WORK_DIR = "upgrade-check"
 """In the state directory."""
@@ -47,24 +43,7 @@ _COPIES = 3
 """How many copies of the catalogs a member holds at most: two clusters and a dump or bundle."""
 _MANY_LARGE_OBJECTS = 10_000
 _LONG_BACKLOG = 4
-_UNKNOWN_OPTION = re.compile(r'unrecognized parameter "')
 _DEBIAN_CLUSTERS = Path("/etc/postgresql")
-
-
-@dataclass(slots=True)
-class Report:
-    """`blockers` prevent the upgrade; `notes` need the operator's attention. `moves`: the server
-    runs from another directory now. `seconds` is how long pg_upgrade took for the schema's copy."""
-
-    running: str = ""
-    version: str = ""
-    is_major: bool = False
-    moves: bool = False
-    checksums: bool = False
-    uses_tls: bool = False
-    seconds: float = 0.0
-    blockers: list[str] = field(default_factory=list[str])
-    notes: list[str] = field(default_factory=list[str])
 
 
 async def check(
@@ -121,11 +100,17 @@ class _Check:
             await asyncio.to_thread(self._check_debian_cluster)
             if is_standby:
                 await self._check_standby(slots)
+            report.notes += (
+                f"{', '.join(d.undumped[:10])} in database {d.name} would be lost, because "
+                "pg_upgrade does not keep objects in the system's schemas: move them to another one"
+                for d in databases
+                if d.undumped
+            )
         if not report.blockers:
-            plugins = {name: slot.plugin for name, slot in config.logical_slots.items()}
-            plugins |= {slot.name: slot.plugin for slot in slots if slot.plugin}
+            logical = dict(config.logical_slots)
+            logical |= {s.name: LogicalSlotConfig(s.database, s.plugin) for s in slots if s.plugin}
             rehearse = is_major and not is_standby
-            await self._try(version.major, cluster, databases, plugins, rehearse=rehearse)
+            await self._try(version.major, cluster, databases, logical, rehearse=rehearse)
 
     async def _check_configuration(self, major: int) -> None:
         new = self.config.with_bin_dir(self.bin_dir)
@@ -261,6 +246,11 @@ class _Check:
         config, notes = self.config, self.report.notes
         async with config.local_session() as conn:
             (delay,) = await facts.rows(conn, "SHOW recovery_min_apply_delay")
+            (is_paused,) = await facts.rows(conn, "SELECT pg_is_wal_replay_paused()")
+        if is_paused:
+            notes.append(
+                "replay is paused, so this standby would be cloned: run pg_wal_replay_resume()"
+            )
         if config.nostream or delay != "0":
             notes.append(
                 "this standby will probably be cloned, because it gets or replays WAL late: its "
@@ -277,7 +267,7 @@ class _Check:
         major: int,
         cluster: facts.Cluster,
         databases: Sequence[facts.Database],
-        plugins: Mapping[str, str],
+        slots: Mapping[str, LogicalSlotConfig],
         *,
         rehearse: bool,
     ) -> None:
@@ -290,7 +280,7 @@ class _Check:
         async with workspace(work_dir, self.config.owner, cluster, data_dirs) as programs:
             await programs.initdb(new, major)
             await programs.allow_plugins(new, self.config)
-            await self._check_sessions(programs, new, databases, plugins)
+            await self._check_sessions(programs, new, databases, slots)
             command = cluster.settings["archive_command"] if major != self.config.major else ""
             if why := await pgbackrest.why_unsupported(programs, command, new.data_dir):
                 report.blockers.append(
@@ -298,7 +288,9 @@ class _Check:
                     "pgBackRest, also on the repository's host"
                 )
             if rehearse and not report.blockers:
-                await self._rehearse(programs, old, new)
+                await rehearsal.rehearse(
+                    self.config, programs, old, new, report=report, on_step=self.on_step
+                )
         if rehearse and (count := sum(d.large_objects for d in databases)) > _MANY_LARGE_OBJECTS:
             report.notes.append(f"the estimate leaves out the time for {count} large objects")
 
@@ -307,23 +299,16 @@ class _Check:
         programs: Programs,
         new: Installed,
         databases: Sequence[facts.Database],
-        plugins: Mapping[str, str],
+        slots: Mapping[str, LogicalSlotConfig],
     ) -> None:
         """Log in with the libraries that this member's sessions load, and use what they need."""
-        logical = programs.cluster.settings["wal_level"] == "logical"
+        cluster, blockers = programs.cluster, self.report.blockers
         async with programs.server(new, "-c fsync=off"):
-            libraries = {name: programs.cluster.settings[name] for name in facts.SESSION_LIBRARIES}
             async with programs.session() as conn:
                 await self._check_extensions(conn, databases)
-                self.report.blockers += await logins.refused_slots(conn, plugins if logical else {})
-            try:
-                async with programs.session(settings=libraries):
-                    pass
-            except Unavailable as error:
-                self.report.blockers.append(
-                    f"no login would succeed with PostgreSQL {self.report.version}: {error}; "
-                    f"install that library, or see {' and '.join(libraries)}"
-                )
+                if cluster.settings["wal_level"] == "logical":
+                    blockers += await logins.refused_slots(conn, cluster, self.config, slots)
+            blockers += await logins.refused_libraries(programs)
 
     async def _check_extensions(
         self, conn: sql.Connection, databases: Sequence[facts.Database]
@@ -346,48 +331,3 @@ class _Check:
                         f"in database {database.name}, run ALTER EXTENSION {name} UPDATE "
                         f"afterwards (from {version} to {available[name]})"
                     )
-
-    async def _rehearse(self, programs: Programs, old: Installed, new: Installed) -> None:
-        """Run the real pg_upgrade on a copy of the schema. Its time depends little on the rows."""
-        config, dump = self.config, programs.work_dir / "schema.sql"
-        self.on_step("copying the schema for a rehearsal")
-        source = Upstream(config.name, config.local.host, config.local.port)
-        login = prepare_tools_login(config, source, config.superuser, programs.work_dir / "pgpass")
-        await programs.check(
-            old.bin_dir / "pg_dumpall",
-            *("--schema-only", "--no-tablespaces", "--no-role-passwords", "--no-password"),
-            *(f"--dbname={conf_format.upstream_conninfo(login)}", f"--file={dump}"),
-        )
-        await programs.initdb(old, config.major)
-        async with programs.server(old, "-c fsync=off -c autovacuum=off"):
-            # Without ON_ERROR_STOP, because the first superuser exists already.
-            await programs.check(
-                old.bin_dir / "psql",
-                *("--no-psqlrc", "--quiet", f"--host={programs.sockets}", f"--port={PORT}"),
-                *(f"--username={programs.cluster.install_user}", "--dbname=postgres"),
-                *(f"--file={dump}", "--output=/dev/null"),
-            )
-            exists = f'role "{programs.cluster.install_user}" already exists'
-            errors = [error for error in programs.server_errors() if error != exists]
-        if errors:
-            raise Refused(
-                f"pg_upgrade could not restore the schema: {'; '.join(errors[:5])}; correct or "
-                "drop these objects, and note that a restore runs with an empty search_path"
-            )
-        self.on_step("rehearsing pg_upgrade on the copy of the schema")
-        began = time.monotonic()
-        conf_file = old.data_dir / conf_format.POSTGRESQL_CONF
-        try:
-            self.report.notes += await programs.pg_upgrade(old, new, conf_file, lambda step: None)
-        except Refused as error:
-            if not _UNKNOWN_OPTION.search(str(error)):
-                raise
-            raise Refused(
-                f"PostgreSQL {self.report.version} does not know an option in the schema of "
-                f"{self.report.running}, and is probably the older minor release: install its "
-                f"newest one ({error})"
-            ) from None
-        self.report.seconds = time.monotonic() - began
-        self.on_step("logging in to the upgraded copy of the schema")
-        async with programs.server(new, "-c fsync=off -c autovacuum=off"):
-            self.report.blockers += await logins.failed_logins(programs)

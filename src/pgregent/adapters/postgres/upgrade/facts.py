@@ -1,6 +1,6 @@
 """Reads from the running server what an upgrade has to reproduce, keep or warn of."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, LiteralString
 
@@ -21,24 +21,61 @@ _SETTINGS = sorted(
     | {PLUGINS, *SESSION_LIBRARIES}
     | {"shared_preload_libraries", "archive_mode", "archive_command", "data_checksums", "ssl"}
 )
+_DEFAULTS = """
+SELECT coalesce(rolname, '') AS role, coalesce(datname, '') AS database,
+       split_part(entry, '=', 1) AS name, substr(entry, strpos(entry, '=') + 1) AS value
+FROM pg_db_role_setting CROSS JOIN unnest(setconfig) entry
+LEFT JOIN pg_database d ON d.oid = setdatabase LEFT JOIN pg_roles r ON r.oid = setrole
+WHERE rolcanlogin IS NOT FALSE AND datallowconn IS NOT FALSE
+"""
 _LOCALE_OPTIONS = {"i": ("icu", "--icu-locale"), "b": ("builtin", "--builtin-locale")}
 """The provider's name and initdb's option for each value of pg_database.datlocprovider."""
 
 
 @dataclass(frozen=True, slots=True)
+class Default:
+    """A setting of ALTER ROLE or ALTER DATABASE. An empty `role` or `database` stands for all."""
+
+    role: str
+    database: str
+    name: str
+    value: str
+
+    @property
+    def is_for_all(self) -> bool:
+        return not self.role and not self.database
+
+
+@dataclass(frozen=True, slots=True)
 class Cluster:
     """`install_user` is the superuser that initdb has created; `template0` its row of
-    pg_database."""
+    pg_database. `settings` are the server's, and `defaults` those that some login gets."""
 
     install_user: str
     template0: Mapping[str, Any]
     encoding: str
     segment_size: int
     settings: Mapping[str, str]
+    defaults: Sequence[Default]
 
     @property
     def has_checksums(self) -> bool:
         return self.settings["data_checksums"] == "on"
+
+    def allowed_plugins(self, config: ServerConfig, database: str | None = None) -> str | None:
+        """Return the output plugins that some role may use in this database, or in any. None: the
+        member does not set the parameter."""
+        configured = {**config.unknown_parameters, **config.parameters}
+        if (value := self.settings.get(PLUGINS, configured.get(PLUGINS))) is None:
+            return None
+        found = [d for d in self.defaults if d.name == PLUGINS]
+        lists = [str(value)]
+        if database is not None:
+            found = [d for d in found if d.database in ("", database)]
+            if for_all_roles := [d for d in found if not d.role]:
+                lists = [max(for_all_roles, key=lambda d: d.database).value]
+            found = [d for d in found if d.role]
+        return ", ".join(one for one in (*lists, *(d.value for d in found)) if one.strip('" '))
 
     def initdb_options(self, major: int) -> list[str]:
         """Return the options with which initdb of this version creates a matching cluster."""
@@ -62,13 +99,15 @@ class Cluster:
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """`extensions` has the installed version of each. `catalog_size` is in bytes."""
+    """`extensions` has the installed version of each. `catalog_size` is in bytes. `undumped` are
+    users' objects in the system's schemas, which pg_dump leaves out."""
 
     name: str
     libraries: list[str]
     extensions: Mapping[str, str]
     catalog_size: int
     large_objects: int
+    undumped: list[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,11 +133,17 @@ async def cluster(conn: sql.Connection) -> Cluster:
         "SELECT (SELECT rolname FROM pg_roles WHERE oid = 10) AS install_user,"
         " to_jsonb(d) AS template0, pg_encoding_to_char(encoding) AS encoding,"
         " (SELECT bytes_per_wal_segment FROM pg_control_init()) AS segment_size,"
-        " (SELECT jsonb_object_agg(name, setting) FROM pg_settings WHERE name = ANY(%s)"
+        # The agent's own role or database may hide the server's value.
+        " (SELECT jsonb_object_agg(name, CASE WHEN source !~ 'database|user|global' THEN setting"
+        "   ELSE coalesce((SELECT f.setting FROM pg_file_settings f WHERE lower(f.name) = s.name"
+        "    ORDER BY seqno DESC LIMIT 1), boot_val) END)"
+        "  FROM pg_settings s WHERE name = ANY(%s)"
         "  OR name LIKE '%%.%%' AND source = 'configuration file')"
         " AS settings FROM pg_database d WHERE datname = 'template0'"
     )
-    return Cluster(**(await sql.fetch(conn, query, (_SETTINGS,), timeout=TIMEOUT_S))[0])
+    (row,) = await sql.fetch(conn, query, (_SETTINGS,), timeout=TIMEOUT_S)
+    defaults = [Default(**one) for one in await sql.fetch(conn, _DEFAULTS, timeout=TIMEOUT_S)]
+    return Cluster(**row, defaults=defaults)
 
 
 async def slots(conn: sql.Connection) -> list[Slot]:
@@ -133,7 +178,16 @@ async def database(config: ServerConfig, name: str) -> Database:
         "  AS extensions,"
         " (SELECT sum(pg_total_relation_size(oid))::bigint FROM pg_class WHERE oid < 16384"
         "  AND relkind = 'r' AND NOT relisshared AND relname <> 'pg_largeobject') AS catalog_size,"
-        " (SELECT count(*) FROM pg_largeobject_metadata) AS large_objects"
+        " (SELECT count(*) FROM pg_largeobject_metadata) AS large_objects,"
+        " ARRAY(SELECT (pg_identify_object(class, o.oid, 0)).identity FROM ("
+        "   SELECT tableoid, oid, pronamespace FROM pg_proc UNION ALL"
+        "   SELECT tableoid, oid, oprnamespace FROM pg_operator UNION ALL"
+        "   SELECT tableoid, oid, relnamespace FROM pg_class WHERE relkind IN ('r', 'p', 'v', 'm')"
+        "  ) o (class, oid, schema) JOIN pg_namespace n ON n.oid = schema"
+        "  WHERE o.oid >= 16384 AND n.oid < 16384 AND nspname IN ('pg_catalog',"
+        "   'information_schema') AND NOT EXISTS (SELECT FROM pg_depend"
+        "   WHERE (classid, objid) = (class, o.oid) AND deptype IN ('e', 'i')) ORDER BY 1)"
+        "  AS undumped"
     )
     async with config.local_session(name) as conn:
         row = (await sql.fetch(conn, query, timeout=TIMEOUT_S))[0]

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 
 from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.server_config import LogicalSlotConfig, ServerConfig
 from pgregent.adapters.postgres.upgrade import facts
 from pgregent.adapters.postgres.upgrade.programs import PORT, Programs
 from pgregent.core.errors import Refused, Unavailable
@@ -31,23 +32,61 @@ async def failed_logins(programs: Programs) -> list[str]:
             async with sql.session(server, login, timeout=30.0, dbname=database):
                 pass
         except (Refused, Unavailable) as error:
-            cause = str(error).rpartition("FATAL:")[2].strip()
+            cause = _cause(error)
             found.setdefault(cause, f"role {role} could not log in to database {database}: {cause}")
     return list(found.values())
 
 
-async def refused_slots(conn: sql.Connection, plugins: Mapping[str, str]) -> list[str]:
-    """Create a slot with the plugin of each of these slots, and return why some fail."""
-    found = list[str]()
-    for plugin in sorted(set(plugins.values())):
+async def refused_libraries(programs: Programs) -> list[str]:
+    """Log in with each list of libraries that the server, a role or a database has sessions load,
+    and return why some fail."""
+    cluster, found = programs.cluster, list[str]()
+    own = [facts.Default("", "", name, cluster.settings[name]) for name in facts.SESSION_LIBRARIES]
+    users: dict[tuple[str, str], list[str]] = {}
+    for one in (*own, *cluster.defaults):
+        if one.name in facts.SESSION_LIBRARIES and one.value.strip('"'):
+            who = f"role {one.role}" if one.role else "any role"
+            where = f" in database {one.database}" if one.database else ""
+            users.setdefault((one.name, one.value), []).append(who + where)
+    for (name, value), who in users.items():
         try:
+            async with programs.session(settings={name: value}):
+                pass
+        except Unavailable as error:
+            found.append(
+                f"no login of {', '.join(who[:5])} would succeed: {_cause(error)}; install that "
+                f"library for the new version, or remove it from {name}"
+            )
+    return found
+
+
+async def refused_slots(
+    conn: sql.Connection,
+    cluster: facts.Cluster,
+    config: ServerConfig,
+    slots: Mapping[str, LogicalSlotConfig],
+) -> list[str]:
+    """Create a slot like each of these, and return why some fail."""
+    alike: dict[tuple[str, str | None], list[str]] = {}
+    for name, slot in sorted(slots.items()):
+        allowed = cluster.allowed_plugins(config, slot.database)
+        alike.setdefault((slot.plugin, allowed), []).append(name)
+    found = list[str]()
+    for (plugin, allowed), names in alike.items():
+        try:
+            query = "SELECT set_config(name, %s, false) FROM pg_settings WHERE name = %s"
+            if allowed is not None:
+                await facts.rows(conn, query, allowed, facts.PLUGINS)
             query = "SELECT pg_create_logical_replication_slot('trial', %s::name, true)"
             await facts.rows(conn, query, plugin)
             await facts.rows(conn, "SELECT pg_drop_replication_slot('trial')")
         except (Refused, Unavailable) as error:
-            names = ", ".join(sorted(name for name in plugins if plugins[name] == plugin))
             found.append(
-                f"logical slots {names} could not use the plugin {plugin} ({error}): install it, "
-                "and list it in output_plugin_libraries if the new version has that parameter"
+                f"logical slots {', '.join(names)} could not use the plugin {plugin} ({error}): "
+                f"install it, and list it in {facts.PLUGINS} if the new version has that parameter"
             )
     return found
+
+
+def _cause(error: Exception) -> str:
+    return str(error).rpartition("FATAL:")[2].strip()

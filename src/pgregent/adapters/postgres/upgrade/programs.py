@@ -34,6 +34,7 @@ PORT = 50432
 ORIGINS, ORIGINS_SINCE, ORIGINS_DEFAULT = "max_active_replication_origins", 18, 10
 """Older versions limit replication origins by max_replication_slots."""
 STOP_TIMEOUT_S = 30.0
+_LOGIN_TRIGGERS_SINCE = 17
 _OUTPUT = "pg_upgrade_output.d"
 _SOCKETS_PREFIX = "pgregent-upgrade-"
 _LIBPQ = re.compile(
@@ -115,17 +116,16 @@ class Programs:
         settings = {n: v for n, v in self.cluster.settings.items() if n in carried or "." in n}
         if major >= ORIGINS_SINCE:
             settings[ORIGINS] = str(max(ORIGINS_DEFAULT, int(settings["max_replication_slots"])))
-        text = conf_format.settings({**settings, "wal_log_hints": "on"})
+        text = conf_format.settings({**settings, **_without_triggers(major), "wal_log_hints": "on"})
         write_file(new.data_dir / conf_format.POSTGRESQL_CONF, text, self.owner, durably=False)
 
     async def allow_plugins(self, new: Installed, config: ServerConfig) -> None:
-        """Give a new cluster the member's output_plugin_libraries, if its version has that."""
-        configured = {**config.unknown_parameters, **config.parameters}
-        value = configured.get(PLUGINS, self.cluster.settings.get(PLUGINS))
+        """Allow in a new cluster what the member allows, if its version restricts plugins."""
+        value = self.cluster.allowed_plugins(config)
         asked = ("-D", new.data_dir, "-C", PLUGINS)
         if value is not None and not (await self.run(new.bin_dir / "postgres", *asked)).code:
             path = new.data_dir / conf_format.POSTGRESQL_CONF
-            text = path.read_text() + conf_format.settings({PLUGINS: str(value)})
+            text = path.read_text() + conf_format.settings({PLUGINS: value})
             write_file(path, text, self.owner, durably=False)
 
     async def pg_upgrade(
@@ -136,6 +136,8 @@ class Programs:
         # pg_upgrade passes options through two shells, so they can only name files in `sockets`.
         include = f"include {conf_format.conf_value(str(conf_file.absolute()))}\n"
         include += conf_format.settings({"data_directory": str(old.data_dir)})
+        major = int((old.data_dir / "PG_VERSION").read_text())
+        include += conf_format.settings(_without_triggers(major))
         write_file(self.sockets / "old.conf", include, self.owner, durably=False)
         lines: list[str] = []
         warned: list[str] = []
@@ -203,6 +205,11 @@ class Programs:
         server, role = sql.Server(str(self.sockets), PORT), self.cluster.install_user
         login = sql.Credentials(role, "")
         return sql.session(server, login, timeout=30.0, dbname=database, settings=settings)
+
+
+def _without_triggers(major: int) -> dict[str, str]:
+    """A login trigger could write what the standbys never get, or need rows that are not there."""
+    return {"event_triggers": "off"} if major >= _LOGIN_TRIGGERS_SINCE else {}
 
 
 def _errors(log_file: Path) -> list[str]:

@@ -4,20 +4,18 @@ import asyncio
 import contextlib
 import logging
 import shutil
-import time
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from typing import ParamSpec, TypeVar
 
-from pgregent.adapters.postgres import conf_format, promotion, slot_files, sql
+from pgregent.adapters.postgres import conf_format, slot_files
 from pgregent.adapters.postgres.archive import archive_status
 from pgregent.adapters.postgres.atomic_files import file_errors, has_group_access, write_file
 from pgregent.adapters.postgres.live_config import LiveConfig
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.process import installation
-from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.tablespaces import real_data_dir
 from pgregent.adapters.postgres.upgrade import (
@@ -26,7 +24,9 @@ from pgregent.adapters.postgres.upgrade import (
     consumers,
     directories,
     facts,
+    last_checkpoint,
     programs,
+    role_settings,
 )
 from pgregent.adapters.postgres.upgrade.programs import Installed
 from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
@@ -42,20 +42,11 @@ WORK_DIR, BUNDLE = "upgrade-work", "upgrade.bundle"
 CHUNK_BYTES = 4 << 20
 BUNDLE_WAIT_S = 1.0
 """Seconds for which a standby's request waits for the bundle."""
-REPLAY_TIMEOUT_S = 2.0
-"""Seconds without replay after which a standby that lacks the last checkpoint gives up."""
 _REPLACED_FILES = (
     *(conf_format.POSTGRESQL_CONF, conf_format.AUTO_CONF, conf_format.HBA_CONF),
     *(conf_format.IDENT_CONF, "postmaster.opts"),
 )
 """The files of the new cluster for which each member has its own."""
-_END_BLOCKERS = (
-    "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
-    " WHERE backend_type = 'client backend' AND application_name <> %s AND state <> 'idle'"
-    " AND EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup'"
-    "  AND (wait_event LIKE 'RecoveryConflict%%' OR wait_event_type IN ('Lock', 'BufferPin')))"
-)
-"""Ends a standby's transactions while replay waits for one. The upgrade would end them anyway."""
 
 FetchBundle = Callable[[str, int, int], Awaitable[bytes | None]]
 """Fetches a chunk from an agent, given its URL, the upgrade's id and an offset. Returns None if
@@ -90,6 +81,7 @@ class Upgrader:
         self._thread = ThreadPoolExecutor(1, "upgrade")
         self._cluster: facts.Cluster | None = None
         self._drained = consumers.Drained()
+        self._conclusion = conclusion.Conclusion(0)
         self._bundle_of = 0
         self._bundle_written = asyncio.Event()
 
@@ -145,6 +137,7 @@ class Upgrader:
                 await self._files(_check_old_cluster, config, before, run.work_dir)
                 if self._drained.slots and config.major < consumers.KEPT_BY_PG_UPGRADE_SINCE:
                     await consumers.create_again(run, new, self._drained)
+                await role_settings.restore(run, new)
             after = await self._files(_finish_new_cluster, config, upgrade, before)
             path = config.state_dir / BUNDLE
             await self._files(path.unlink, missing_ok=True)
@@ -191,40 +184,16 @@ class Upgrader:
             await asyncio.to_thread(_check_version, config, upgrade)
             plan = await self._files(directories.begin, config, upgrade.id, upgrade.major)
             with contextlib.suppress(Refused):  # There is time until the bundle is complete.
-                await self._flush_last_checkpoint(config, upgrade)
+                await last_checkpoint.flush(config, upgrade, self._observer)
             path = config.state_dir / BUNDLE
             await self._download(upgrade, source, path)
-            control = await self._flush_last_checkpoint(config, upgrade)
+            control = await last_checkpoint.flush(config, upgrade, self._observer)
             tracked = await self._files(slot_files.read_tracked, config)
             slots = () if config.nostream else tracked.names - tracked.foreign
             checksums = control.checksum_version
             await self._files(bundle.unpack, config, path, checksums, plan.wal_dir, slots)
             await self._files(path.unlink)
             await self._files(directories.complete, config)
-
-    async def _flush_last_checkpoint(self, config: ServerConfig, upgrade: Upgrade) -> ControlData:
-        """Wait until this standby has replayed the primary's shutdown checkpoint, and has written
-        all pages. From then on, its files have the same rows as the primary's."""
-        async with config.local_session() as conn:
-            replayed, until = -1, 0.0
-            while (
-                lsn := (await status_queries.observe(conn)).replay_lsn
-            ) <= upgrade.checkpoint_lsn:
-                if lsn > replayed:
-                    replayed, until = lsn, time.monotonic() + REPLAY_TIMEOUT_S
-                if await facts.rows(conn, _END_BLOCKERS, sql.APPLICATION_NAME):
-                    until = time.monotonic() + REPLAY_TIMEOUT_S
-                if time.monotonic() > until:
-                    raise Refused(f"replay has stopped at {format_lsn(lsn)}, before the end of WAL")
-                await asyncio.sleep(0.02)
-            await promotion.checkpoint(conn, self._observer)
-        control = await asyncio.to_thread(controldata, config.bin_dir, config.data_dir)
-        is_ours = str(control.system_identifier) == upgrade.old_system_id
-        if not is_ours or control.timeline != upgrade.from_term:
-            raise Refused(f"this standby is not on the primary's timeline {upgrade.from_term}")
-        if control.redo_lsn < upgrade.checkpoint_lsn:
-            raise Refused("this standby has made no restartpoint at the primary's last checkpoint")
-        return control
 
     async def _download(self, upgrade: Upgrade, source: Upstream, path: Path) -> None:
         await self._files(write_file, path, b"", durably=False)
@@ -263,7 +232,9 @@ class Upgrader:
         async with self._lock:
             try:
                 analyze = not upgrade.is_rollback  # The kept member has its statistics.
-                await conclusion.conclude(self._config(), self._report, analyze=analyze)
+                if self._conclusion.upgrade_id != upgrade.id:
+                    self._conclusion = conclusion.Conclusion(upgrade.id)
+                await self._conclusion.run(self._config(), self._report, analyze=analyze)
             finally:
                 self.step = ""
 

@@ -1,0 +1,165 @@
+"""One member's check and steps of an upgrade, on servers without agents."""
+
+import asyncio
+import os
+import signal
+from collections.abc import Iterator
+from dataclasses import replace
+
+import pytest
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.process.installation import service_owner
+from pgregent.adapters.postgres.server_config import DEFAULT_HBA, LogicalSlotConfig, ServerConfig
+from pgregent.adapters.postgres.upgrade import last_checkpoint
+from pgregent.adapters.postgres.upgrade.check import check
+from pgregent.adapters.postgres.upgrade.conclusion import Conclusion
+from pgregent.adapters.postgres.upgrade.report import Report
+from pgregent.core.errors import Refused
+from tests.cluster.plain import SUPERUSER, PlainCluster, PlainServer, own
+from tests.cluster.processes import wait_for
+from tests.cluster.servers import copy_programs
+from tests.cluster.upgrades import THIRD_PARTY
+from tests.scenario.versions import bin_dir_of
+
+pytestmark = pytest.mark.needs("micromamba")
+
+_PARAMETERS = {"wal_level": "logical", "autovacuum": "off", "fsync": "off"}
+
+
+@pytest.fixture(scope="module")
+def pair() -> Iterator[list[PlainServer]]:
+    with PlainCluster(bin_dir_of(17), 2, _PARAMETERS) as cluster:
+        _run(cluster.servers[0], "ALTER SYSTEM SET synchronous_commit = local")
+        _run(cluster.servers[0], "SELECT pg_reload_conf()")
+        yield cluster.servers
+
+
+def _run(server: PlainServer, *statements: str) -> list[tuple[object, ...]]:
+    with server.connect() as conn:
+        last = [conn.execute(statement.encode()) for statement in statements][-1]
+        return last.fetchall() if last.description else []
+
+
+def _config(server: PlainServer) -> ServerConfig:
+    login = sql.Credentials(SUPERUSER, server.password)
+    config = ServerConfig(
+        *(server.name, server.data_dir, server.bin_dir, server.root / "log"),
+        *("127.0.0.1", server.port, login, login, service_owner(), None),
+        pg_hba=DEFAULT_HBA,
+    )
+    config.state_dir.mkdir(exist_ok=True)
+    own(config.state_dir)
+    return config
+
+
+async def _check(config: ServerConfig, major: int) -> Report:
+    return await check(config, bin_dir_of(major), ["plain1", "plain2"], lambda step: None)
+
+
+async def test_a_minor_update_is_checked_with_the_settings_of_roles_and_databases() -> None:
+    with PlainCluster(bin_dir_of(18), 1, _PARAMETERS) as cluster:
+        (server,) = cluster.servers
+        _run(
+            server,
+            *("CREATE DATABASE shop", "CREATE ROLE reader LOGIN", "CREATE ROLE app LOGIN"),
+            f"ALTER DATABASE postgres SET output_plugin_libraries = '{THIRD_PARTY}'",
+            f"ALTER ROLE reader IN DATABASE shop SET output_plugin_libraries = '{THIRD_PARTY}'",
+            "ALTER ROLE reader SET session_preload_libraries = auto_explain, test_decoding",
+            "ALTER ROLE app SET session_preload_libraries = not_installed",
+        )
+        slots = {
+            "by_database": LogicalSlotConfig("postgres", THIRD_PARTY),
+            "by_role": LogicalSlotConfig("shop", THIRD_PARTY),
+            "by_default": LogicalSlotConfig("template1", "pgoutput"),
+            "forbidden": LogicalSlotConfig("template1", THIRD_PARTY),
+        }
+        report = await _check(replace(_config(server), logical_slots=slots), 18)
+
+    slot, library = report.blockers
+    assert [name for name in slots if name in slot] == ["forbidden"]
+    assert "role app" in library and "not_installed" in library
+
+
+async def test_a_dump_that_the_target_cannot_load_is_blamed_on_the_minor_release(
+    pair: list[PlainServer],
+) -> None:
+    """The wrapper gives a column an option that only a later minor release would know."""
+    primary = pair[0]
+    newer = copy_programs(primary.bin_dir, primary.root / "newer")
+    (newer / "pg_dumpall").write_text(
+        f"""#!/bin/sh
+{primary.bin_dir}/pg_dumpall "$@" || exit
+for one; do case $one in --file=*) cat >> "${{one#--file=}}" <<END
+CREATE TABLE public.marked (mark int);
+UPDATE pg_catalog.pg_attribute SET attoptions = '{{pg_attver=1}}' WHERE attname = 'mark';
+END
+esac; done
+"""
+    )
+
+    (blocker,) = (await _check(replace(_config(primary), bin_dir=newer), 18)).blockers
+
+    assert "pg_attver" in blocker and "minor release" in blocker
+
+
+async def test_slow_replay_is_waited_for_and_paused_replay_is_named(
+    pair: list[PlainServer], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    primary, standby = pair
+    monkeypatch.setattr(last_checkpoint, "REPLAY_TIMEOUT_S", 0.1)
+
+    def write() -> int:
+        ((lsn,),) = _run(primary, "SELECT (pg_current_wal_insert_lsn() - '0/0')::bigint")
+        _run(primary, "CHECKPOINT")
+        received = f"SELECT pg_last_wal_receive_lsn() - '0/0' > {lsn}"
+        wait_for(
+            "the standby has the WAL", lambda: _run(standby, received) == [(True,)], timeout=30
+        )
+        return int(str(lsn))
+
+    async with _config(standby).local_session() as conn:
+        ((pid,),) = _run(standby, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'")
+        os.kill(int(str(pid)), signal.SIGSTOP)
+        try:
+            waiting = asyncio.create_task(last_checkpoint.wait_for_replay(conn, write()))
+            await asyncio.wait([waiting], timeout=0.5)
+        finally:
+            os.kill(int(str(pid)), signal.SIGCONT)
+        await waiting
+
+        _run(standby, "SELECT pg_wal_replay_pause()")
+        try:
+            state = "SELECT pg_get_wal_replay_pause_state()"
+            wait_for("replay is paused", lambda: _run(standby, state) == [("paused",)], timeout=30)
+            with pytest.raises(Refused):
+                await last_checkpoint.wait_for_replay(conn, write())
+            report = await _check(_config(standby), 18)
+        finally:
+            _run(standby, "SELECT pg_wal_replay_resume()")
+    assert not report.blockers
+    assert any("pg_wal_replay_resume" in note for note in report.notes)
+
+
+async def test_each_pass_analyzes_a_table_once_although_another_fails(
+    pair: list[PlainServer],
+) -> None:
+    primary = pair[0]
+    _run(
+        primary,
+        "CREATE TABLE parts (i int) PARTITION BY RANGE (i)",
+        "CREATE TABLE part PARTITION OF parts DEFAULT",
+        "CREATE TABLE broken AS SELECT 1 AS i",
+        "CREATE TABLE plain AS SELECT 1 AS i",
+        "CREATE STATISTICS ON (1 / (i - 1)) FROM broken",
+    )
+    conclusion, config = Conclusion(1), _config(primary)
+    for _ in range(2):
+        with pytest.raises(Refused, match=r"public\.broken"):
+            await conclusion.run(config, lambda step: None, analyze=True)
+    _run(primary, "UPDATE broken SET i = 2")
+
+    await conclusion.run(config, lambda step: None, analyze=True)
+
+    counts = _run(primary, "SELECT relname, analyze_count FROM pg_stat_user_tables ORDER BY 1")
+    assert counts == [("broken", 1), ("part", 3), ("parts", 3), ("plain", 3)]
