@@ -92,7 +92,6 @@ async def _analyze(
                     errors[oid] = str(error)
             exists = "SELECT oid FROM pg_class WHERE oid = %s"  # Clients may drop tables.
             if errors[oid] and await facts.rows(conn, exists, oid):
-                failures[f"could not analyze {'.'.join(table)} in database {database}"] = errors[
-                    oid
-                ]
+                what = f"could not analyze {'.'.join(table)} in database {database}"
+                failures[what] = errors[oid]
     return failures
