@@ -12,7 +12,7 @@ from typing_extensions import TypeVar
 from pgregent.drill.downtime import Downtime, measure_downtime
 from pgregent.drill.history import Attempt, acknowledged
 from pgregent.drill.verdict import lost_or_repeated
-from pgregent.drill.writers import ENTRY
+from pgregent.drill.writers import ENTRY, Pace
 from tests.cluster.checkers import late_acknowledgements, shared_terms
 from tests.cluster.cluster import Cluster
 from tests.cluster.nodes import Event, Nodes
@@ -21,6 +21,8 @@ from tests.cluster.writers import CREATE, TABLE, Writers
 
 C = TypeVar("C", bound=Nodes, default=Cluster)
 _ENOUGH = 50
+_TEST_PACE = Pace(rate=40.0)
+"""Benchmarks write faster, to measure short downtimes."""
 
 
 class Trial(Generic[C]):
@@ -113,6 +115,7 @@ class Trials(Generic[C]):
             self.cluster.direct_all(),
             others=self.cluster.other_entries(),
             first_number=self._next_number,
+            pace=_TEST_PACE if self._strict else Pace(),
         )
         self._next_number = writers.next_number
         try:

@@ -35,7 +35,7 @@ def expect(
         return None if None in found else [f for f in found if f]
 
     try:
-        return wait_for(f"the findings {wanted}", matches, timeout=60 if probe else 30, every=0.1)
+        return wait_for(f"the findings {wanted}", matches, timeout=60 if probe else 30)
     except AssertionError as error:
         raise AssertionError(f"{error}; found {seen}") from None
 

@@ -55,7 +55,7 @@ def expect_health(cluster: Cluster) -> None:
         return not seen
 
     try:
-        wait_for("no finding", is_healthy, timeout=60, every=0.1)
+        wait_for("no finding", is_healthy, timeout=60)
     except AssertionError:
         raise AssertionError(seen) from None
 

@@ -251,7 +251,7 @@ class Story:
             assert not ended, f"it has ended before this: {what}"
             return False
 
-        wait_for(what, so, timeout=SOON_S, every=0.1)
+        wait_for(what, so, timeout=SOON_S)
 
     def _until_set(self, parameter: str, value: str) -> None:
         self._until(

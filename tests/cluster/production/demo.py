@@ -41,7 +41,7 @@ ENTRY_POINT = "3. Connect"
 _ASK_S = 2.0
 _ENOUGH = 5
 # The connection string's timeouts must end a hanging query, not the writers' own timeouts.
-_PACE = Pace(rate=50.0, connect_timeout=20.0, query_timeout=30.0)
+_PACE = Pace(rate=20.0, connect_timeout=20.0, query_timeout=30.0)
 _STANDBY = ("quorum_standby", "streaming")
 
 
@@ -170,9 +170,7 @@ class Demo:
 
     def primary(self) -> Host:
         """Return the host of the primary, on which all agents that answer agree."""
-        wait_for(
-            "one primary", lambda: len(self.leaders()) == 1, timeout=HEALTHY_TIMEOUT_S, every=0.1
-        )
+        wait_for("one primary", lambda: len(self.leaders()) == 1, timeout=HEALTHY_TIMEOUT_S)
         return self.hosts[self.leaders().pop()]
 
     def wait_another_primary(self, old: Host) -> Host:
@@ -217,7 +215,7 @@ class Demo:
 
     def _wait_until(self, what: str, condition: Callable[[], bool]) -> None:
         try:
-            wait_for(what, condition, timeout=HEALTHY_TIMEOUT_S, every=0.1)
+            wait_for(what, condition, timeout=HEALTHY_TIMEOUT_S)
         except AssertionError as error:
             seen = {name: self.members(host) for name, host in self.hosts.items()}
             raise AssertionError(f"{error}: {seen}") from None
