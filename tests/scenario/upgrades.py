@@ -23,6 +23,17 @@ _KEYS = f"SELECT key FROM {TABLE}"
 BEFORE_COMMIT = ("preparing", "pg_upgrade", "linking")
 
 
+def _is_set_aside(site: Cluster, path: Path) -> bool:
+    """Links name a tablespace's location as the member's own mount namespace has it."""
+    host = site.base / path.relative_to(site.base).parts[0]
+    targets = {link.readlink().name for link in host.glob("data.aside-*/pg_tblspc/*")}
+    is_in_location = path.parent.name == "tablespace"
+    return path.name.startswith("PG_") and any(
+        not name.startswith("pgregent-copy-") if is_in_location else name == path.parent.name
+        for name in targets
+    )
+
+
 class Upgrades:
     """`versions` are the bin directories of the major versions to come."""
 
@@ -90,7 +101,8 @@ class Upgrades:
             self._after_upgrade(rows)
 
     def finish(self) -> None:
-        """Finish the last upgrade, if that is still to do. No file of the old version may stay."""
+        """Finish the last upgrade, if that is still to do. Files of the old version may stay
+        only in the data that a clone has set aside."""
         if self._unfinished is None:
             return
         (site, old), self._unfinished = self._unfinished, None
@@ -98,8 +110,9 @@ class Upgrades:
         assert site.command("upgrade", "--finish").code == 0
         self._system.kept.clear()
         self._system.wait_replayed(*self._system.running(site))
-        patterns = ("data.upgrade-*", f"tablespace/**/PG_{old}_*")
+        patterns = ("data.upgrade-*", f"tablespace/**/*PG_{old}_*")
         left = [path for pattern in patterns for path in site.base.glob(f"*/{pattern}")]
+        left = [path for path in left if not _is_set_aside(site, path)]
         assert not left, f"--finish has left {', '.join(map(str, left))}"
 
     def _attempt(self, strike: Callable[[], None], keep: str = "") -> set[int] | None:
