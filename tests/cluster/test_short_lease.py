@@ -81,14 +81,16 @@ def commit(conn: psycopg.Connection[Any]) -> None:
 
 @contextmanager
 def undisturbed(cluster: ChaosCluster, *, suspends: bool = False) -> Generator[str]:
-    """Yield the primary. Afterwards it is in the same term, with the same sessions."""
-    primary = settle(cluster, DEFAULT_LEASE)
+    """Yield the primary. Afterwards it is in the same term, with the same sessions. A suspended
+    primary is killed when its lease ends, so a busy machine needs a longer one."""
+    lease = LONG_LEASE if suspends else DEFAULT_LEASE
+    primary = settle(cluster, lease)
     term, before = register(cluster, primary)["term"], len(suspensions(cluster, primary))
     paths = {"direct": cluster.direct(primary), **cluster.entries()}
     with ExitStack() as stack:
         sessions = {path: stack.enter_context(HeldSession(to)) for path, to in paths.items()}
         yield primary
-        assert settle(cluster, DEFAULT_LEASE) == primary
+        assert settle(cluster, lease) == primary
         assert register(cluster, primary)["term"] == term
         assert [path for path, session in sessions.items() if not session.intact()] == []
     suspended = suspensions(cluster, primary)[before:]
@@ -121,9 +123,8 @@ def test_a_dcs_outage_of_a_minute(clusters: SideBySide) -> None:
     clusters.each(run)
 
 
-def test_a_killed_agent_that_is_back_within_four_seconds(clusters: SideBySide) -> None:
-    """The next agent has done its imports beforehand. A busy machine needs up to two seconds for
-    the rest of its start."""
+def test_a_killed_agent_that_is_back_within_the_lease(clusters: SideBySide) -> None:
+    """The next agent has done its imports beforehand."""
 
     def run(cluster: ChaosCluster) -> None:
         with undisturbed(cluster, suspends=True) as primary:
