@@ -84,9 +84,9 @@ def command(
     back. There is no failover unless the start fails or takes longer than primary_start_timeout.
     Poolers are paused first, as in `switchover`.
 
-    A server that fails a trial start, as in `doctor`, is not stopped (exit code 2). Exit code 1 if
-    a member fails to restart. In both cases, the remaining members are not restarted. The trial
-    needs a file with the agents' key.
+    A server that fails a trial start, as in `doctor`, is not stopped. The trial needs a file with
+    the agents' key. After a failed trial or restart, the remaining members are not restarted. The
+    exit code is then 2 if no member was stopped, otherwise 1.
 
     With --scheduled, all selected members restart at the same time, without a trial start, and
     --pending and --pg-version are evaluated then. A member can have one scheduled restart; --force
@@ -118,14 +118,23 @@ def command(
     confirm(f"{target.scope}: restart {', '.join(members)}?", force)
     standbys = members[:-1] if members[-1] == statuses.primary else []
     after_primary = [name for name in standbys if _lowered(waiting[name])]
-    for name in members:
-        if name not in after_primary or _lowered(waiting[name]) != set(waiting[name]):
-            restart_member(
-                target, name, status_of[name], limit, terminate=terminate, trial=not no_trial
-            )
-    for name in after_primary:
-        status = _wait_for_replay(target, name, members[-1], limit)
-        restart_member(target, name, status, limit, trial=not no_trial)
+    restarted: list[str] = []
+    try:
+        for name in members:
+            if name not in after_primary or _lowered(waiting[name]) != set(waiting[name]):
+                restart_member(
+                    target, name, status_of[name], limit, terminate=terminate, trial=not no_trial
+                )
+                restarted.append(name)
+        for name in after_primary:
+            status = _wait_for_replay(target, name, members[-1], limit)
+            restart_member(target, name, status, limit, trial=not no_trial)
+    except Refused as refused:
+        if not restarted:
+            raise
+        raise Unavailable(
+            "restart", f"incomplete after {', '.join(restarted)}: {refused}"
+        ) from None
 
 
 def _parse(option: str, text: str, parser: Callable[[str], float]) -> float:
