@@ -83,7 +83,7 @@ def publisher(bin_dir: Path) -> Iterator[Cluster]:
 
 
 @pytest.mark.parametrize(
-    "version", [on(v, v, "publisher-", exhaustive=v in (14, 17)) for v in range(14, 19)]
+    "version", [on(v, v, "publisher-", exhaustive=v not in (15, 18)) for v in range(14, 19)]
 )
 def test_a_subscriber_misses_nothing(version: int, plain: PlainCluster) -> None:
     with publisher(servers.bin_dir_of(version)) as cluster:

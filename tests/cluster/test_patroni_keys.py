@@ -116,7 +116,16 @@ def _run(*command: str) -> Finished:
     return Finished(done.returncode, done.stdout, done.stderr)
 
 
-@pytest.fixture(scope="module", params=each_store(["zookeeper", "etcd"]))
+ZOOKEEPER, ETCD = each_store(["zookeeper", "etcd"])
+by_rest = pytest.mark.parametrize(
+    "patronis",
+    [pytest.param("zookeeper", marks=[*ZOOKEEPER.marks, pytest.mark.exhaustive]), ETCD],
+    indirect=True,
+)
+"""For tests whose requests go to the REST API, whatever the DCS is."""
+
+
+@pytest.fixture(scope="module", params=[ZOOKEEPER, ETCD])
 def patronis(request: pytest.FixtureRequest, bin_dir: Path) -> Iterator[Patronis]:
     with ExitStack() as stack:
         if request.param == "zookeeper":
@@ -189,6 +198,7 @@ def test_patronictl_restarts_pauses_and_reinitializes(patronis: Patronis) -> Non
     assert not {"election", "suspect"} & names
 
 
+@by_rest
 def test_check_patroni_reports_ok(patronis: Patronis) -> None:
     patronis.primary_and_standby()
     for arguments, word in (
@@ -268,6 +278,7 @@ def test_patronictl_schedules_and_flushes(patronis: Patronis) -> None:
     assert patronis.primary_and_standby() == (primary, standby)
 
 
+@by_rest
 def test_what_patronictl_schedules_is_done_at_its_time(patronis: Patronis) -> None:
     primary, standby = patronis.primary_and_standby()
     pair = patronis.cluster

@@ -1,4 +1,5 @@
-"""The short lease on real servers. Every test runs on two, three and five members side by side."""
+"""The short lease on real servers. Each test runs on two and three members side by side, and in
+`make test-release` also on five."""
 
 import asyncio
 import json
@@ -25,7 +26,10 @@ from tests.cluster.processes import send, wait_for
 
 pytestmark = pytest.mark.needs("namespaces", "etcd", "haproxy")
 
-SIZES = (2, 3, 5)
+SIZES = [
+    pytest.param((2, 3), id="2+3"),
+    pytest.param((5,), id="5", marks=pytest.mark.exhaustive),
+]
 DEFAULT_LEASE = 5.0
 LONG_LEASE = 300.0
 """Far more than any test waits, so a failover shows that the short lease was used."""
@@ -36,10 +40,10 @@ ICMP = "reject with icmp type port-unreachable"
 Fault = Callable[[ChaosCluster, str], AbstractContextManager[object]]
 
 
-@pytest.fixture(scope="module")
-def clusters(bin_dir: Path) -> Iterator[SideBySide]:
+@pytest.fixture(scope="module", params=SIZES)
+def clusters(request: pytest.FixtureRequest, bin_dir: Path) -> Iterator[SideBySide]:
     settings = Settings(dcs="etcd", synchronous=False, standby_grace=5.0)
-    with SideBySide(bin_dir, (replace(settings, nodes=size) for size in SIZES)) as found:
+    with SideBySide(bin_dir, (replace(settings, nodes=size) for size in request.param)) as found:
         yield found
 
 
@@ -107,14 +111,15 @@ def test_a_blackout_of_half_a_second(clusters: SideBySide) -> None:
     clusters.each(run)
 
 
-def test_a_dcs_outage_of_a_minute(clusters: SideBySide) -> None:
+@pytest.mark.parametrize("leases", [3, pytest.param(12, marks=pytest.mark.exhaustive)])
+def test_a_dcs_outage_of_several_leases(clusters: SideBySide, leases: int) -> None:
     def run(cluster: ChaosCluster) -> None:
         with (
             undisturbed(cluster) as primary,
             psycopg.connect(cluster.direct(primary), autocommit=True) as conn,
         ):
             cluster.net.split(cluster.dcs_servers, cluster.names)
-            end = time.monotonic() + 60
+            end = time.monotonic() + leases * DEFAULT_LEASE
             while time.monotonic() < end:
                 commit(conn)
                 time.sleep(0.5)

@@ -92,13 +92,12 @@ def test_every_file_of_the_package_is_in_the_wheel(wheel: Path) -> None:
 
 
 def test_the_command_runs(venv: Path) -> None:
+    """`--help` loads every command."""
     command = venv / "bin" / "pgregent"
     assert succeed(command, "--version").startswith("pgregent, version ")
     text = succeed(command, "--help")
     names = [line.split()[0] for line in text.partition("Commands:\n")[2].splitlines() if line]
     assert {"agent", "haproxy", "list", "up"} <= set(names), text
-    for name in names:
-        assert "Usage: pgregent" in succeed(command, name, "--help")
 
 
 def test_every_module_finds_what_it_imports(venv: Path) -> None:

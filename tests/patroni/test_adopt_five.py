@@ -19,7 +19,6 @@ from tests.conformance import etcd_servers, zookeeper_servers
 from tests.patroni import tools_view
 from tests.patroni.test_adopt_asynchronous import done
 from tests.ports import free_port
-from tests.suites.stores import each_store
 
 pytestmark = pytest.mark.needs("haproxy")
 
@@ -48,9 +47,14 @@ KEPT = "SELECT count(*) FROM pg_replication_slots WHERE slot_name IN ('barman', 
 DECODED = r"""SELECT substring(data FROM 'key\[bigint\]:(\d+)')::bigint
 FROM pg_logical_slot_peek_changes('cdc', NULL, NULL) WHERE data LIKE '%INSERT%'"""
 SEED = Path(__file__).parents[1] / "seed" / "haproxy.cfg"
+STORES = [
+    pytest.param("zookeeper", marks=pytest.mark.needs("zookeeper")),
+    # test_adopt.py has the shorter variant on etcd.
+    pytest.param("etcd3", marks=[pytest.mark.needs("etcd"), pytest.mark.exhaustive]),
+]
 
 
-@pytest.fixture(params=each_store(["zookeeper", "etcd3"]))
+@pytest.fixture(params=STORES)
 def site(request: pytest.FixtureRequest, bin_dir: Path, tmp_path: Path) -> Iterator[Site]:
     """The cluster under Patroni."""
     if request.param == "etcd3":
