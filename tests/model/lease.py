@@ -3,13 +3,16 @@
 Node a is the primary of term 1. With synchronous replication the seals protect its commits, and the
 model checks how long it answers reads after a new primary, unknown to it, has begun to serve. With
 asynchronous replication the model checks commits too: a member that is elected without a's WAL must
-be sure that a acknowledges nothing more.
+be sure that a acknowledges nothing more. When the lease ends, the guard only suspends PostgreSQL,
+and a later deadline resumes it.
 
 What the model leaves out, and why that is safe:
 
 * Times are ages in ticks, and all ages beyond the lease are equal. A step takes no time, and any
   number of steps fits between two ticks.
 * A frozen or cut-off agent or peer takes no step. The guard runs whenever the machine does.
+* The guard never kills a suspended server, and the agent always sends the latest deadline that the
+  lease allows. Both let the server run as long as possible.
 * A reply is made at the moment of the request, and may arrive late: a grant made later would allow
   more. A lost reply is replaced by the next one; a reply without a grant is ignored.
 * There is one new primary, and it serves as soon as it is elected, which is the worst case.
@@ -41,6 +44,7 @@ class Bug(Enum):
     APPOINTED_BY_OTHERS_THAN_THE_MEMBERS = auto()
     GRANT_OF_ONE_CANDIDATE = auto()
     LONGER_LEASE_THAN_ALL_KNOW_OF = auto()
+    RESUMED_BY_ANY_REPLY = auto()
 
 
 class Rule(NamedTuple):
@@ -70,7 +74,7 @@ class State(NamedTuple):
     sees: tuple[int, ...]
     asked: tuple[int, ...]  # the age of the answer under way from each, and from the DCS; -1: none
     proved: tuple[int, ...]  # the age of the newest question to each that was answered well
-    left: int  # ticks that the guard lets PostgreSQL run; FOREVER: no deadline
+    left: int  # ticks that the guard lets PostgreSQL run; 0: suspended; FOREVER: no deadline
     up: bool = True
     asleep: bool = False
     opened: int = -1  # the age of the successor's opening
@@ -117,9 +121,10 @@ class Lease:
         )
 
     def broken(self, s: State) -> str | None:
-        if s.up and not s.asleep and s.lossy:
+        runs = s.up and not s.asleep and (s.left or self.bug is Bug.DEADLINE_NOT_TOLD)
+        if runs and s.lossy:
             return "acknowledges commits that the new primary lacks"
-        if s.up and not s.asleep and s.opened >= self.lease:
+        if runs and s.opened >= self.lease:
             return f"serves reads {s.opened} ticks after a new primary serves"
         return None
 
@@ -150,15 +155,7 @@ class Lease:
             min(age + 1, self.old) if s.sees[m] == SEALED else 0
             for m, age in enumerate(s.sealed_for)
         )
-        s = s._replace(asked=asked, proved=proved, left=left, sealed_for=sealed_for)
-        return s if s.asleep else self.guarded(s)
-
-    def guarded(self, s: State) -> State:
-        """The guard stops PostgreSQL when the deadline has passed. (Without one, the agent does,
-        when it is not frozen.)"""
-        if s.left or not s.up or self.bug is Bug.DEADLINE_NOT_TOLD:
-            return s
-        return self.stopped(s)
+        return s._replace(asked=asked, proved=proved, left=left, sealed_for=sealed_for)
 
     def stopped(self, s: State) -> State:
         return s._replace(
@@ -169,7 +166,7 @@ class Lease:
         s = s._replace(asleep=False)
         if self.bug is Bug.COUNTED_FROM_WAKING_UP and s.left != FOREVER:
             return s._replace(left=self.lease)
-        return self.guarded(s)
+        return s
 
     # -- the others --------------------------------------------------------------------------
 
@@ -220,7 +217,9 @@ class Lease:
                 proved = put(s.proved, m, min(s.proved[m], age))
                 yield f"a hears {who}", s._replace(proved=proved, asked=put(s.asked, m, -1))
         if (left := self.authority(s)) != s.left and (left > s.left or s.left == FOREVER):
-            yield "a tells its guard", self.guarded(s._replace(left=left))
+            yield "a tells its guard", s._replace(left=left)
+        if not s.left and s.register.term == 1 and self.bug is Bug.RESUMED_BY_ANY_REPLY:
+            yield "a resumes, since no other primary is known", s._replace(left=self.lease)
         if s.register != s.copy:
             if s.register.term == 2:
                 yield "a sees that it was superseded", self.stopped(s)

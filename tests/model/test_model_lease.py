@@ -55,6 +55,7 @@ BUGS: dict[Bug, dict[str, Any]] = {
     Bug.APPOINTED_BEFORE_THE_LEASE_ENDS: {"rules": (FREE_B,)},
     Bug.APPOINTED_BY_OTHERS_THAN_THE_MEMBERS: {"rules": (FREE_B, FREE_C), "changes": 1},
     Bug.GRANT_OF_ONE_CANDIDATE: {"rules": (FREE,), "dcs": False},
+    Bug.RESUMED_BY_ANY_REPLY: {"rules": (FREE_B,)},
     Bug.LONGER_LEASE_THAN_ALL_KNOW_OF: {"rules": (FREE_B, FREE_B_LONGER), "changes": 1},
 }
 
