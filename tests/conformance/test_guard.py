@@ -477,6 +477,34 @@ async def test_suspension_keeps_sessions_and_only_suspend_ends_it(site: Site) ->
     await guard.close()
 
 
+async def test_a_new_deadline_within_the_grace_period_resumes_the_server(site: Site) -> None:
+    guard, server = await site.guard(), site.server
+    started = await server.start(guard)
+    session = server.connect()
+    assert await guard.set_deadline(started.start, boottime() + 0.1, grace_s=60) == 0
+    await until(lambda: is_suspended(server))
+    for short_lease in (boottime() + 60, None):
+        assert await guard.suspend_at(started.start, short_lease) == 0
+        assert is_suspended(server), "the short lease cannot extend the deadline"
+    assert await guard.set_deadline(started.start, boottime(), grace_s=60) == 0
+    assert is_suspended(server), "a time that has passed resumed it"
+    assert await guard.set_deadline(started.start, boottime() + 60, grace_s=60) > 0
+    assert session.execute("SELECT 1").fetchone() == (1,)
+    await guard.set_deadline(started.start, boottime(), grace_s=0.2)
+    await until(site.empty)
+    assert DeadlinePassed(started.start) in site.events
+    await guard.close()
+
+
+async def test_the_grace_period_ends_with_the_agent_that_asked_for_it(site: Site) -> None:
+    guard, server = await site.guard(), site.server
+    started = await server.start(guard)
+    await guard.set_deadline(started.start, boottime(), grace_s=3600)
+    await until(lambda: is_suspended(server))
+    await guard.close()
+    await until(lambda: not server.processes())
+
+
 async def test_suspension_ends_with_its_server(site: Site) -> None:
     guard, server = await site.guard(), site.server
     first = await server.start(guard)

@@ -1,5 +1,5 @@
-"""The guard: the process that owns one PostgreSQL server and kills it at the agent's deadline.
-Before that, it can suspend the server with SIGSTOP, which keeps the sessions.
+"""The guard: the process that owns one PostgreSQL server and stops it at the agent's deadline.
+It suspends the server with SIGSTOP, which keeps the sessions, or kills it.
 
 Run as a script (`python -I -S guard.py --state-dir DIR --data-dir DATA [--user NAME]`); it imports
 nothing of pgregent. The guard is the postmaster's parent and a subreaper, so every orphan of the
@@ -315,6 +315,7 @@ class Guard:
         self.sweep_at = 0.0
         self.sweep_delay_s = SWEEP_FIRST_S
         self.deadline: float | None = None
+        self.grace: tuple[Connection, float] | None = None  # see kill_at
         self.suspend_at: float | None = None
         self.suspended_since: float | None = None
         self.device: tuple[str, int] | None = None  # what Watchdog gets while there is a deadline
@@ -355,9 +356,8 @@ class Guard:
         now = boottime()
         due = [self.sweep_at] if self.killing else []
         if not self.killing:
-            due += [
-                at for at in (self.deadline, self.next_suspend(), self.stop_by) if at is not None
-            ]
+            times = (self.kill_at(), self.next_suspend(), self.stop_by)
+            due += [at for at in times if at is not None]
         if due:
             return max(0.0, min(*due, now + WAKE_AT_LEAST_S) - now)
         if self.empty and not self.connections:
@@ -373,7 +373,7 @@ class Guard:
         if self.killing:
             if now >= self.sweep_at:
                 self.sweep()
-        elif self.deadline is not None and now >= self.deadline:
+        elif (kill_at := self.kill_at()) is not None and now >= kill_at:
             self.kill_all("deadline")
             self.broadcast("deadline", deadline=self.deadline)
         elif self.stop_by is not None and now >= self.stop_by:
@@ -485,9 +485,21 @@ class Guard:
         self.sweep_at = boottime() + self.sweep_delay_s
         self.sweep_delay_s = min(2 * self.sweep_delay_s, SWEEP_MAX_S)
 
+    def kill_at(self) -> float | None:
+        """Return when SIGKILL is due. After its deadline, a server stays suspended for the grace
+        period, but only while the agent that could resume it is connected. A watchdog would reset
+        the machine meanwhile."""
+        if self.deadline is None or self.grace is None or self.watchdog is not None:
+            return self.deadline
+        agent, seconds = self.grace
+        return self.deadline if agent.closed else self.deadline + seconds
+
+    def runs_until(self) -> float | None:
+        return min((at for at in (self.suspend_at, self.deadline) if at is not None), default=None)
+
     def next_suspend(self) -> float | None:
         """Return when SIGSTOP is due. It is repeated, since somebody else may send SIGCONT."""
-        return self.suspend_at if self.suspended_since is None else self.sweep_at
+        return self.runs_until() if self.suspended_since is None else self.sweep_at
 
     def suspend(self) -> None:
         self.suspended_since = self.suspended_since or boottime()
@@ -495,10 +507,11 @@ class Guard:
         self.sweep_at = boottime() + SWEEP_MAX_S
 
     def resume(self) -> float:
-        """Resume a suspended server, and return for how many seconds it was suspended."""
-        since, self.suspended_since = self.suspended_since, None
-        if since is None:
+        """Resume a suspended server if it may run, and return the seconds of its suspension."""
+        since, until = self.suspended_since, self.runs_until()
+        if since is None or (until is not None and until <= boottime()):
             return 0.0
+        self.suspended_since = None
         # All are listed first: a resumed parent may exit, and its children would be missed.
         for pid in descendants():
             with contextlib.suppress(OSError):
@@ -545,7 +558,7 @@ class Guard:
                 message = parse(line)
                 request = message.get("id")
                 if connection.greeted:
-                    self.enforce()  # a passed deadline must not be extended
+                    self.enforce()  # a late command must not prevent a kill
                     self.handle_command(connection, request, message)
                 else:
                     self.greet(connection, message)
@@ -614,8 +627,8 @@ class Guard:
                 self.signal_postmaster(FORWARDED_SIGNALS[name])
                 connection.send(answer)
             case "deadline":
-                self.command_deadline(message)
-                connection.send(answer)
+                suspended_for = self.command_deadline(connection, message)
+                connection.send(answer | {"suspended_for": suspended_for})
             case "suspend":
                 connection.send(answer | {"suspended_for": self.command_suspend(message)})
             case "watchdog":
@@ -656,17 +669,19 @@ class Guard:
             self.set_deadline(None)
             raise
 
-    def command_deadline(self, message: dict[str, Any]) -> None:
+    def command_deadline(self, connection: Connection, message: dict[str, Any]) -> float:
         self.require_running(message)
+        grace_s = field_seconds({"grace_s": 0, **message}, "grace_s", STOP_TIMEOUT_MAX_S)
         self.set_deadline(self.deadline_of(message))
+        self.grace = (connection, grace_s)
+        return self.resume()
 
     def command_suspend(self, message: dict[str, Any]) -> float:
-        """Set the time from which the server is suspended. Only this command resumes a server, so
-        an agent of an older release cannot break the promises of its predecessor."""
+        """Set the end of the short lease. A new deadline does not move it, so an agent of an older
+        release cannot break the promises of its predecessor."""
         self.require_running(message)
-        at = None if message.get("at") is None else field_seconds(message, "at", 1e12)
-        self.suspend_at = at
-        return self.resume() if at is None or at > boottime() else 0.0
+        self.suspend_at = None if message.get("at") is None else field_seconds(message, "at", 1e12)
+        return self.resume()
 
     def command_watchdog(self, message: dict[str, Any]) -> None:
         timeout_s = int(field_seconds(message, "timeout_s", STOP_TIMEOUT_MAX_S))
@@ -688,7 +703,7 @@ class Guard:
         elif deadline is None and self.watchdog is not None:
             self.watchdog.close()
             self.watchdog = None
-        self.deadline = deadline
+        self.deadline, self.grace = deadline, None
 
     def deadline_of(self, message: dict[str, Any]) -> float | None:
         if message.get("deadline") is None:

@@ -252,10 +252,12 @@ class Guard:
         """Signal the postmaster (HUP: reload, USR1: check for the promote signal file)."""
         await self._request("signal", {"name": name})
 
-    async def set_deadline(self, start: int, boottime: float | None) -> None:
-        """Make the guard kill the server at `boottime` (None: never). Raises Unavailable unless
-        server `start` is running: an expired or foreign deadline must not be extended."""
-        await self._request("deadline", {"start": start, "deadline": boottime})
+    async def set_deadline(self, start: int, boottime: float | None, grace_s: float = 0.0) -> float:
+        """Make the guard suspend server `start` at `boottime` (None: never), and kill it `grace_s`
+        later, or when this connection ends. An older guard kills it at once. Returns like
+        suspend_at(). Raises Unavailable unless that server is running."""
+        fields = {"start": start, "deadline": boottime, "grace_s": grace_s}
+        return (await self._request("deadline", fields)).get("suspended_for", 0.0)
 
     async def suspend_at(self, start: int, boottime: float | None) -> float:
         """Make the guard suspend server `start` from `boottime` on (None: never). If that resumes
